@@ -13,6 +13,18 @@ use crate::call::{Metadata, Payload};
 /// The system that an empty name stands for.
 pub const DEFAULT_SYSTEM: &str = "default";
 
+/// Refuses the names of Callboard's own actions.
+///
+/// # Errors
+/// `InvalidArgument`.
+pub fn check_not_internal(action: &str) -> Result<(), CallError> {
+    if action.starts_with('$') {
+        let text = "actions whose names begin with `$` are Callboard's own; the call was not run";
+        return Err(CallError::new(ErrorKind::InvalidArgument, text));
+    }
+    Ok(())
+}
+
 /// `name`, or the default system if it is empty.
 #[must_use]
 pub fn system_or_default(name: &str) -> &str {

@@ -35,6 +35,7 @@ pub mod worker;
 pub mod workers;
 
 // The door: who may, and where to.
+pub mod gateway;
 pub mod look;
 pub mod router;
 

@@ -17,12 +17,11 @@ use crate::{
     budget::Budget,
     fanout::{FanOut, Listeners, Local},
     forward::{ForwardQueue, Peers},
+    gateway::{Channels, Gateway},
     grpc::{
-        channels::Channels,
         control::Actors,
         dead_letters::DeadLetters,
         forward::Forwarding,
-        gateway::Gateway,
         host::{Hosts, Sessions},
     },
     look::Looker,

@@ -20,7 +20,7 @@ use callboard_types::{
 
 use crate::{activation::machine::TurnEnd, workers::SessionCall};
 
-pub use workflow::{check_action, check_not_internal};
+pub use workflow::check_action;
 
 pub use crate::convert::*;
 

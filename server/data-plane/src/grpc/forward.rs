@@ -25,12 +25,13 @@ use futures::Stream;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{channels::Channels, convert};
+use super::convert;
 use crate::{
     budget::Part,
     call::{ReplyTo, StreamAnswer, StreamExtras, StreamSink},
     catalog::{Catalog, CatalogReader},
     forward::wire,
+    gateway::Channels,
     look::{Looker, told_usage},
     router::{Asks, Router},
     workers::{Message, RoutedCall},

@@ -6,7 +6,7 @@ use callboard_proto::{
 };
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits, settings::check_channel};
 
-use super::{check_metadata, check_size, payload_from_proto};
+use super::{check_metadata, check_not_internal, check_size, payload_from_proto};
 use crate::{
     activation::workflow::{NextCall, Said, SideEffect, Workflow, breaks_a_rule},
     call::draw_id,
@@ -114,18 +114,6 @@ pub fn check_action(action: &str) -> Result<(), CallError> {
         return Err(wrong("an action's name has 1 to 128 bytes and no control characters"));
     }
     check_not_internal(action)
-}
-
-/// Refuses the names of Callboard's own actions.
-///
-/// # Errors
-/// `InvalidArgument`.
-pub fn check_not_internal(action: &str) -> Result<(), CallError> {
-    if action.starts_with('$') {
-        let text = "actions whose names begin with `$` are Callboard's own; the call was not run";
-        return Err(wrong(text));
-    }
-    Ok(())
 }
 
 fn wrong(text: &str) -> CallError {

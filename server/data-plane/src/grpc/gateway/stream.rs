@@ -24,9 +24,9 @@ use tokio::{sync::mpsc, task::AbortHandle};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::{Status, Streaming};
 
-use super::{Checked, Gateway, later::Due, respond};
 use crate::{
     call::{ReplyTo, StreamAnswer, StreamExtras, StreamSink},
+    gateway::{Checked, Gateway, later::Due, respond},
     grpc::convert,
     quotas::StreamPermits,
     router::Router,

@@ -10,7 +10,7 @@ use crate::{
 
 /// When a call is to be made that is not to be made now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Due {
+pub(crate) struct Due {
     at: Millis,
     /// The delay that the caller asked for, in milliseconds; 0 if it named the time.
     delay_ms: u64,
@@ -43,7 +43,7 @@ pub(super) fn due_at(
 
 impl Gateway {
     /// Makes a call later. Returns the name of its schedule, and what the caller is told; accepted is accepted for good.
-    pub(super) async fn make_later(
+    pub(crate) async fn make_later(
         &self,
         checked: Checked,
         due: Due,

@@ -1,7 +1,6 @@
-//! `Publish` and `Subscribe` of `callboard.gateway.v1`, and `Broadcast` between nodes: how channels are spoken to and
-//! listened at.
+//! How channels are spoken to and listened at, from outside and by other nodes.
 
-use std::{pin::Pin, sync::Arc};
+use std::sync::Arc;
 
 use callboard_proto::{
     gateway::v1::{
@@ -10,28 +9,25 @@ use callboard_proto::{
     },
     peer::v1::{BroadcastRequest, BroadcastResponse},
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::door::Visitor;
 use callboard_types::{
     CallError, ErrorKind, Millis, Target, Tick, limits, settings::check_channel,
 };
-use futures::{Stream, StreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use tokio::sync::oneshot;
-use tonic::Status;
 
-use super::{convert, gateway::identity};
+use super::{Items, identity};
 use crate::{
     budget::Part,
     call::{Payload, sign},
     catalog::Catalog,
     channels::Said,
+    convert,
     fanout::{Done, FanOutQueue, Item, Job, Listener, Local, from_proto, to_proto},
     quotas::StreamPermits,
     router::Router,
     transcode,
 };
-
-/// What somebody hears who listens.
-pub type Hearing = Pin<Box<dyn Stream<Item = Result<SubscribeResponse, Status>> + Send>>;
 
 /// The channels of a node. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -59,7 +55,7 @@ impl Channels {
     ///
     /// # Errors
     /// What is wrong with the message, or why it was not said to everybody in time.
-    pub(super) async fn publish(
+    pub async fn publish(
         &self,
         visitor: &Visitor,
         request: PublishRequest,
@@ -76,7 +72,7 @@ impl Channels {
         let said = Arc::new(self.checked(visitor, request, wall)?);
         self.check_repetition(&said)?;
         let (done, end) = oneshot::channel();
-        let until = now.plus_millis(super::gateway::timeout_ms(timeout_ms));
+        let until = now.plus_millis(super::timeout_ms(timeout_ms));
         let job = Job { said: Arc::clone(&said), until, done: Done::Publisher(done) };
         self.queue.hand(job).map_err(|(_, error)| error)?;
         let end = end.await.map_err(|_| {
@@ -146,11 +142,11 @@ impl Channels {
     ///
     /// # Errors
     /// What is wrong with the request, or why nobody may listen here now.
-    pub(super) fn subscribe(
+    pub fn subscribe(
         &self,
         visitor: &Visitor,
         request: &SubscribeRequest,
-    ) -> Result<Hearing, CallError> {
+    ) -> Result<Items<SubscribeResponse>, CallError> {
         let system = convert::system_or_default(&request.system);
         let count = request.channels.len();
         if count == 0 || count > limits::SUBSCRIBE_CHANNELS_MAX {
@@ -185,7 +181,7 @@ impl Channels {
     ///
     /// # Errors
     /// What is wrong with the message.
-    pub(super) async fn take(
+    pub(crate) async fn take(
         &self,
         mut request: BroadcastRequest,
     ) -> Result<BroadcastResponse, CallError> {
@@ -202,14 +198,14 @@ impl Channels {
 async fn hear(
     hearing: Option<(Listener, StreamPermits)>,
     as_text: bool,
-) -> Option<(Result<SubscribeResponse, Status>, Option<(Listener, StreamPermits)>)> {
+) -> Option<(Result<SubscribeResponse, CallError>, Option<(Listener, StreamPermits)>)> {
     let (mut listener, permits) = hearing?;
     let item = match listener.next().await {
         Ok(Item::Missed(messages)) => subscribe_response::Item::Missed(Missed { messages }),
         Ok(Item::Message(said, token)) => {
             subscribe_response::Item::Message(said.to_listeners(token.to_string(), as_text))
         }
-        Err(error) => return Some((Err(to_status(&error)), None)),
+        Err(error) => return Some((Err(error), None)),
     };
     Some((Ok(SubscribeResponse { item: Some(item) }), Some((listener, permits))))
 }
