@@ -6,7 +6,8 @@ use std::{pin::Pin, sync::Arc};
 use callboard_proto::{
     gateway::v1::{
         GetStateRequest, GetStateResponse, InvokeRequest, InvokeResponse, InvokeStreamRequest,
-        InvokeStreamResponse, SpawnRequest, SpawnResponse, StreamCall, StreamReply,
+        InvokeStreamResponse, SpawnRequest, SpawnResponse, StreamActionRequest,
+        StreamActionResponse, StreamCall, StreamReply,
         gateway_service_server::{GatewayService, GatewayServiceServer},
         invoke_response, stream_reply,
     },
@@ -103,6 +104,15 @@ impl GatewayService for Edge {
         Err(Status::unimplemented("no channels here"))
     }
 
+    type StreamActionStream = BoxStream<StreamActionResponse>;
+
+    async fn stream_action(
+        &self,
+        _: Request<StreamActionRequest>,
+    ) -> Result<Response<Self::StreamActionStream>, Status> {
+        Err(Status::unimplemented("a router without actors has no streaming actions"))
+    }
+
     type InvokeStreamStream = BoxStream<InvokeStreamResponse>;
 
     async fn invoke(
@@ -182,5 +192,6 @@ fn response(
         revision: 0,
         durable: false,
         schedule: String::new(),
+        metadata: Default::default(),
     })
 }

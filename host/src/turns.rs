@@ -69,6 +69,7 @@ pub(crate) fn run(
             state: done.state,
             tags: None,
             workflow: done.workflow,
+            reply_metadata: Default::default(),
         });
     }
 }

@@ -6,6 +6,7 @@
 
 mod channels;
 pub(crate) mod later;
+mod streaming;
 
 use std::{
     collections::HashMap,
@@ -434,7 +435,7 @@ pub(crate) fn respond(
         request_id,
         revision: reply.revision.0,
         durable: reply.durable,
-        schedule: String::new(),
+        ..InvokeResponse::default()
     })
 }
 

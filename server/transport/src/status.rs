@@ -132,6 +132,7 @@ pub fn to_proto(error: &CallError) -> pb::CallError {
         metadata: facts(error).map(|(k, v)| (k.clone(), v.clone())).collect(),
         details: details.unwrap_or_default(),
         crashed: error.is_crash(),
+        reply_metadata: HashMap::new(),
     }
 }
 

@@ -12,8 +12,8 @@ use callboard_proto::{
     gateway::v1::{
         GetStateRequest, GetStateResponse, InvokeRequest, InvokeResponse, InvokeStreamRequest,
         InvokeStreamResponse, PublishRequest, PublishResponse, SpawnRequest, SpawnResponse,
-        StreamReply, SubscribeRequest, SubscribeResponse, gateway_service_server::GatewayService,
-        stream_reply,
+        StreamActionRequest, StreamActionResponse, StreamReply, SubscribeRequest,
+        SubscribeResponse, gateway_service_server::GatewayService, stream_reply,
     },
     types::v1::{CallError, Retry},
 };
@@ -102,6 +102,7 @@ impl IncomingCall {
             revision: 1,
             durable: true,
             schedule: String::new(),
+            metadata: Default::default(),
         }))
         .await;
     }
@@ -115,6 +116,7 @@ impl IncomingCall {
             revision: 1,
             durable: true,
             schedule: String::new(),
+            metadata: Default::default(),
         };
         self.respond(Ok(response)).await;
     }
@@ -267,6 +269,15 @@ impl GatewayService for FakeGateway {
         let event = Event::Subscription(Box::new(subscription));
         self.events.send(event).await.map_err(|_| over())?;
         Ok(Response::new(ReceiverStream::new(receive)))
+    }
+
+    type StreamActionStream = ReceiverStream<Result<StreamActionResponse, Status>>;
+
+    async fn stream_action(
+        &self,
+        _: Request<StreamActionRequest>,
+    ) -> Result<Response<Self::StreamActionStream>, Status> {
+        Err(Status::unimplemented("not part of the suite"))
     }
 
     type InvokeStreamStream =

@@ -366,6 +366,7 @@ pub fn turn(turn_id: u64, action: &str, argument: &Value) -> Turn {
         chain: Vec::new(),
         revision: turn_id,
         read_only: READ_ONLY.contains(&action),
+        window_bytes: 0,
     }
 }
 

@@ -158,8 +158,14 @@ impl ScriptedHost {
             ..PbError::default()
         };
         let outcome = Some(turn_result::Outcome::Error(error));
-        let result =
-            TurnResult { turn_id: turn.turn_id, outcome, state: None, tags: None, workflow: None };
+        let result = TurnResult {
+            turn_id: turn.turn_id,
+            outcome,
+            state: None,
+            tags: None,
+            workflow: None,
+            reply_metadata: Default::default(),
+        };
         self.send(vec![host_frame::Frame::Result(result)]).await;
     }
 
@@ -245,6 +251,7 @@ pub fn result(turn_id: u64, reply: &str, state: Option<&str>) -> host_frame::Fra
         state: state.map(json),
         tags: None,
         workflow: None,
+        reply_metadata: Default::default(),
     })
 }
 

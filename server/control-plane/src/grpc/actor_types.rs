@@ -148,6 +148,7 @@ pub fn encode_definition(definition: &TypeDefinition) -> ActorTypeDefinition {
         speculation_off: action.speculation_off,
         retry: None,
         turn_timeout_ms: 0,
+        streaming: false,
     });
     ActorTypeDefinition {
         name: definition.name.clone(),
@@ -174,6 +175,7 @@ pub fn encode_definition(definition: &TypeDefinition) -> ActorTypeDefinition {
         history_age_ms: definition.settings.history.age_ms,
         state_version: 0,
         outcomes_ms: if is_durable { definition.outcomes_ms().unsigned_abs() } else { 0 },
+        comments: Default::default(),
     }
 }
 

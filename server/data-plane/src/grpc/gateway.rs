@@ -6,15 +6,16 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use callboard_proto::gateway::v1::{
     GetStateRequest, GetStateResponse, InvokeRequest, InvokeResponse, InvokeStreamRequest,
-    PublishRequest, PublishResponse, SpawnRequest, SpawnResponse, SubscribeRequest,
-    SubscribeResponse, gateway_service_server::GatewayService,
+    PublishRequest, PublishResponse, SpawnRequest, SpawnResponse, StreamActionRequest,
+    StreamActionResponse, SubscribeRequest, SubscribeResponse,
+    gateway_service_server::GatewayService,
 };
 use callboard_transport::{door::Visitor, status::to_status};
 use callboard_types::CallError;
-use futures::{TryStreamExt as _, stream::BoxStream};
+use futures::{Stream, TryStreamExt as _, stream::BoxStream};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::gateway::{Gateway, Items, shorter};
+use crate::gateway::{Gateway, shorter};
 
 pub use stream::Replies;
 
@@ -41,6 +42,23 @@ impl GatewayService for Gateway {
         let id = self.sinks.fetch_add(1, Ordering::Relaxed);
         let visitor = Visitor::of(&request);
         Ok(Response::new(stream::open(self.clone(), id, visitor, request.into_inner())))
+    }
+
+    type StreamActionStream = Messages<StreamActionResponse>;
+
+    async fn stream_action(
+        &self,
+        request: Request<StreamActionRequest>,
+    ) -> Result<Response<Self::StreamActionStream>, Status> {
+        let (visitor, header) = (Visitor::of(&request), grpc_timeout(request.metadata()));
+        let mut call = request.into_inner().call.unwrap_or_default();
+        call.timeout_ms = shorter(call.timeout_ms, header);
+        let items = self.stream(&visitor, call).await;
+        answer(
+            items.map(|items| {
+                messages(items.map_ok(|item| StreamActionResponse { item: Some(item) }))
+            }),
+        )
     }
 
     async fn spawn(
@@ -84,7 +102,7 @@ fn answer<T>(result: Result<T, CallError>) -> Result<Response<T>, Status> {
     result.map(Response::new).map_err(|error| to_status(&error))
 }
 
-fn messages<T: 'static>(items: Items<T>) -> Messages<T> {
+fn messages<T>(items: impl Stream<Item = Result<T, CallError>> + Send + 'static) -> Messages<T> {
     Box::pin(items.map_err(|error| to_status(&error)))
 }
 

@@ -140,6 +140,7 @@ impl Worker {
                 .unwrap_or_default(),
             revision: turn.revision,
             read_only: turn.read_only,
+            window_bytes: 0,
         }
     }
 

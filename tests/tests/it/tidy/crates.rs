@@ -18,11 +18,22 @@ const QUARANTINED: [(&str, &[&str]); 7] = [
 ];
 
 /// The crates of ours that a crate may use outside its tests. Crates that assemble or test others are not listed.
-const MAY_USE: [(&str, &[&str]); 9] = [
+const MAY_USE: [(&str, &[&str]); 11] = [
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
     ("callboard-host", &["callboard-proto"]),
     ("callboard-transport", &["callboard-proto", "callboard-types"]),
+    ("callboard-schema", &["callboard-proto", "callboard-types"]),
+    (
+        "callboard-api",
+        &[
+            "callboard-data-plane",
+            "callboard-proto",
+            "callboard-schema",
+            "callboard-transport",
+            "callboard-types",
+        ],
+    ),
     ("callboard-statestore", &["callboard-types"]),
     ("callboard-migrations", &["callboard-types"]),
     (
@@ -32,7 +43,13 @@ const MAY_USE: [(&str, &[&str]); 9] = [
     ("callboard-control-plane", &["callboard-proto", "callboard-transport", "callboard-types"]),
     (
         "callboard-data-plane",
-        &["callboard-proto", "callboard-statestore", "callboard-transport", "callboard-types"],
+        &[
+            "callboard-proto",
+            "callboard-schema",
+            "callboard-statestore",
+            "callboard-transport",
+            "callboard-types",
+        ],
     ),
 ];
 

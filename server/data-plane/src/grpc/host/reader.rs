@@ -140,6 +140,7 @@ impl Reader {
                 Some(FromHost::StateMissing(_)) => {
                     return Err(protocol("no state token was sent, so none can be missing"));
                 }
+                Some(FromHost::Message(_)) => return Err(protocol("the turn has no window")),
                 Some(FromHost::Alive(alive)) => self.alive(&alive.turn_ids).await,
                 // A frame of a later minor version.
                 None => {}

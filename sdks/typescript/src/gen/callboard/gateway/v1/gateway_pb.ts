@@ -12,7 +12,7 @@ import { file_google_protobuf_struct } from "@bufbuild/protobuf/wkt";
 
 /** Describes the file callboard/gateway/v1/gateway.proto. */
 export const file_callboard_gateway_v1_gateway: GenFile = /*@__PURE__*/ fileDesc(
-  "CiJjYWxsYm9hcmQvZ2F0ZXdheS92MS9nYXRld2F5LnByb3RvEhRjYWxsYm9hcmQuZ2F0ZXdheS52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxocZ29vZ2xlL3Byb3RvYnVmL3N0cnVjdC5wcm90byLsAwoNSW52b2tlUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEi0KB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASJgoEanNvbhgEIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZUgAEhMKCWpzb25fdGV4dBgMIAEoCUgAEhIKCnJlcXVlc3RfaWQYBSABKAkSFQoNY3JlYXRlZF9hdF9tcxgGIAEoAxISCgp0aW1lb3V0X21zGAcgASgNEkMKCG1ldGFkYXRhGAggAygLMjEuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdC5NZXRhZGF0YUVudHJ5Ei4KBG1vZGUYCSABKA4yIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VNb2RlEhAKCGRlbGF5X21zGAogASgEEhEKCWR1ZV9hdF9tcxgLIAEoAxITCgZhZ2VfbXMYDSABKARIAYgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCgoIYXJndW1lbnRCCQoHX2FnZV9tcyLOAQoOSW52b2tlUmVzcG9uc2USLQoHcGF5bG9hZBgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABImCgRqc29uGAIgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlSAASEwoJanNvbl90ZXh0GAcgASgJSAASEgoKcmVxdWVzdF9pZBgDIAEoCRIQCghyZXZpc2lvbhgEIAEoBBIPCgdkdXJhYmxlGAUgASgIEhAKCHNjaGVkdWxlGAYgASgJQgcKBXJlcGx5IlcKE0ludm9rZVN0cmVhbVJlcXVlc3QSLwoFY2FsbHMYASADKAsyIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdHJlYW1DYWxsEg8KB2NhbmNlbHMYAiADKAQiUgoKU3RyZWFtQ2FsbBIRCglzdHJlYW1faWQYASABKAQSMQoEY2FsbBgCIAEoCzIjLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVJlcXVlc3QiSgoUSW52b2tlU3RyZWFtUmVzcG9uc2USMgoHcmVwbGllcxgBIAMoCzIhLmNhbGxib2FyZC5nYXRld2F5LnYxLlN0cmVhbVJlcGx5IpQBCgtTdHJlYW1SZXBseRIRCglzdHJlYW1faWQYASABKAQSOAoIcmVzcG9uc2UYAiABKAsyJC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXNwb25zZUgAEi0KBWVycm9yGAMgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9ySABCCQoHb3V0Y29tZSI6CgxTcGF3blJlcXVlc3QSKgoGYWN0b3JzGAEgAygLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZCJDCg1TcGF3blJlc3BvbnNlEjIKB3Jlc3VsdHMYASADKAsyIS5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TcGF3blJlc3VsdCJ3CgtTcGF3blJlc3VsdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSKwoFZXJyb3IYAiABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3ISEAoIcmV2aXNpb24YAyABKAQiYwoPR2V0U3RhdGVSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIPCgdhc19qc29uGAIgASgIEhQKDGFzX2pzb25fdGV4dBgDIAEoCCKFAgoQR2V0U3RhdGVSZXNwb25zZRIOCgZleGlzdHMYASABKAgSKQoFc3RhdGUYAiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEiQKBGpzb24YAyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSEAoIcmV2aXNpb24YBCABKAQSPgoEdGFncxgFIAMoCzIwLmNhbGxib2FyZC5nYXRld2F5LnYxLkdldFN0YXRlUmVzcG9uc2UuVGFnc0VudHJ5EhEKCWpzb25fdGV4dBgGIAEoCRorCglUYWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASL+AgoOUHVibGlzaFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg8KB2NoYW5uZWwYAiABKAkSLQoHcGF5bG9hZBgDIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABImCgRqc29uGAQgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlSAASEwoJanNvbl90ZXh0GAkgASgJSAASEgoKcmVxdWVzdF9pZBgFIAEoCRIVCg1jcmVhdGVkX2F0X21zGAYgASgDEkQKCG1ldGFkYXRhGAcgAygLMjIuY2FsbGJvYXJkLmdhdGV3YXkudjEuUHVibGlzaFJlcXVlc3QuTWV0YWRhdGFFbnRyeRISCgp0aW1lb3V0X21zGAggASgNEhMKBmFnZV9tcxgKIAEoBEgBiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIJCgdtZXNzYWdlQgkKB19hZ2VfbXMiNAoPUHVibGlzaFJlc3BvbnNlEhIKCnJlcXVlc3RfaWQYASABKAkSDQoFdHlwZXMYAiABKA0iYAoQU3Vic2NyaWJlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSEAoIY2hhbm5lbHMYAiADKAkSFAoMcmVzdW1lX3Rva2VuGAMgASgJEhQKDGFzX2pzb25fdGV4dBgEIAEoCCK8AQoRU3Vic2NyaWJlUmVzcG9uc2USNgoKc3Vic2NyaWJlZBgBIAEoCzIgLmNhbGxib2FyZC5nYXRld2F5LnYxLlN1YnNjcmliZWRIABI3CgdtZXNzYWdlGAIgASgLMiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuQ2hhbm5lbE1lc3NhZ2VIABIuCgZtaXNzZWQYAyABKAsyHC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5NaXNzZWRIAEIGCgRpdGVtIiIKClN1YnNjcmliZWQSFAoMcmVzdW1lX3Rva2VuGAEgASgJIvMCCg5DaGFubmVsTWVzc2FnZRIPCgdjaGFubmVsGAEgASgJEgoKAmlkGAIgASgJEi0KB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASJgoEanNvbhgEIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZUgAEhMKCWpzb25fdGV4dBgJIAEoCUgAEkQKCG1ldGFkYXRhGAUgAygLMjIuY2FsbGJvYXJkLmdhdGV3YXkudjEuQ2hhbm5lbE1lc3NhZ2UuTWV0YWRhdGFFbnRyeRIqCgZzb3VyY2UYBiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhcKD3B1Ymxpc2hlZF9hdF9tcxgHIAEoAxIUCgxyZXN1bWVfdG9rZW4YCCABKAkaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgYKBGJvZHkiGgoGTWlzc2VkEhAKCG1lc3NhZ2VzGAEgASgEKlYKCkludm9rZU1vZGUSGwoXSU5WT0tFX01PREVfVU5TUEVDSUZJRUQQABIUChBJTlZPS0VfTU9ERV9TWU5DEAESFQoRSU5WT0tFX01PREVfQVNZTkMQAjLZBAoOR2F0ZXdheVNlcnZpY2USWQoGSW52b2tlEiMuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdBokLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVJlc3BvbnNlIgSg5xgCEm8KDEludm9rZVN0cmVhbRIpLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVN0cmVhbVJlcXVlc3QaKi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VTdHJlYW1SZXNwb25zZSIEoOcYAigBMAESVgoFU3Bhd24SIi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TcGF3blJlcXVlc3QaIy5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TcGF3blJlc3BvbnNlIgSg5xgCEl8KCEdldFN0YXRlEiUuY2FsbGJvYXJkLmdhdGV3YXkudjEuR2V0U3RhdGVSZXF1ZXN0GiYuY2FsbGJvYXJkLmdhdGV3YXkudjEuR2V0U3RhdGVSZXNwb25zZSIEoOcYBBJcCgdQdWJsaXNoEiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuUHVibGlzaFJlcXVlc3QaJS5jYWxsYm9hcmQuZ2F0ZXdheS52MS5QdWJsaXNoUmVzcG9uc2UiBKDnGAISZAoJU3Vic2NyaWJlEiYuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3Vic2NyaWJlUmVxdWVzdBonLmNhbGxib2FyZC5nYXRld2F5LnYxLlN1YnNjcmliZVJlc3BvbnNlIgSg5xgCMAFCGwoXaW8uY2FsbGJvYXJkLmdhdGV3YXkudjFQAWIGcHJvdG8z",
+  "CiJjYWxsYm9hcmQvZ2F0ZXdheS92MS9nYXRld2F5LnByb3RvEhRjYWxsYm9hcmQuZ2F0ZXdheS52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxocZ29vZ2xlL3Byb3RvYnVmL3N0cnVjdC5wcm90byLsAwoNSW52b2tlUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEi0KB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASJgoEanNvbhgEIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZUgAEhMKCWpzb25fdGV4dBgMIAEoCUgAEhIKCnJlcXVlc3RfaWQYBSABKAkSFQoNY3JlYXRlZF9hdF9tcxgGIAEoAxISCgp0aW1lb3V0X21zGAcgASgNEkMKCG1ldGFkYXRhGAggAygLMjEuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdC5NZXRhZGF0YUVudHJ5Ei4KBG1vZGUYCSABKA4yIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VNb2RlEhAKCGRlbGF5X21zGAogASgEEhEKCWR1ZV9hdF9tcxgLIAEoAxITCgZhZ2VfbXMYDSABKARIAYgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCgoIYXJndW1lbnRCCQoHX2FnZV9tcyLFAgoOSW52b2tlUmVzcG9uc2USLQoHcGF5bG9hZBgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABImCgRqc29uGAIgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlSAASEwoJanNvbl90ZXh0GAcgASgJSAASEgoKcmVxdWVzdF9pZBgDIAEoCRIQCghyZXZpc2lvbhgEIAEoBBIPCgdkdXJhYmxlGAUgASgIEhAKCHNjaGVkdWxlGAYgASgJEkQKCG1ldGFkYXRhGAggAygLMjIuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVzcG9uc2UuTWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCBwoFcmVwbHkiSAoTU3RyZWFtQWN0aW9uUmVxdWVzdBIxCgRjYWxsGAEgASgLMiMuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdCKMAQoUU3RyZWFtQWN0aW9uUmVzcG9uc2USNwoHbWVzc2FnZRgBIAEoCzIkLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVJlc3BvbnNlSAASMwoDZW5kGAIgASgLMiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVzcG9uc2VIAEIGCgRpdGVtIlcKE0ludm9rZVN0cmVhbVJlcXVlc3QSLwoFY2FsbHMYASADKAsyIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdHJlYW1DYWxsEg8KB2NhbmNlbHMYAiADKAQiUgoKU3RyZWFtQ2FsbBIRCglzdHJlYW1faWQYASABKAQSMQoEY2FsbBgCIAEoCzIjLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVJlcXVlc3QiSgoUSW52b2tlU3RyZWFtUmVzcG9uc2USMgoHcmVwbGllcxgBIAMoCzIhLmNhbGxib2FyZC5nYXRld2F5LnYxLlN0cmVhbVJlcGx5IpQBCgtTdHJlYW1SZXBseRIRCglzdHJlYW1faWQYASABKAQSOAoIcmVzcG9uc2UYAiABKAsyJC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXNwb25zZUgAEi0KBWVycm9yGAMgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9ySABCCQoHb3V0Y29tZSI6CgxTcGF3blJlcXVlc3QSKgoGYWN0b3JzGAEgAygLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZCJDCg1TcGF3blJlc3BvbnNlEjIKB3Jlc3VsdHMYASADKAsyIS5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TcGF3blJlc3VsdCJ3CgtTcGF3blJlc3VsdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSKwoFZXJyb3IYAiABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3ISEAoIcmV2aXNpb24YAyABKAQiYwoPR2V0U3RhdGVSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIPCgdhc19qc29uGAIgASgIEhQKDGFzX2pzb25fdGV4dBgDIAEoCCKFAgoQR2V0U3RhdGVSZXNwb25zZRIOCgZleGlzdHMYASABKAgSKQoFc3RhdGUYAiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEiQKBGpzb24YAyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSEAoIcmV2aXNpb24YBCABKAQSPgoEdGFncxgFIAMoCzIwLmNhbGxib2FyZC5nYXRld2F5LnYxLkdldFN0YXRlUmVzcG9uc2UuVGFnc0VudHJ5EhEKCWpzb25fdGV4dBgGIAEoCRorCglUYWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASL+AgoOUHVibGlzaFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg8KB2NoYW5uZWwYAiABKAkSLQoHcGF5bG9hZBgDIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABImCgRqc29uGAQgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlSAASEwoJanNvbl90ZXh0GAkgASgJSAASEgoKcmVxdWVzdF9pZBgFIAEoCRIVCg1jcmVhdGVkX2F0X21zGAYgASgDEkQKCG1ldGFkYXRhGAcgAygLMjIuY2FsbGJvYXJkLmdhdGV3YXkudjEuUHVibGlzaFJlcXVlc3QuTWV0YWRhdGFFbnRyeRISCgp0aW1lb3V0X21zGAggASgNEhMKBmFnZV9tcxgKIAEoBEgBiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIJCgdtZXNzYWdlQgkKB19hZ2VfbXMiNAoPUHVibGlzaFJlc3BvbnNlEhIKCnJlcXVlc3RfaWQYASABKAkSDQoFdHlwZXMYAiABKA0iYAoQU3Vic2NyaWJlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSEAoIY2hhbm5lbHMYAiADKAkSFAoMcmVzdW1lX3Rva2VuGAMgASgJEhQKDGFzX2pzb25fdGV4dBgEIAEoCCK8AQoRU3Vic2NyaWJlUmVzcG9uc2USNgoKc3Vic2NyaWJlZBgBIAEoCzIgLmNhbGxib2FyZC5nYXRld2F5LnYxLlN1YnNjcmliZWRIABI3CgdtZXNzYWdlGAIgASgLMiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuQ2hhbm5lbE1lc3NhZ2VIABIuCgZtaXNzZWQYAyABKAsyHC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5NaXNzZWRIAEIGCgRpdGVtIiIKClN1YnNjcmliZWQSFAoMcmVzdW1lX3Rva2VuGAEgASgJIvMCCg5DaGFubmVsTWVzc2FnZRIPCgdjaGFubmVsGAEgASgJEgoKAmlkGAIgASgJEi0KB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASJgoEanNvbhgEIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZUgAEhMKCWpzb25fdGV4dBgJIAEoCUgAEkQKCG1ldGFkYXRhGAUgAygLMjIuY2FsbGJvYXJkLmdhdGV3YXkudjEuQ2hhbm5lbE1lc3NhZ2UuTWV0YWRhdGFFbnRyeRIqCgZzb3VyY2UYBiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhcKD3B1Ymxpc2hlZF9hdF9tcxgHIAEoAxIUCgxyZXN1bWVfdG9rZW4YCCABKAkaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgYKBGJvZHkiGgoGTWlzc2VkEhAKCG1lc3NhZ2VzGAEgASgEKlYKCkludm9rZU1vZGUSGwoXSU5WT0tFX01PREVfVU5TUEVDSUZJRUQQABIUChBJTlZPS0VfTU9ERV9TWU5DEAESFQoRSU5WT0tFX01PREVfQVNZTkMQAjLIBQoOR2F0ZXdheVNlcnZpY2USWQoGSW52b2tlEiMuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdBokLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVJlc3BvbnNlIgSg5xgCEm8KDEludm9rZVN0cmVhbRIpLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVN0cmVhbVJlcXVlc3QaKi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VTdHJlYW1SZXNwb25zZSIEoOcYAigBMAESbQoMU3RyZWFtQWN0aW9uEikuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3RyZWFtQWN0aW9uUmVxdWVzdBoqLmNhbGxib2FyZC5nYXRld2F5LnYxLlN0cmVhbUFjdGlvblJlc3BvbnNlIgSg5xgCMAESVgoFU3Bhd24SIi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TcGF3blJlcXVlc3QaIy5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TcGF3blJlc3BvbnNlIgSg5xgCEl8KCEdldFN0YXRlEiUuY2FsbGJvYXJkLmdhdGV3YXkudjEuR2V0U3RhdGVSZXF1ZXN0GiYuY2FsbGJvYXJkLmdhdGV3YXkudjEuR2V0U3RhdGVSZXNwb25zZSIEoOcYBBJcCgdQdWJsaXNoEiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuUHVibGlzaFJlcXVlc3QaJS5jYWxsYm9hcmQuZ2F0ZXdheS52MS5QdWJsaXNoUmVzcG9uc2UiBKDnGAISZAoJU3Vic2NyaWJlEiYuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3Vic2NyaWJlUmVxdWVzdBonLmNhbGxib2FyZC5nYXRld2F5LnYxLlN1YnNjcmliZVJlc3BvbnNlIgSg5xgCMAFCGwoXaW8uY2FsbGJvYXJkLmdhdGV3YXkudjFQAWIGcHJvdG8z",
   [file_callboard_options_v1_permission, file_callboard_type_v1_type, file_google_protobuf_struct],
 );
 
@@ -129,11 +129,45 @@ export type InvokeResponse = Message<"callboard.gateway.v1.InvokeResponse"> & {
 
   /** The one-shot schedule that will make the call, if it is to be made later. */
   schedule: string;
+
+  /** What the action attached for its caller; see callboard.host.v1.TurnResult.reply_metadata. */
+  metadata: { [key: string]: string };
 };
 
 /** Describes the message callboard.gateway.v1.InvokeResponse. Use `create(InvokeResponseSchema)` to make one. */
 export const InvokeResponseSchema: GenMessage<InvokeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 1);
+
+/** One call of a streaming action. */
+export type StreamActionRequest = Message<"callboard.gateway.v1.StreamActionRequest"> & {
+  /** The call; neither asynchronous nor for later. */
+  call?: InvokeRequest | undefined;
+};
+
+/** Describes the message callboard.gateway.v1.StreamActionRequest. Use `create(StreamActionRequestSchema)` to make one. */
+export const StreamActionRequestSchema: GenMessage<StreamActionRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_gateway_v1_gateway, 2);
+
+/** Something of a streaming action. */
+export type StreamActionResponse = Message<"callboard.gateway.v1.StreamActionResponse"> & {
+  /** One of these. */
+  item:
+    | {
+      /** A message, in `reply`. The first one has the request id too, and the metadata that was attached before it. */
+      value: InvokeResponse;
+      case: "message";
+    }
+    | {
+      /** The turn has committed: all but `reply`, with the metadata that no message had. The last item. */
+      value: InvokeResponse;
+      case: "end";
+    }
+    | { case: undefined; value?: undefined };
+};
+
+/** Describes the message callboard.gateway.v1.StreamActionResponse. Use `create(StreamActionResponseSchema)` to make one. */
+export const StreamActionResponseSchema: GenMessage<StreamActionResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_gateway_v1_gateway, 3);
 
 /** A batch of calls and cancellations. */
 export type InvokeStreamRequest = Message<"callboard.gateway.v1.InvokeStreamRequest"> & {
@@ -146,7 +180,7 @@ export type InvokeStreamRequest = Message<"callboard.gateway.v1.InvokeStreamRequ
 
 /** Describes the message callboard.gateway.v1.InvokeStreamRequest. Use `create(InvokeStreamRequestSchema)` to make one. */
 export const InvokeStreamRequestSchema: GenMessage<InvokeStreamRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 2);
+  messageDesc(file_callboard_gateway_v1_gateway, 4);
 
 /** A call on a stream. */
 export type StreamCall = Message<"callboard.gateway.v1.StreamCall"> & {
@@ -159,7 +193,7 @@ export type StreamCall = Message<"callboard.gateway.v1.StreamCall"> & {
 
 /** Describes the message callboard.gateway.v1.StreamCall. Use `create(StreamCallSchema)` to make one. */
 export const StreamCallSchema: GenMessage<StreamCall> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 3);
+  messageDesc(file_callboard_gateway_v1_gateway, 5);
 
 /** A batch of replies. */
 export type InvokeStreamResponse = Message<"callboard.gateway.v1.InvokeStreamResponse"> & {
@@ -169,7 +203,7 @@ export type InvokeStreamResponse = Message<"callboard.gateway.v1.InvokeStreamRes
 
 /** Describes the message callboard.gateway.v1.InvokeStreamResponse. Use `create(InvokeStreamResponseSchema)` to make one. */
 export const InvokeStreamResponseSchema: GenMessage<InvokeStreamResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 4);
+  messageDesc(file_callboard_gateway_v1_gateway, 6);
 
 /** The end of one call on a stream. */
 export type StreamReply = Message<"callboard.gateway.v1.StreamReply"> & {
@@ -193,7 +227,7 @@ export type StreamReply = Message<"callboard.gateway.v1.StreamReply"> & {
 
 /** Describes the message callboard.gateway.v1.StreamReply. Use `create(StreamReplySchema)` to make one. */
 export const StreamReplySchema: GenMessage<StreamReply> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 5);
+  messageDesc(file_callboard_gateway_v1_gateway, 7);
 
 /** Which actors to activate. */
 export type SpawnRequest = Message<"callboard.gateway.v1.SpawnRequest"> & {
@@ -203,7 +237,7 @@ export type SpawnRequest = Message<"callboard.gateway.v1.SpawnRequest"> & {
 
 /** Describes the message callboard.gateway.v1.SpawnRequest. Use `create(SpawnRequestSchema)` to make one. */
 export const SpawnRequestSchema: GenMessage<SpawnRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 6);
+  messageDesc(file_callboard_gateway_v1_gateway, 8);
 
 /** What came of it. */
 export type SpawnResponse = Message<"callboard.gateway.v1.SpawnResponse"> & {
@@ -213,7 +247,7 @@ export type SpawnResponse = Message<"callboard.gateway.v1.SpawnResponse"> & {
 
 /** Describes the message callboard.gateway.v1.SpawnResponse. Use `create(SpawnResponseSchema)` to make one. */
 export const SpawnResponseSchema: GenMessage<SpawnResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 7);
+  messageDesc(file_callboard_gateway_v1_gateway, 9);
 
 /** What came of activating one actor. */
 export type SpawnResult = Message<"callboard.gateway.v1.SpawnResult"> & {
@@ -229,7 +263,7 @@ export type SpawnResult = Message<"callboard.gateway.v1.SpawnResult"> & {
 
 /** Describes the message callboard.gateway.v1.SpawnResult. Use `create(SpawnResultSchema)` to make one. */
 export const SpawnResultSchema: GenMessage<SpawnResult> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 8);
+  messageDesc(file_callboard_gateway_v1_gateway, 10);
 
 /** Whose state to read. */
 export type GetStateRequest = Message<"callboard.gateway.v1.GetStateRequest"> & {
@@ -245,7 +279,7 @@ export type GetStateRequest = Message<"callboard.gateway.v1.GetStateRequest"> & 
 
 /** Describes the message callboard.gateway.v1.GetStateRequest. Use `create(GetStateRequestSchema)` to make one. */
 export const GetStateRequestSchema: GenMessage<GetStateRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 9);
+  messageDesc(file_callboard_gateway_v1_gateway, 11);
 
 /** The state of an actor. */
 export type GetStateResponse = Message<"callboard.gateway.v1.GetStateResponse"> & {
@@ -270,7 +304,7 @@ export type GetStateResponse = Message<"callboard.gateway.v1.GetStateResponse"> 
 
 /** Describes the message callboard.gateway.v1.GetStateResponse. Use `create(GetStateResponseSchema)` to make one. */
 export const GetStateResponseSchema: GenMessage<GetStateResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 10);
+  messageDesc(file_callboard_gateway_v1_gateway, 12);
 
 /** Something to say on a channel. */
 export type PublishRequest = Message<"callboard.gateway.v1.PublishRequest"> & {
@@ -317,7 +351,7 @@ export type PublishRequest = Message<"callboard.gateway.v1.PublishRequest"> & {
 
 /** Describes the message callboard.gateway.v1.PublishRequest. Use `create(PublishRequestSchema)` to make one. */
 export const PublishRequestSchema: GenMessage<PublishRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 11);
+  messageDesc(file_callboard_gateway_v1_gateway, 13);
 
 /** It was said. */
 export type PublishResponse = Message<"callboard.gateway.v1.PublishResponse"> & {
@@ -330,7 +364,7 @@ export type PublishResponse = Message<"callboard.gateway.v1.PublishResponse"> & 
 
 /** Describes the message callboard.gateway.v1.PublishResponse. Use `create(PublishResponseSchema)` to make one. */
 export const PublishResponseSchema: GenMessage<PublishResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 12);
+  messageDesc(file_callboard_gateway_v1_gateway, 14);
 
 /** What to hear. */
 export type SubscribeRequest = Message<"callboard.gateway.v1.SubscribeRequest"> & {
@@ -349,7 +383,7 @@ export type SubscribeRequest = Message<"callboard.gateway.v1.SubscribeRequest"> 
 
 /** Describes the message callboard.gateway.v1.SubscribeRequest. Use `create(SubscribeRequestSchema)` to make one. */
 export const SubscribeRequestSchema: GenMessage<SubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 13);
+  messageDesc(file_callboard_gateway_v1_gateway, 15);
 
 /** Something of a subscription. */
 export type SubscribeResponse = Message<"callboard.gateway.v1.SubscribeResponse"> & {
@@ -375,7 +409,7 @@ export type SubscribeResponse = Message<"callboard.gateway.v1.SubscribeResponse"
 
 /** Describes the message callboard.gateway.v1.SubscribeResponse. Use `create(SubscribeResponseSchema)` to make one. */
 export const SubscribeResponseSchema: GenMessage<SubscribeResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 14);
+  messageDesc(file_callboard_gateway_v1_gateway, 16);
 
 /** A subscription holds. */
 export type Subscribed = Message<"callboard.gateway.v1.Subscribed"> & {
@@ -385,7 +419,7 @@ export type Subscribed = Message<"callboard.gateway.v1.Subscribed"> & {
 
 /** Describes the message callboard.gateway.v1.Subscribed. Use `create(SubscribedSchema)` to make one. */
 export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 15);
+  messageDesc(file_callboard_gateway_v1_gateway, 17);
 
 /** What was said on a channel. */
 export type ChannelMessage = Message<"callboard.gateway.v1.ChannelMessage"> & {
@@ -429,7 +463,7 @@ export type ChannelMessage = Message<"callboard.gateway.v1.ChannelMessage"> & {
 
 /** Describes the message callboard.gateway.v1.ChannelMessage. Use `create(ChannelMessageSchema)` to make one. */
 export const ChannelMessageSchema: GenMessage<ChannelMessage> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 16);
+  messageDesc(file_callboard_gateway_v1_gateway, 18);
 
 /** Messages were lost to this subscriber, because it was too slow or came back too late. */
 export type Missed = Message<"callboard.gateway.v1.Missed"> & {
@@ -439,7 +473,7 @@ export type Missed = Message<"callboard.gateway.v1.Missed"> & {
 
 /** Describes the message callboard.gateway.v1.Missed. Use `create(MissedSchema)` to make one. */
 export const MissedSchema: GenMessage<Missed> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 17);
+  messageDesc(file_callboard_gateway_v1_gateway, 19);
 
 /** Whether the caller waits for the action to end. */
 export const InvokeMode = {
@@ -480,6 +514,15 @@ export const GatewayService: GenService<{
     methodKind: "bidi_streaming";
     input: typeof InvokeStreamRequestSchema;
     output: typeof InvokeStreamResponseSchema;
+  };
+  /**
+   * Runs a streaming action and answers with its messages. They leave before the turn commits, which it has once the
+   * stream ends well. Of any other action, the reply is the only message.
+   */
+  streamAction: {
+    methodKind: "server_streaming";
+    input: typeof StreamActionRequestSchema;
+    output: typeof StreamActionResponseSchema;
   };
   /** Activates actors without calling an action. */
   spawn: {

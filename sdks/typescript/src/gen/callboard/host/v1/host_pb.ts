@@ -10,7 +10,7 @@ import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2
 
 /** Describes the file callboard/host/v1/host.proto. */
 export const file_callboard_host_v1_host: GenFile = /*@__PURE__*/ fileDesc(
-  "ChxjYWxsYm9hcmQvaG9zdC92MS9ob3N0LnByb3RvEhFjYWxsYm9hcmQuaG9zdC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byI+Cg5Db25uZWN0UmVxdWVzdBIsCgZmcmFtZXMYASADKAsyHC5jYWxsYm9hcmQuaG9zdC52MS5Ib3N0RnJhbWUiPwoPQ29ubmVjdFJlc3BvbnNlEiwKBmZyYW1lcxgBIAMoCzIcLmNhbGxib2FyZC5ob3N0LnYxLk5vZGVGcmFtZSK5AwoJSG9zdEZyYW1lEikKBWhlbGxvGAEgASgLMhguY2FsbGJvYXJkLmhvc3QudjEuSGVsbG9IABIvCghyZWdpc3RlchgCIAEoCzIbLmNhbGxib2FyZC5ob3N0LnYxLlJlZ2lzdGVySAASLwoGcmVzdWx0GAMgASgLMh0uY2FsbGJvYXJkLmhvc3QudjEuVHVyblJlc3VsdEgAEisKBGNhbGwYBCABKAsyGy5jYWxsYm9hcmQuaG9zdC52MS5UdXJuQ2FsbEgAEisKBmNyZWRpdBgFIAEoCzIZLmNhbGxib2FyZC5ob3N0LnYxLkNyZWRpdEgAEikKBWRyYWluGAYgASgLMhguY2FsbGJvYXJkLmhvc3QudjEuRHJhaW5IABInCgRwb25nGAcgASgLMhcuY2FsbGJvYXJkLmhvc3QudjEuUG9uZ0gAEjgKDXN0YXRlX21pc3NpbmcYCCABKAsyHy5jYWxsYm9hcmQuaG9zdC52MS5TdGF0ZU1pc3NpbmdIABIuCgVhbGl2ZRgJIAEoCzIdLmNhbGxib2FyZC5ob3N0LnYxLlR1cm5zQWxpdmVIAEIHCgVmcmFtZSL/AwoJTm9kZUZyYW1lEi0KB3dlbGNvbWUYASABKAsyGi5jYWxsYm9hcmQuaG9zdC52MS5XZWxjb21lSAASMwoKcmVnaXN0ZXJlZBgCIAEoCzIdLmNhbGxib2FyZC5ob3N0LnYxLlJlZ2lzdGVyZWRIABIpCgNydW4YAyABKAsyGi5jYWxsYm9hcmQuaG9zdC52MS5UdXJuUnVuSAASLwoGY2FuY2VsGAQgASgLMh0uY2FsbGJvYXJkLmhvc3QudjEuQ2FuY2VsVHVybkgAEjgKC2NhbGxfcmVzdWx0GAUgASgLMiEuY2FsbGJvYXJkLmhvc3QudjEuVHVybkNhbGxSZXN1bHRIABI1CgtkZWFjdGl2YXRlZBgGIAEoCzIeLmNhbGxib2FyZC5ob3N0LnYxLkRlYWN0aXZhdGVkSAASJwoEcGluZxgHIAEoCzIXLmNhbGxib2FyZC5ob3N0LnYxLlBpbmdIABItCgdkcmFpbmVkGAggASgLMhouY2FsbGJvYXJkLmhvc3QudjEuRHJhaW5lZEgAEi8KCGRyYWluaW5nGAkgASgLMhsuY2FsbGJvYXJkLmhvc3QudjEuRHJhaW5pbmdIABIvCgh0b3BvbG9neRgKIAEoCzIbLmNhbGxib2FyZC5ob3N0LnYxLlRvcG9sb2d5SABCBwoFZnJhbWUilQIKBUhlbGxvEhYKDnByb3RvY29sX21ham9yGAEgASgNEhYKDnByb3RvY29sX21pbm9yGAIgASgNEhAKCHNka19uYW1lGAMgASgJEhMKC3Nka192ZXJzaW9uGAQgASgJEg8KB3J1bnRpbWUYBSABKAkSEwoLaW5zdGFuY2VfaWQYBiABKAkSNAoGbGFiZWxzGAcgAygLMiQuY2FsbGJvYXJkLmhvc3QudjEuSGVsbG8uTGFiZWxzRW50cnkSDwoHY3JlZGl0cxgIIAEoDRIZChFzdGF0ZV9jYWNoZV9ieXRlcxgJIAEoBBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBItABCgdXZWxjb21lEhIKCnNlc3Npb25faWQYASABKAQSDwoHbm9kZV9pZBgCIAEoBBIWCg5wcm90b2NvbF9tYWpvchgDIAEoDRIWCg5wcm90b2NvbF9taW5vchgEIAEoDRIWCg5zZXJ2ZXJfdmVyc2lvbhgFIAEoCRItCgVub2RlcxgGIAMoCzIeLmNhbGxib2FyZC50eXBlLnYxLk5vZGVBZGRyZXNzEikKBmxpbWl0cxgHIAEoCzIZLmNhbGxib2FyZC5ob3N0LnYxLkxpbWl0cyJuCgZMaW1pdHMSGQoRbWVzc2FnZV9ieXRlc19tYXgYASABKA0SGQoRcGF5bG9hZF9ieXRlc19tYXgYAiABKA0SFwoPc3RhdGVfYnl0ZXNfbWF4GAMgASgNEhUKDXJ1bl90dXJuc19tYXgYBCABKA0ifgoIUmVnaXN0ZXISEwoLcmVnaXN0ZXJfaWQYASABKAQSDgoGc3lzdGVtGAIgASgJEjUKBXR5cGVzGAMgAygLMiYuY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JUeXBlRGVmaW5pdGlvbhIWCg5kZXNjcmlwdG9yX3NldBgEIAEoDCJkCgpSZWdpc3RlcmVkEhMKC3JlZ2lzdGVyX2lkGAEgASgEEisKBWVycm9yGAIgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yEhQKDHZpZXdfdmVyc2lvbhgDIAEoBCIsCgpTdGF0ZVRva2VuEg0KBWVwb2NoGAEgASgEEg8KB3R1cm5faWQYAiABKAQi1AIKB1R1cm5SdW4SKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhUKDWFjdGl2YXRpb25faWQYAiABKAQSDQoFZXBvY2gYAyABKAQSMAoKc3RhdGVfZnVsbBgEIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABI0CgtzdGF0ZV90b2tlbhgFIAEoCzIdLmNhbGxib2FyZC5ob3N0LnYxLlN0YXRlVG9rZW5IABIyCgR0YWdzGAYgAygLMiQuY2FsbGJvYXJkLmhvc3QudjEuVHVyblJ1bi5UYWdzRW50cnkSJgoFdHVybnMYByADKAsyFy5jYWxsYm9hcmQuaG9zdC52MS5UdXJuGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgcKBXN0YXRlIooDCgRUdXJuEg8KB3R1cm5faWQYASABKAQSDgoGYWN0aW9uGAIgASgJEisKB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEhIKCnJlcXVlc3RfaWQYBCABKAkSFQoNY3JlYXRlZF9hdF9tcxgFIAEoAxIPCgdhdHRlbXB0GAYgASgNEhIKCnRpbWVvdXRfbXMYByABKA0SKgoGY2FsbGVyGAggASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBI3CghtZXRhZGF0YRgJIAMoCzIlLmNhbGxib2FyZC5ob3N0LnYxLlR1cm4uTWV0YWRhdGFFbnRyeRIpCgVjaGFpbhgKIAMoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSEAoIcmV2aXNpb24YCyABKAQSEQoJcmVhZF9vbmx5GAwgASgIGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK4AgoKVHVyblJlc3VsdBIPCgd0dXJuX2lkGAEgASgEEisKBXJlcGx5GAIgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEi0KBWVycm9yGAMgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9ySAASMQoJY2FuY2VsbGVkGAQgASgLMhwuY2FsbGJvYXJkLmhvc3QudjEuQ2FuY2VsbGVkSAASKQoFc3RhdGUYBSABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEiUKBHRhZ3MYBiABKAsyFy5jYWxsYm9hcmQuaG9zdC52MS5UYWdzEi0KCHdvcmtmbG93GAcgASgLMhsuY2FsbGJvYXJkLmhvc3QudjEuV29ya2Zsb3dCCQoHb3V0Y29tZSKFAgoIV29ya2Zsb3cSKgoHZWZmZWN0cxgBIAMoCzIZLmNhbGxib2FyZC5ob3N0LnYxLkVmZmVjdBIwCgpicm9hZGNhc3RzGAIgAygLMhwuY2FsbGJvYXJkLmhvc3QudjEuQnJvYWRjYXN0EisKBHBpcGUYAyABKAsyGy5jYWxsYm9hcmQuaG9zdC52MS5OZXh0Q2FsbEgAEi4KB2ZvcndhcmQYBCABKAsyGy5jYWxsYm9hcmQuaG9zdC52MS5OZXh0Q2FsbEgAEhIKCmNoZWNrcG9pbnQYBSABKAgSEgoKZGVhY3RpdmF0ZRgGIAEoCBIOCgZkZWxldGUYByABKAhCBgoEbmV4dCKCAgoGRWZmZWN0EioKBnRhcmdldBgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEisKB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEhAKCGRlbGF5X21zGAQgASgEEhEKCWR1ZV9hdF9tcxgFIAEoAxI5CghtZXRhZGF0YRgGIAMoCzInLmNhbGxib2FyZC5ob3N0LnYxLkVmZmVjdC5NZXRhZGF0YUVudHJ5Gi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK4AQoJQnJvYWRjYXN0Eg8KB2NoYW5uZWwYASABKAkSKwoHcGF5bG9hZBgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSPAoIbWV0YWRhdGEYAyADKAsyKi5jYWxsYm9hcmQuaG9zdC52MS5Ccm9hZGNhc3QuTWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiRgoITmV4dENhbGwSKgoGdGFyZ2V0GAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIOCgZhY3Rpb24YAiABKAkiagoEVGFncxIzCgZ2YWx1ZXMYASADKAsyIy5jYWxsYm9hcmQuaG9zdC52MS5UYWdzLlZhbHVlc0VudHJ5Gi0KC1ZhbHVlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiCwoJQ2FuY2VsbGVkIq4CCghUdXJuQ2FsbBIPCgd0dXJuX2lkGAEgASgEEhIKCmNhbGxfaW5kZXgYAiABKA0SKgoGdGFyZ2V0GAMgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIOCgZhY3Rpb24YBCABKAkSKwoHcGF5bG9hZBgFIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSEgoKdGltZW91dF9tcxgGIAEoDRI7CghtZXRhZGF0YRgHIAMoCzIpLmNhbGxib2FyZC5ob3N0LnYxLlR1cm5DYWxsLk1ldGFkYXRhRW50cnkSEgoKcmVxdWVzdF9pZBgIIAEoCRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEinAEKDlR1cm5DYWxsUmVzdWx0Eg8KB3R1cm5faWQYASABKAQSEgoKY2FsbF9pbmRleBgCIAEoDRIrCgVyZXBseRgDIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABItCgVlcnJvchgEIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvckgAQgkKB291dGNvbWUiFwoGQ3JlZGl0Eg0KBXR1cm5zGAEgASgNIhoKBURyYWluEhEKCXBlcm1hbmVudBgBIAEoCCIJCgdEcmFpbmVkIhwKCERyYWluaW5nEhAKCGdyYWNlX21zGAEgASgNIhUKBFBpbmcSDQoFbm9uY2UYASABKAQiFQoEUG9uZxINCgVub25jZRgBIAEoBCIdCgpDYW5jZWxUdXJuEg8KB3R1cm5faWQYASABKAQiTwoLRGVhY3RpdmF0ZWQSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhUKDWFjdGl2YXRpb25faWQYAiABKAQiHgoKVHVybnNBbGl2ZRIQCgh0dXJuX2lkcxgBIAMoBCIfCgxTdGF0ZU1pc3NpbmcSDwoHdHVybl9pZBgBIAEoBCJPCghUb3BvbG9neRItCgVub2RlcxgBIAMoCzIeLmNhbGxib2FyZC50eXBlLnYxLk5vZGVBZGRyZXNzEhQKDHZpZXdfdmVyc2lvbhgCIAEoBDJpCgtIb3N0U2VydmljZRJaCgdDb25uZWN0EiEuY2FsbGJvYXJkLmhvc3QudjEuQ29ubmVjdFJlcXVlc3QaIi5jYWxsYm9hcmQuaG9zdC52MS5Db25uZWN0UmVzcG9uc2UiBKDnGAMoATABQhgKFGlvLmNhbGxib2FyZC5ob3N0LnYxUAFiBnByb3RvMw",
+  "ChxjYWxsYm9hcmQvaG9zdC92MS9ob3N0LnByb3RvEhFjYWxsYm9hcmQuaG9zdC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byI+Cg5Db25uZWN0UmVxdWVzdBIsCgZmcmFtZXMYASADKAsyHC5jYWxsYm9hcmQuaG9zdC52MS5Ib3N0RnJhbWUiPwoPQ29ubmVjdFJlc3BvbnNlEiwKBmZyYW1lcxgBIAMoCzIcLmNhbGxib2FyZC5ob3N0LnYxLk5vZGVGcmFtZSLsAwoJSG9zdEZyYW1lEikKBWhlbGxvGAEgASgLMhguY2FsbGJvYXJkLmhvc3QudjEuSGVsbG9IABIvCghyZWdpc3RlchgCIAEoCzIbLmNhbGxib2FyZC5ob3N0LnYxLlJlZ2lzdGVySAASLwoGcmVzdWx0GAMgASgLMh0uY2FsbGJvYXJkLmhvc3QudjEuVHVyblJlc3VsdEgAEisKBGNhbGwYBCABKAsyGy5jYWxsYm9hcmQuaG9zdC52MS5UdXJuQ2FsbEgAEisKBmNyZWRpdBgFIAEoCzIZLmNhbGxib2FyZC5ob3N0LnYxLkNyZWRpdEgAEikKBWRyYWluGAYgASgLMhguY2FsbGJvYXJkLmhvc3QudjEuRHJhaW5IABInCgRwb25nGAcgASgLMhcuY2FsbGJvYXJkLmhvc3QudjEuUG9uZ0gAEjgKDXN0YXRlX21pc3NpbmcYCCABKAsyHy5jYWxsYm9hcmQuaG9zdC52MS5TdGF0ZU1pc3NpbmdIABIuCgVhbGl2ZRgJIAEoCzIdLmNhbGxib2FyZC5ob3N0LnYxLlR1cm5zQWxpdmVIABIxCgdtZXNzYWdlGAogASgLMh4uY2FsbGJvYXJkLmhvc3QudjEuVHVybk1lc3NhZ2VIAEIHCgVmcmFtZSKwBAoJTm9kZUZyYW1lEi0KB3dlbGNvbWUYASABKAsyGi5jYWxsYm9hcmQuaG9zdC52MS5XZWxjb21lSAASMwoKcmVnaXN0ZXJlZBgCIAEoCzIdLmNhbGxib2FyZC5ob3N0LnYxLlJlZ2lzdGVyZWRIABIpCgNydW4YAyABKAsyGi5jYWxsYm9hcmQuaG9zdC52MS5UdXJuUnVuSAASLwoGY2FuY2VsGAQgASgLMh0uY2FsbGJvYXJkLmhvc3QudjEuQ2FuY2VsVHVybkgAEjgKC2NhbGxfcmVzdWx0GAUgASgLMiEuY2FsbGJvYXJkLmhvc3QudjEuVHVybkNhbGxSZXN1bHRIABI1CgtkZWFjdGl2YXRlZBgGIAEoCzIeLmNhbGxib2FyZC5ob3N0LnYxLkRlYWN0aXZhdGVkSAASJwoEcGluZxgHIAEoCzIXLmNhbGxib2FyZC5ob3N0LnYxLlBpbmdIABItCgdkcmFpbmVkGAggASgLMhouY2FsbGJvYXJkLmhvc3QudjEuRHJhaW5lZEgAEi8KCGRyYWluaW5nGAkgASgLMhsuY2FsbGJvYXJkLmhvc3QudjEuRHJhaW5pbmdIABIvCgh0b3BvbG9neRgKIAEoCzIbLmNhbGxib2FyZC5ob3N0LnYxLlRvcG9sb2d5SAASLwoGd2luZG93GAsgASgLMh0uY2FsbGJvYXJkLmhvc3QudjEuVHVybldpbmRvd0gAQgcKBWZyYW1lIpUCCgVIZWxsbxIWCg5wcm90b2NvbF9tYWpvchgBIAEoDRIWCg5wcm90b2NvbF9taW5vchgCIAEoDRIQCghzZGtfbmFtZRgDIAEoCRITCgtzZGtfdmVyc2lvbhgEIAEoCRIPCgdydW50aW1lGAUgASgJEhMKC2luc3RhbmNlX2lkGAYgASgJEjQKBmxhYmVscxgHIAMoCzIkLmNhbGxib2FyZC5ob3N0LnYxLkhlbGxvLkxhYmVsc0VudHJ5Eg8KB2NyZWRpdHMYCCABKA0SGQoRc3RhdGVfY2FjaGVfYnl0ZXMYCSABKAQaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLQAQoHV2VsY29tZRISCgpzZXNzaW9uX2lkGAEgASgEEg8KB25vZGVfaWQYAiABKAQSFgoOcHJvdG9jb2xfbWFqb3IYAyABKA0SFgoOcHJvdG9jb2xfbWlub3IYBCABKA0SFgoOc2VydmVyX3ZlcnNpb24YBSABKAkSLQoFbm9kZXMYBiADKAsyHi5jYWxsYm9hcmQudHlwZS52MS5Ob2RlQWRkcmVzcxIpCgZsaW1pdHMYByABKAsyGS5jYWxsYm9hcmQuaG9zdC52MS5MaW1pdHMibgoGTGltaXRzEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAEgASgNEhkKEXBheWxvYWRfYnl0ZXNfbWF4GAIgASgNEhcKD3N0YXRlX2J5dGVzX21heBgDIAEoDRIVCg1ydW5fdHVybnNfbWF4GAQgASgNIn4KCFJlZ2lzdGVyEhMKC3JlZ2lzdGVyX2lkGAEgASgEEg4KBnN5c3RlbRgCIAEoCRI1CgV0eXBlcxgDIAMoCzImLmNhbGxib2FyZC50eXBlLnYxLkFjdG9yVHlwZURlZmluaXRpb24SFgoOZGVzY3JpcHRvcl9zZXQYBCABKAwiZAoKUmVnaXN0ZXJlZBITCgtyZWdpc3Rlcl9pZBgBIAEoBBIrCgVlcnJvchgCIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvchIUCgx2aWV3X3ZlcnNpb24YAyABKAQiLAoKU3RhdGVUb2tlbhINCgVlcG9jaBgBIAEoBBIPCgd0dXJuX2lkGAIgASgEItQCCgdUdXJuUnVuEikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIVCg1hY3RpdmF0aW9uX2lkGAIgASgEEg0KBWVwb2NoGAMgASgEEjAKCnN0YXRlX2Z1bGwYBCABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASNAoLc3RhdGVfdG9rZW4YBSABKAsyHS5jYWxsYm9hcmQuaG9zdC52MS5TdGF0ZVRva2VuSAASMgoEdGFncxgGIAMoCzIkLmNhbGxib2FyZC5ob3N0LnYxLlR1cm5SdW4uVGFnc0VudHJ5EiYKBXR1cm5zGAcgAygLMhcuY2FsbGJvYXJkLmhvc3QudjEuVHVybhorCglUYWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIHCgVzdGF0ZSKgAwoEVHVybhIPCgd0dXJuX2lkGAEgASgEEg4KBmFjdGlvbhgCIAEoCRIrCgdwYXlsb2FkGAMgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZBISCgpyZXF1ZXN0X2lkGAQgASgJEhUKDWNyZWF0ZWRfYXRfbXMYBSABKAMSDwoHYXR0ZW1wdBgGIAEoDRISCgp0aW1lb3V0X21zGAcgASgNEioKBmNhbGxlchgIIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSNwoIbWV0YWRhdGEYCSADKAsyJS5jYWxsYm9hcmQuaG9zdC52MS5UdXJuLk1ldGFkYXRhRW50cnkSKQoFY2hhaW4YCiADKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhAKCHJldmlzaW9uGAsgASgEEhEKCXJlYWRfb25seRgMIAEoCBIUCgx3aW5kb3dfYnl0ZXMYDSABKA0aLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIrgDCgpUdXJuUmVzdWx0Eg8KB3R1cm5faWQYASABKAQSKwoFcmVwbHkYAiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASLQoFZXJyb3IYAyABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3JIABIxCgljYW5jZWxsZWQYBCABKAsyHC5jYWxsYm9hcmQuaG9zdC52MS5DYW5jZWxsZWRIABIpCgVzdGF0ZRgFIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSJQoEdGFncxgGIAEoCzIXLmNhbGxib2FyZC5ob3N0LnYxLlRhZ3MSLQoId29ya2Zsb3cYByABKAsyGy5jYWxsYm9hcmQuaG9zdC52MS5Xb3JrZmxvdxJICg5yZXBseV9tZXRhZGF0YRgIIAMoCzIwLmNhbGxib2FyZC5ob3N0LnYxLlR1cm5SZXN1bHQuUmVwbHlNZXRhZGF0YUVudHJ5GjQKElJlcGx5TWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgkKB291dGNvbWUizAEKC1R1cm5NZXNzYWdlEg8KB3R1cm5faWQYASABKAQSKwoHcGF5bG9hZBgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSSQoOcmVwbHlfbWV0YWRhdGEYAyADKAsyMS5jYWxsYm9hcmQuaG9zdC52MS5UdXJuTWVzc2FnZS5SZXBseU1ldGFkYXRhRW50cnkaNAoSUmVwbHlNZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiLAoKVHVybldpbmRvdxIPCgd0dXJuX2lkGAEgASgEEg0KBWJ5dGVzGAIgASgNIoUCCghXb3JrZmxvdxIqCgdlZmZlY3RzGAEgAygLMhkuY2FsbGJvYXJkLmhvc3QudjEuRWZmZWN0EjAKCmJyb2FkY2FzdHMYAiADKAsyHC5jYWxsYm9hcmQuaG9zdC52MS5Ccm9hZGNhc3QSKwoEcGlwZRgDIAEoCzIbLmNhbGxib2FyZC5ob3N0LnYxLk5leHRDYWxsSAASLgoHZm9yd2FyZBgEIAEoCzIbLmNhbGxib2FyZC5ob3N0LnYxLk5leHRDYWxsSAASEgoKY2hlY2twb2ludBgFIAEoCBISCgpkZWFjdGl2YXRlGAYgASgIEg4KBmRlbGV0ZRgHIAEoCEIGCgRuZXh0IoICCgZFZmZlY3QSKgoGdGFyZ2V0GAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIOCgZhY3Rpb24YAiABKAkSKwoHcGF5bG9hZBgDIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSEAoIZGVsYXlfbXMYBCABKAQSEQoJZHVlX2F0X21zGAUgASgDEjkKCG1ldGFkYXRhGAYgAygLMicuY2FsbGJvYXJkLmhvc3QudjEuRWZmZWN0Lk1ldGFkYXRhRW50cnkaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIrgBCglCcm9hZGNhc3QSDwoHY2hhbm5lbBgBIAEoCRIrCgdwYXlsb2FkGAIgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZBI8CghtZXRhZGF0YRgDIAMoCzIqLmNhbGxib2FyZC5ob3N0LnYxLkJyb2FkY2FzdC5NZXRhZGF0YUVudHJ5Gi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJGCghOZXh0Q2FsbBIqCgZ0YXJnZXQYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg4KBmFjdGlvbhgCIAEoCSJqCgRUYWdzEjMKBnZhbHVlcxgBIAMoCzIjLmNhbGxib2FyZC5ob3N0LnYxLlRhZ3MuVmFsdWVzRW50cnkaLQoLVmFsdWVzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASILCglDYW5jZWxsZWQirgIKCFR1cm5DYWxsEg8KB3R1cm5faWQYASABKAQSEgoKY2FsbF9pbmRleBgCIAEoDRIqCgZ0YXJnZXQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg4KBmFjdGlvbhgEIAEoCRIrCgdwYXlsb2FkGAUgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZBISCgp0aW1lb3V0X21zGAYgASgNEjsKCG1ldGFkYXRhGAcgAygLMikuY2FsbGJvYXJkLmhvc3QudjEuVHVybkNhbGwuTWV0YWRhdGFFbnRyeRISCgpyZXF1ZXN0X2lkGAggASgJGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKcAQoOVHVybkNhbGxSZXN1bHQSDwoHdHVybl9pZBgBIAEoBBISCgpjYWxsX2luZGV4GAIgASgNEisKBXJlcGx5GAMgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEi0KBWVycm9yGAQgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9ySABCCQoHb3V0Y29tZSIXCgZDcmVkaXQSDQoFdHVybnMYASABKA0iGgoFRHJhaW4SEQoJcGVybWFuZW50GAEgASgIIgkKB0RyYWluZWQiHAoIRHJhaW5pbmcSEAoIZ3JhY2VfbXMYASABKA0iFQoEUGluZxINCgVub25jZRgBIAEoBCIVCgRQb25nEg0KBW5vbmNlGAEgASgEIh0KCkNhbmNlbFR1cm4SDwoHdHVybl9pZBgBIAEoBCJPCgtEZWFjdGl2YXRlZBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSFQoNYWN0aXZhdGlvbl9pZBgCIAEoBCIeCgpUdXJuc0FsaXZlEhAKCHR1cm5faWRzGAEgAygEIh8KDFN0YXRlTWlzc2luZxIPCgd0dXJuX2lkGAEgASgEIk8KCFRvcG9sb2d5Ei0KBW5vZGVzGAEgAygLMh4uY2FsbGJvYXJkLnR5cGUudjEuTm9kZUFkZHJlc3MSFAoMdmlld192ZXJzaW9uGAIgASgEMmkKC0hvc3RTZXJ2aWNlEloKB0Nvbm5lY3QSIS5jYWxsYm9hcmQuaG9zdC52MS5Db25uZWN0UmVxdWVzdBoiLmNhbGxib2FyZC5ob3N0LnYxLkNvbm5lY3RSZXNwb25zZSIEoOcYAygBMAFCGAoUaW8uY2FsbGJvYXJkLmhvc3QudjFQAWIGcHJvdG8z",
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
 
@@ -83,6 +83,11 @@ export type HostFrame = Message<"callboard.host.v1.HostFrame"> & {
       value: TurnsAlive;
       case: "alive";
     }
+    | {
+      /** A message of a streaming action. */
+      value: TurnMessage;
+      case: "message";
+    }
     | { case: undefined; value?: undefined };
 };
 
@@ -144,6 +149,11 @@ export type NodeFrame = Message<"callboard.host.v1.NodeFrame"> & {
       value: Topology;
       case: "topology";
     }
+    | {
+      /** The caller of a streaming action has read on. */
+      value: TurnWindow;
+      case: "window";
+    }
     | { case: undefined; value?: undefined };
 };
 
@@ -171,7 +181,7 @@ export type Hello = Message<"callboard.host.v1.Hello"> & {
   /** Chosen by the host process at start, the same on each of its sessions; a UUID. */
   instanceId: string;
 
-  /** Facts about the host that placement may use. */
+  /** Facts about the host that placement may use. "version" names the version of its code, for rollouts. */
   labels: { [key: string]: string };
 
   /** How many turns the host takes at a time over the whole session. At least 1. */
@@ -360,6 +370,12 @@ export type Turn = Message<"callboard.host.v1.Turn"> & {
 
   /** True if the action must not change state; a state in the result is then ignored. */
   readOnly: boolean;
+
+  /**
+   * For a streaming action: how many bytes of messages the host may send ahead; see TurnMessage. 0 means that nobody
+   * reads them: the host runs the action to its end, and sends none.
+   */
+  windowBytes: number;
 };
 
 /** Describes the message callboard.host.v1.Turn. Use `create(TurnSchema)` to make one. */
@@ -398,11 +414,49 @@ export type TurnResult = Message<"callboard.host.v1.TurnResult"> & {
 
   /** What is to happen if the turn commits. Ignored with an error and with read-only turns. */
   workflow?: Workflow | undefined;
+
+  /**
+   * Text for the caller beside the reply or the error, within the limits of a call's metadata. Over HTTP each entry is a
+   * header; one whose name begins with "trailer-" is a trailer of the rest of the name.
+   */
+  replyMetadata: { [key: string]: string };
 };
 
 /** Describes the message callboard.host.v1.TurnResult. Use `create(TurnResultSchema)` to make one. */
 export const TurnResultSchema: GenMessage<TurnResult> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 12);
+
+/**
+ * One message of a streaming action. The host may send one while the turn's window is above 0; each takes the length of its
+ * data and 64 bytes from it, so that it may go below. The turn ends with a TurnResult whose reply has no value.
+ */
+export type TurnMessage = Message<"callboard.host.v1.TurnMessage"> & {
+  /** The turn. */
+  turnId: bigint;
+
+  /** The message. */
+  payload?: Payload | undefined;
+
+  /** With the first message only: the reply's metadata so far. The TurnResult has what was attached after it. */
+  replyMetadata: { [key: string]: string };
+};
+
+/** Describes the message callboard.host.v1.TurnMessage. Use `create(TurnMessageSchema)` to make one. */
+export const TurnMessageSchema: GenMessage<TurnMessage> = /*@__PURE__*/
+  messageDesc(file_callboard_host_v1_host, 13);
+
+/** Lets a streaming action go on. One for a turn that has ended is passed over. */
+export type TurnWindow = Message<"callboard.host.v1.TurnWindow"> & {
+  /** The turn. */
+  turnId: bigint;
+
+  /** What is added to its window. */
+  bytes: number;
+};
+
+/** Describes the message callboard.host.v1.TurnWindow. Use `create(TurnWindowSchema)` to make one. */
+export const TurnWindowSchema: GenMessage<TurnWindow> = /*@__PURE__*/
+  messageDesc(file_callboard_host_v1_host, 14);
 
 /**
  * What a turn sets going. It is committed with the turn's state, in this order: effects, broadcasts, next; nothing of
@@ -444,7 +498,7 @@ export type Workflow = Message<"callboard.host.v1.Workflow"> & {
 
 /** Describes the message callboard.host.v1.Workflow. Use `create(WorkflowSchema)` to make one. */
 export const WorkflowSchema: GenMessage<Workflow> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 13);
+  messageDesc(file_callboard_host_v1_host, 15);
 
 /** A call that is made once the turn has committed. */
 export type Effect = Message<"callboard.host.v1.Effect"> & {
@@ -469,7 +523,7 @@ export type Effect = Message<"callboard.host.v1.Effect"> & {
 
 /** Describes the message callboard.host.v1.Effect. Use `create(EffectSchema)` to make one. */
 export const EffectSchema: GenMessage<Effect> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 14);
+  messageDesc(file_callboard_host_v1_host, 16);
 
 /** A message to everybody who listens to a channel of the actor's system. */
 export type Broadcast = Message<"callboard.host.v1.Broadcast"> & {
@@ -485,7 +539,7 @@ export type Broadcast = Message<"callboard.host.v1.Broadcast"> & {
 
 /** Describes the message callboard.host.v1.Broadcast. Use `create(BroadcastSchema)` to make one. */
 export const BroadcastSchema: GenMessage<Broadcast> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 15);
+  messageDesc(file_callboard_host_v1_host, 17);
 
 /** The actor that answers the caller. */
 export type NextCall = Message<"callboard.host.v1.NextCall"> & {
@@ -498,7 +552,7 @@ export type NextCall = Message<"callboard.host.v1.NextCall"> & {
 
 /** Describes the message callboard.host.v1.NextCall. Use `create(NextCallSchema)` to make one. */
 export const NextCallSchema: GenMessage<NextCall> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 16);
+  messageDesc(file_callboard_host_v1_host, 18);
 
 /** A set of tags. A message of its own so that "no tags" and "tags unchanged" differ. */
 export type Tags = Message<"callboard.host.v1.Tags"> & {
@@ -508,7 +562,7 @@ export type Tags = Message<"callboard.host.v1.Tags"> & {
 
 /** Describes the message callboard.host.v1.Tags. Use `create(TagsSchema)` to make one. */
 export const TagsSchema: GenMessage<Tags> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 17);
+  messageDesc(file_callboard_host_v1_host, 19);
 
 /** Marks a turn that ended because of CancelTurn. */
 export type Cancelled = Message<"callboard.host.v1.Cancelled"> & {
@@ -516,7 +570,7 @@ export type Cancelled = Message<"callboard.host.v1.Cancelled"> & {
 
 /** Describes the message callboard.host.v1.Cancelled. Use `create(CancelledSchema)` to make one. */
 export const CancelledSchema: GenMessage<Cancelled> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 18);
+  messageDesc(file_callboard_host_v1_host, 20);
 
 /**
  * A call to another actor made inside a turn. It goes through the session, so that the node can hold it until earlier
@@ -556,7 +610,7 @@ export type TurnCall = Message<"callboard.host.v1.TurnCall"> & {
 
 /** Describes the message callboard.host.v1.TurnCall. Use `create(TurnCallSchema)` to make one. */
 export const TurnCallSchema: GenMessage<TurnCall> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 19);
+  messageDesc(file_callboard_host_v1_host, 21);
 
 /** The answer to a TurnCall. */
 export type TurnCallResult = Message<"callboard.host.v1.TurnCallResult"> & {
@@ -583,7 +637,7 @@ export type TurnCallResult = Message<"callboard.host.v1.TurnCallResult"> & {
 
 /** Describes the message callboard.host.v1.TurnCallResult. Use `create(TurnCallResultSchema)` to make one. */
 export const TurnCallResultSchema: GenMessage<TurnCallResult> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 20);
+  messageDesc(file_callboard_host_v1_host, 22);
 
 /** Sets how many turns the host takes at a time. */
 export type Credit = Message<"callboard.host.v1.Credit"> & {
@@ -593,7 +647,7 @@ export type Credit = Message<"callboard.host.v1.Credit"> & {
 
 /** Describes the message callboard.host.v1.Credit. Use `create(CreditSchema)` to make one. */
 export const CreditSchema: GenMessage<Credit> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 21);
+  messageDesc(file_callboard_host_v1_host, 23);
 
 /** The host is about to leave. The node stops sending turns and answers Drained; the host finishes what it has. */
 export type Drain = Message<"callboard.host.v1.Drain"> & {
@@ -603,7 +657,7 @@ export type Drain = Message<"callboard.host.v1.Drain"> & {
 
 /** Describes the message callboard.host.v1.Drain. Use `create(DrainSchema)` to make one. */
 export const DrainSchema: GenMessage<Drain> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 22);
+  messageDesc(file_callboard_host_v1_host, 24);
 
 /** The answer to Drain. Turns that precede it in the stream are the last ones. */
 export type Drained = Message<"callboard.host.v1.Drained"> & {
@@ -611,7 +665,7 @@ export type Drained = Message<"callboard.host.v1.Drained"> & {
 
 /** Describes the message callboard.host.v1.Drained. Use `create(DrainedSchema)` to make one. */
 export const DrainedSchema: GenMessage<Drained> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 23);
+  messageDesc(file_callboard_host_v1_host, 25);
 
 /** The node is about to leave. The host finishes its turns, and reconnects elsewhere or later. */
 export type Draining = Message<"callboard.host.v1.Draining"> & {
@@ -621,7 +675,7 @@ export type Draining = Message<"callboard.host.v1.Draining"> & {
 
 /** Describes the message callboard.host.v1.Draining. Use `create(DrainingSchema)` to make one. */
 export const DrainingSchema: GenMessage<Draining> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 24);
+  messageDesc(file_callboard_host_v1_host, 26);
 
 /** A sign of life. */
 export type Ping = Message<"callboard.host.v1.Ping"> & {
@@ -631,7 +685,7 @@ export type Ping = Message<"callboard.host.v1.Ping"> & {
 
 /** Describes the message callboard.host.v1.Ping. Use `create(PingSchema)` to make one. */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 25);
+  messageDesc(file_callboard_host_v1_host, 27);
 
 /** The answer to a Ping. */
 export type Pong = Message<"callboard.host.v1.Pong"> & {
@@ -641,7 +695,7 @@ export type Pong = Message<"callboard.host.v1.Pong"> & {
 
 /** Describes the message callboard.host.v1.Pong. Use `create(PongSchema)` to make one. */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 26);
+  messageDesc(file_callboard_host_v1_host, 28);
 
 /**
  * Nobody waits for this turn any longer. The host aborts it and answers Cancelled, or answers its result if it has one
@@ -654,7 +708,7 @@ export type CancelTurn = Message<"callboard.host.v1.CancelTurn"> & {
 
 /** Describes the message callboard.host.v1.CancelTurn. Use `create(CancelTurnSchema)` to make one. */
 export const CancelTurnSchema: GenMessage<CancelTurn> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 27);
+  messageDesc(file_callboard_host_v1_host, 29);
 
 /** Deprecated: no node sends it. Said that an activation ended, or that turns of it were discarded. */
 export type Deactivated = Message<"callboard.host.v1.Deactivated"> & {
@@ -667,7 +721,7 @@ export type Deactivated = Message<"callboard.host.v1.Deactivated"> & {
 
 /** Describes the message callboard.host.v1.Deactivated. Use `create(DeactivatedSchema)` to make one. */
 export const DeactivatedSchema: GenMessage<Deactivated> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 28);
+  messageDesc(file_callboard_host_v1_host, 30);
 
 /**
  * Says that turns are alive: that they wait for a free place in the host, begin now after such a wait, or are at work. The
@@ -681,7 +735,7 @@ export type TurnsAlive = Message<"callboard.host.v1.TurnsAlive"> & {
 
 /** Describes the message callboard.host.v1.TurnsAlive. Use `create(TurnsAliveSchema)` to make one. */
 export const TurnsAliveSchema: GenMessage<TurnsAlive> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 29);
+  messageDesc(file_callboard_host_v1_host, 31);
 
 /** Deprecated: no run names a state token. Said that the host does not hold the state of one. */
 export type StateMissing = Message<"callboard.host.v1.StateMissing"> & {
@@ -691,7 +745,7 @@ export type StateMissing = Message<"callboard.host.v1.StateMissing"> & {
 
 /** Describes the message callboard.host.v1.StateMissing. Use `create(StateMissingSchema)` to make one. */
 export const StateMissingSchema: GenMessage<StateMissing> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 30);
+  messageDesc(file_callboard_host_v1_host, 32);
 
 /** The nodes of the cluster as of a view. */
 export type Topology = Message<"callboard.host.v1.Topology"> & {
@@ -704,7 +758,7 @@ export type Topology = Message<"callboard.host.v1.Topology"> & {
 
 /** Describes the message callboard.host.v1.Topology. Use `create(TopologySchema)` to make one. */
 export const TopologySchema: GenMessage<Topology> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_host, 31);
+  messageDesc(file_callboard_host_v1_host, 33);
 
 /** Where hosts connect. */
 export const HostService: GenService<{

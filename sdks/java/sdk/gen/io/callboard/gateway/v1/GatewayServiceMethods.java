@@ -34,6 +34,18 @@ public final class GatewayServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(InvokeStreamResponse.getDefaultInstance()))
           .build();
 
+  /**
+   * Runs a streaming action and answers with its messages. They leave before the turn commits, which it has once the
+   * stream ends well. Of any other action, the reply is the only message.
+   */
+  public static final MethodDescriptor<StreamActionRequest, StreamActionResponse> STREAM_ACTION =
+      MethodDescriptor.<StreamActionRequest, StreamActionResponse>newBuilder()
+          .setType(MethodDescriptor.MethodType.SERVER_STREAMING)
+          .setFullMethodName("callboard.gateway.v1.GatewayService/StreamAction")
+          .setRequestMarshaller(ProtoUtils.marshaller(StreamActionRequest.getDefaultInstance()))
+          .setResponseMarshaller(ProtoUtils.marshaller(StreamActionResponse.getDefaultInstance()))
+          .build();
+
   /** Activates actors without calling an action. */
   public static final MethodDescriptor<SpawnRequest, SpawnResponse> SPAWN =
       MethodDescriptor.<SpawnRequest, SpawnResponse>newBuilder()

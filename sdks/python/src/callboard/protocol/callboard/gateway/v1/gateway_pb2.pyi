@@ -139,6 +139,7 @@ class InvokeResponse(_message.Message):
     REVISION_FIELD_NUMBER: _typing.Literal[4]
     DURABLE_FIELD_NUMBER: _typing.Literal[5]
     SCHEDULE_FIELD_NUMBER: _typing.Literal[6]
+    METADATA_FIELD_NUMBER: _typing.Literal[8]
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The reply, encoded as the action returned it."""
@@ -159,6 +160,10 @@ class InvokeResponse(_message.Message):
     """
     schedule: _builtins.str
     """The one-shot schedule that will make the call, if it is to be made later."""
+    @_builtins.property
+    def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """What the action attached for its caller; see callboard.host.v1.TurnResult.reply_metadata."""
+        ...
     def __init__(
         self,
         *,
@@ -169,9 +174,49 @@ class InvokeResponse(_message.Message):
         revision: _builtins.int | None = ...,
         durable: _builtins.bool | None = ...,
         schedule: _builtins.str | None = ...,
+        metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["payload", "json", "json_text", "reply"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["reply"]) -> _typing.Literal["payload", "json", "json_text"] | None: ...
+
+
+class StreamActionRequest(_message.Message):
+    """One call of a streaming action."""
+    DESCRIPTOR: _descriptor.Descriptor
+    CALL_FIELD_NUMBER: _typing.Literal[1]
+    @_builtins.property
+    def call(self) -> InvokeRequest:
+        """The call; neither asynchronous nor for later."""
+        ...
+    def __init__(
+        self,
+        *,
+        call: InvokeRequest | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["call"]) -> _builtins.bool: ...
+
+
+class StreamActionResponse(_message.Message):
+    """Something of a streaming action."""
+    DESCRIPTOR: _descriptor.Descriptor
+    MESSAGE_FIELD_NUMBER: _typing.Literal[1]
+    END_FIELD_NUMBER: _typing.Literal[2]
+    @_builtins.property
+    def message(self) -> InvokeResponse:
+        """A message, in `reply`. The first one has the request id too, and the metadata that was attached before it."""
+        ...
+    @_builtins.property
+    def end(self) -> InvokeResponse:
+        """The turn has committed: all but `reply`, with the metadata that no message had. The last item."""
+        ...
+    def __init__(
+        self,
+        *,
+        message: InvokeResponse | None = ...,
+        end: InvokeResponse | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["message", "end", "item"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["item"]) -> _typing.Literal["message", "end"] | None: ...
 
 
 class InvokeStreamRequest(_message.Message):

@@ -19,6 +19,8 @@ from .gateway_pb2 import (
     PublishResponse,
     SpawnRequest,
     SpawnResponse,
+    StreamActionRequest,
+    StreamActionResponse,
     SubscribeRequest,
     SubscribeResponse,
 )
@@ -33,6 +35,10 @@ class GatewayService:
     INVOKE_STREAM = Rpc("/callboard.gateway.v1.GatewayService/InvokeStream", InvokeStreamRequest, InvokeStreamResponse)
     """Runs many actions over one stream. Calls to one actor start in the order in which they were sent; replies come in
     any order. The cheapest way to call, and the one that SDK clients use.
+    """
+    STREAM_ACTION = Rpc("/callboard.gateway.v1.GatewayService/StreamAction", StreamActionRequest, StreamActionResponse)
+    """Runs a streaming action and answers with its messages. They leave before the turn commits, which it has once the
+    stream ends well. Of any other action, the reply is the only message.
     """
     SPAWN = Rpc("/callboard.gateway.v1.GatewayService/Spawn", SpawnRequest, SpawnResponse)
     """Activates actors without calling an action."""

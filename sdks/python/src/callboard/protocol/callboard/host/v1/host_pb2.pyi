@@ -59,6 +59,7 @@ class HostFrame(_message.Message):
     PONG_FIELD_NUMBER: _typing.Literal[7]
     STATE_MISSING_FIELD_NUMBER: _typing.Literal[8]
     ALIVE_FIELD_NUMBER: _typing.Literal[9]
+    MESSAGE_FIELD_NUMBER: _typing.Literal[10]
     @_builtins.property
     def hello(self) -> Hello:
         """Who the host is. First, and only once."""
@@ -95,6 +96,10 @@ class HostFrame(_message.Message):
     def alive(self) -> TurnsAlive:
         """Turns that are alive: their time limits begin anew."""
         ...
+    @_builtins.property
+    def message(self) -> TurnMessage:
+        """A message of a streaming action."""
+        ...
     def __init__(
         self,
         *,
@@ -107,9 +112,10 @@ class HostFrame(_message.Message):
         pong: Pong | None = ...,
         state_missing: StateMissing | None = ...,
         alive: TurnsAlive | None = ...,
+        message: TurnMessage | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "frame"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive"] | None: ...
+    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "frame"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message"] | None: ...
 
 
 class NodeFrame(_message.Message):
@@ -125,6 +131,7 @@ class NodeFrame(_message.Message):
     DRAINED_FIELD_NUMBER: _typing.Literal[8]
     DRAINING_FIELD_NUMBER: _typing.Literal[9]
     TOPOLOGY_FIELD_NUMBER: _typing.Literal[10]
+    WINDOW_FIELD_NUMBER: _typing.Literal[11]
     @_builtins.property
     def welcome(self) -> Welcome:
         """The answer to Hello."""
@@ -165,6 +172,10 @@ class NodeFrame(_message.Message):
     def topology(self) -> Topology:
         """The nodes of the cluster changed."""
         ...
+    @_builtins.property
+    def window(self) -> TurnWindow:
+        """The caller of a streaming action has read on."""
+        ...
     def __init__(
         self,
         *,
@@ -178,9 +189,10 @@ class NodeFrame(_message.Message):
         drained: Drained | None = ...,
         draining: Draining | None = ...,
         topology: Topology | None = ...,
+        window: TurnWindow | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "frame"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology"] | None: ...
+    def HasField(self, field_name: _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "frame"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window"] | None: ...
 
 
 class Hello(_message.Message):
@@ -209,7 +221,7 @@ class Hello(_message.Message):
     """Chosen by the host process at start, the same on each of its sessions; a UUID."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Facts about the host that placement may use."""
+        """Facts about the host that placement may use. "version" names the version of its code, for rollouts."""
         ...
     credits: _builtins.int
     """How many turns the host takes at a time over the whole session. At least 1."""
@@ -434,6 +446,7 @@ class Turn(_message.Message):
     CHAIN_FIELD_NUMBER: _typing.Literal[10]
     REVISION_FIELD_NUMBER: _typing.Literal[11]
     READ_ONLY_FIELD_NUMBER: _typing.Literal[12]
+    WINDOW_BYTES_FIELD_NUMBER: _typing.Literal[13]
     turn_id: _builtins.int
     """Names this dispatch. A turn that is run again has a new id, and a result for an old id is dropped."""
     action: _builtins.str
@@ -466,6 +479,10 @@ class Turn(_message.Message):
     """The revision that the actor has if this turn commits."""
     read_only: _builtins.bool
     """True if the action must not change state; a state in the result is then ignored."""
+    window_bytes: _builtins.int
+    """For a streaming action: how many bytes of messages the host may send ahead; see TurnMessage. 0 means that nobody
+    reads them: the host runs the action to its end, and sends none.
+    """
     def __init__(
         self,
         *,
@@ -481,6 +498,7 @@ class Turn(_message.Message):
         chain: _abc.Iterable[_callboard_type_v1_type_pb2.ActorId] | None = ...,
         revision: _builtins.int | None = ...,
         read_only: _builtins.bool | None = ...,
+        window_bytes: _builtins.int | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["payload", "caller"]) -> _builtins.bool: ...
 
@@ -495,6 +513,7 @@ class TurnResult(_message.Message):
     STATE_FIELD_NUMBER: _typing.Literal[5]
     TAGS_FIELD_NUMBER: _typing.Literal[6]
     WORKFLOW_FIELD_NUMBER: _typing.Literal[7]
+    REPLY_METADATA_FIELD_NUMBER: _typing.Literal[8]
     turn_id: _builtins.int
     """The turn."""
     @_builtins.property
@@ -521,6 +540,12 @@ class TurnResult(_message.Message):
     def workflow(self) -> Workflow:
         """What is to happen if the turn commits. Ignored with an error and with read-only turns."""
         ...
+    @_builtins.property
+    def reply_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Text for the caller beside the reply or the error, within the limits of a call's metadata. Over HTTP each entry is a
+        header; one whose name begins with "trailer-" is a trailer of the rest of the name.
+        """
+        ...
     def __init__(
         self,
         *,
@@ -531,9 +556,55 @@ class TurnResult(_message.Message):
         state: _callboard_type_v1_type_pb2.Payload | None = ...,
         tags: Tags | None = ...,
         workflow: Workflow | None = ...,
+        reply_metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["reply", "error", "cancelled", "state", "tags", "workflow", "outcome"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["outcome"]) -> _typing.Literal["reply", "error", "cancelled"] | None: ...
+
+
+class TurnMessage(_message.Message):
+    """One message of a streaming action. The host may send one while the turn's window is above 0; each takes the length of its
+    data and 64 bytes from it, so that it may go below. The turn ends with a TurnResult whose reply has no value.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    TURN_ID_FIELD_NUMBER: _typing.Literal[1]
+    PAYLOAD_FIELD_NUMBER: _typing.Literal[2]
+    REPLY_METADATA_FIELD_NUMBER: _typing.Literal[3]
+    turn_id: _builtins.int
+    """The turn."""
+    @_builtins.property
+    def payload(self) -> _callboard_type_v1_type_pb2.Payload:
+        """The message."""
+        ...
+    @_builtins.property
+    def reply_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """With the first message only: the reply's metadata so far. The TurnResult has what was attached after it."""
+        ...
+    def __init__(
+        self,
+        *,
+        turn_id: _builtins.int | None = ...,
+        payload: _callboard_type_v1_type_pb2.Payload | None = ...,
+        reply_metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["payload"]) -> _builtins.bool: ...
+
+
+class TurnWindow(_message.Message):
+    """Lets a streaming action go on. One for a turn that has ended is passed over."""
+    DESCRIPTOR: _descriptor.Descriptor
+    TURN_ID_FIELD_NUMBER: _typing.Literal[1]
+    BYTES_FIELD_NUMBER: _typing.Literal[2]
+    turn_id: _builtins.int
+    """The turn."""
+    bytes: _builtins.int
+    """What is added to its window."""
+    def __init__(
+        self,
+        *,
+        turn_id: _builtins.int | None = ...,
+        bytes: _builtins.int | None = ...,
+    ) -> None: ...
 
 
 class Workflow(_message.Message):

@@ -155,6 +155,7 @@ class CallError(_message.Message):
     METADATA_FIELD_NUMBER: _typing.Literal[7]
     DETAILS_FIELD_NUMBER: _typing.Literal[8]
     CRASHED_FIELD_NUMBER: _typing.Literal[9]
+    REPLY_METADATA_FIELD_NUMBER: _typing.Literal[10]
     code: _builtins.int
     """The google.rpc.Code number."""
     reason: _builtins.str
@@ -181,6 +182,10 @@ class CallError(_message.Message):
     """True if the action's code ended by an error that it does not declare (an exception that nobody caught), so that nobody
     can say what it did outside Callboard. An error that the code means as its answer leaves it false.
     """
+    @_builtins.property
+    def reply_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """What the action had attached for its caller when it failed; see callboard.host.v1.TurnResult.reply_metadata."""
+        ...
     def __init__(
         self,
         *,
@@ -193,6 +198,7 @@ class CallError(_message.Message):
         metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         details: _abc.Iterable[_google_protobuf_any_pb2.Any] | None = ...,
         crashed: _builtins.bool | None = ...,
+        reply_metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
 
 
@@ -206,6 +212,7 @@ class ActionDefinition(_message.Message):
     SPECULATION_OFF_FIELD_NUMBER: _typing.Literal[5]
     RETRY_FIELD_NUMBER: _typing.Literal[6]
     TURN_TIMEOUT_MS_FIELD_NUMBER: _typing.Literal[7]
+    STREAMING_FIELD_NUMBER: _typing.Literal[8]
     name: _builtins.str
     """The action's name, exactly as callers write it."""
     input_type: _builtins.str
@@ -222,6 +229,8 @@ class ActionDefinition(_message.Message):
         ...
     turn_timeout_ms: _builtins.int
     """How long one turn of this action may take on a host, in milliseconds, in place of the type's limit. 0 means the type's."""
+    streaming: _builtins.bool
+    """True if the action answers with any number of messages, each of output_type, in place of one reply."""
     def __init__(
         self,
         *,
@@ -232,6 +241,7 @@ class ActionDefinition(_message.Message):
         speculation_off: _builtins.bool | None = ...,
         retry: RetryPolicy | None = ...,
         turn_timeout_ms: _builtins.int | None = ...,
+        streaming: _builtins.bool | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["retry"]) -> _builtins.bool: ...
 
@@ -288,6 +298,7 @@ class ActorTypeDefinition(_message.Message):
     HISTORY_AGE_MS_FIELD_NUMBER: _typing.Literal[18]
     STATE_VERSION_FIELD_NUMBER: _typing.Literal[19]
     OUTCOMES_MS_FIELD_NUMBER: _typing.Literal[20]
+    COMMENTS_FIELD_NUMBER: _typing.Literal[21]
     name: _builtins.str
     """The type's name within its system, 1 to 128 bytes."""
     kind: _builtins.int
@@ -341,6 +352,12 @@ class ActorTypeDefinition(_message.Message):
     """How long the outcomes of calls are remembered, in milliseconds, so that a repeated call is applied once. 0 means the
     default (10 min), which is the least; at most 7 days.
     """
+    @_builtins.property
+    def comments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The comments of the service and of what it uses, by full name ("acme.v1.Cart.Add", "acme.v1.Item.price"): protobuf's
+        runtimes leave them out of descriptors. Reflection and OpenAPI show them.
+        """
+        ...
     def __init__(
         self,
         *,
@@ -364,6 +381,7 @@ class ActorTypeDefinition(_message.Message):
         history_age_ms: _builtins.int | None = ...,
         state_version: _builtins.int | None = ...,
         outcomes_ms: _builtins.int | None = ...,
+        comments: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
 
 

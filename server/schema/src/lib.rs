@@ -1,0 +1,1 @@
+//! What users' protos say, read from their descriptors. Pure: nothing here knows a node.
