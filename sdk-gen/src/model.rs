@@ -115,6 +115,8 @@ pub struct File {
     pub package: String,
     /// Whether output is wanted for it, or it is only here because another file imports it.
     pub generate: bool,
+    /// Whether it is one of the built-in files of `google.api`, whose code the SDKs bring along.
+    pub is_google_api: bool,
     /// proto2 or proto3.
     pub syntax: Syntax,
     /// Import paths, in the order of the file, public ones included.
@@ -161,7 +163,7 @@ impl File {
 
     /// True if users need not generate it.
     pub fn is_provided(&self) -> bool {
-        self.is_well_known() || self.is_callboard()
+        self.is_well_known() || self.is_callboard() || self.is_google_api
     }
 
     /// The actor services with their settings, in order.

@@ -117,6 +117,7 @@ fn plugin_and_descriptor_set_give_the_model_that_the_sources_give() {
     let mut compiler = protox::Compiler::new([
         incrementor(),
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto"),
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("proto"),
     ])
     .unwrap();
     compiler.include_imports(true).include_source_info(true);
@@ -130,6 +131,20 @@ fn plugin_and_descriptor_set_give_the_model_that_the_sources_give() {
     assert_eq!(format!("{from_set:?}"), format!("{from_sources:?}"));
     let everything = descriptor_set::read(&path, &[]).unwrap();
     assert_eq!(format!("{everything:?}"), format!("{from_sources:?}"));
+}
+
+#[test]
+fn http_rules_are_built_in_and_a_users_own_copy_wins() {
+    let user = ("a.proto", "syntax = \"proto3\"; import \"google/api/annotations.proto\";");
+    let built_in = compile(&[user]).unwrap();
+    assert_eq!(built_in.left_out().count(), 0);
+    assert_eq!(built_in.with_imports().targets().count(), 1);
+
+    let copy = "syntax = \"proto3\"; package google.api; message HttpRule { string own = 99; }";
+    let own = compile(&[user, ("google/api/http.proto", copy)]).unwrap().with_imports();
+    assert_eq!(own.message("google.api.HttpRule").unwrap().fields[0].name, "own");
+    let targets: Vec<&str> = own.targets().map(|file| file.path.as_str()).collect();
+    assert_eq!(targets, ["google/api/http.proto", "google/api/annotations.proto", "a.proto"]);
 }
 
 #[test]

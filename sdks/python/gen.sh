@@ -6,6 +6,7 @@ cd "$(dirname "$0")/../.."
 callboard=${CALLBOARD:-target/debug/callboard}
 protocol=proto/callboard
 "$callboard" gen --lang python --layer messages "$@" -I proto --out sdks/python/src/callboard/protocol \
+    -I sdk-gen/proto sdk-gen/proto/google/api \
     $protocol/type/v1/type.proto $protocol/gateway/v1/gateway.proto \
     $protocol/host/v1/host.proto $protocol/control/v1/control.proto \
     $protocol/control/v1/schedules.proto $protocol/control/v1/dead_letters.proto \

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use prost::Message;
 
-use super::pool::Pool;
+use super::{embedded, pool::Pool};
 use crate::{
     error::{Error, Position},
     model::{self, Model},
@@ -17,8 +17,8 @@ struct RawFileDescriptorSet {
     file: Vec<Vec<u8>>,
 }
 
-/// Reads a descriptor set. `targets` are the files to generate, by import path; empty means every file but those of
-/// `google.protobuf` and Callboard's own options and types.
+/// Reads a descriptor set. `targets` are the files to generate, by import path; empty means every file but those that
+/// are built in.
 ///
 /// # Errors
 /// [`Error::Io`] if the file cannot be read, [`Error::Descriptors`] if it is no complete descriptor set,
@@ -35,7 +35,8 @@ pub fn read(path: &Path, targets: &[String]) -> Result<Model, Error> {
                 .iter()
                 .any(|folder| name.starts_with(folder))
         };
-        pool.descriptors().files().map(|f| f.name().to_owned()).filter(|name| !own(name)).collect()
+        let files = pool.descriptors().files().filter(|file| !embedded::is_google_api(file));
+        files.map(|f| f.name().to_owned()).filter(|name| !own(name)).collect()
     } else {
         targets.iter().cloned().collect::<BTreeSet<_>>()
     };

@@ -1,8 +1,9 @@
-//! Proto files that users need not have: Callboard's options and types, and the part of Spawn's options that means the
-//! same. The well-known types of `google.protobuf` come with protox.
+//! Proto files that users need not have: Callboard's options and types, the part of Spawn's options that means the
+//! same, and the HTTP rules of `google.api`. The well-known types of `google.protobuf` come with protox.
 
 use std::path::Path;
 
+use prost_reflect::FileDescriptor;
 use prost_types::FileDescriptorProto;
 use protox::{
     Compiler,
@@ -11,7 +12,7 @@ use protox::{
 
 use crate::error::Error;
 
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 7] = [
     ("callboard/type/v1/type.proto", include_str!("../../../proto/callboard/type/v1/type.proto")),
     (
         "callboard/options/v1/options.proto",
@@ -19,6 +20,9 @@ const FILES: [(&str, &str); 4] = [
     ),
     ("spawn/actors/actor.proto", include_str!("../../proto/spawn/actors/actor.proto")),
     ("spawn/actors/extensions.proto", include_str!("../../proto/spawn/actors/extensions.proto")),
+    ("google/api/annotations.proto", include_str!("../../proto/google/api/annotations.proto")),
+    ("google/api/http.proto", include_str!("../../proto/google/api/http.proto")),
+    ("google/api/httpbody.proto", include_str!("../../proto/google/api/httpbody.proto")),
 ];
 
 /// True if `path` is one of the embedded files, as imports write them.
@@ -40,13 +44,31 @@ impl FileResolver for EmbeddedFiles {
 
 /// The descriptors of Callboard's options with everything that they import, imports first.
 pub(crate) fn option_files() -> Result<Vec<FileDescriptorProto>, Error> {
+    compile("callboard/options/v1/options.proto")
+}
+
+/// True for our own files of `google.api`, whichever compiler read them. A user's copy that differs is not one, nor is a
+/// file that imports such a copy.
+pub(crate) fn is_google_api(file: &FileDescriptor) -> bool {
+    if !file.name().starts_with("google/api/") || !has(Path::new(file.name())) {
+        return false;
+    }
+    let given =
+        FileDescriptorProto { source_code_info: None, ..file.file_descriptor_proto().clone() };
+    compile(file.name()).is_ok_and(|files| files.last() == Some(&given))
+        && file
+            .dependencies()
+            .all(|import| import.package_name() == "google.protobuf" || is_google_api(&import))
+}
+
+fn compile(name: &str) -> Result<Vec<FileDescriptorProto>, Error> {
     let mut resolver = ChainFileResolver::new();
     resolver.add(EmbeddedFiles);
     resolver.add(GoogleFileResolver::new());
     let mut compiler = Compiler::with_file_resolver(resolver);
     compiler
         .include_imports(true)
-        .open_file("callboard/options/v1/options.proto")
-        .map_err(|error| Error::Descriptors(format!("the embedded options: {error:?}")))?;
+        .open_file(name)
+        .map_err(|error| Error::Descriptors(format!("the embedded {name}: {error:?}")))?;
     Ok(compiler.file_descriptor_set().file)
 }

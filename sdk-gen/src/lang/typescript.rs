@@ -102,7 +102,7 @@ impl Modules {
         if !file.generate && file.is_well_known() {
             return format!("{PROTOBUF}/wkt");
         }
-        if !file.generate && file.is_callboard() {
+        if !file.generate && file.is_provided() {
             return format!("{SDK}/gen/{}_pb.js", file.stem());
         }
         let path = names::relative_path(from.stem(), &format!("{}_pb", file.stem()));

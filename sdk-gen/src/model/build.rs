@@ -14,7 +14,10 @@ use super::{
 };
 use crate::{
     error::{Diagnostic, Error},
-    frontend::pool::{Pool, plain},
+    frontend::{
+        embedded,
+        pool::{Pool, plain},
+    },
 };
 
 /// Builds the model of all files in `pool`; those named in `targets` are marked for generation.
@@ -104,6 +107,7 @@ impl Builder {
             path: file.name().to_owned(),
             package: file.package_name().to_owned(),
             generate,
+            is_google_api: embedded::is_google_api(file),
             syntax: match file.syntax() {
                 prost_reflect::Syntax::Proto2 => Syntax::Proto2,
                 prost_reflect::Syntax::Proto3 => Syntax::Proto3,

@@ -90,6 +90,10 @@
                 <sourceDirectory>${project.basedir}/../../../sdk-gen/tests/matrix</sourceDirectory>
                 <sourceDirectory>${project.basedir}/../../../sdk-gen/proto</sourceDirectory>
               </sourceDirectories>
+              <!-- Their classes come with gRPC, as they do for users. -->
+              <excludes>
+                <exclude>google/api/*.proto</exclude>
+              </excludes>
               <importPaths>
                 <importPath>${project.basedir}/../../../proto</importPath>
               </importPaths>

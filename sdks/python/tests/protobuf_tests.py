@@ -43,6 +43,15 @@ settings.Extensions[proto2_pb2.Plugin.plugin_id] = 2
 assert proto2_pb2.EXTRA_FIELD_NUMBER == 100
 assert proto2_pb2.Settings.FromString(settings.SerializeToString()) == settings
 
+from callboard.definition import descriptor_set
+from callboard.protocol.google.api.annotations_pb2 import http
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from matrix.routes_actor import PageDef
+
+files = {file.name: file for file in FileDescriptorSet.FromString(descriptor_set([PageDef])).file}
+rule = files["routes.proto"].service[0].method[0].options.Extensions[http]
+assert rule.additional_bindings[0].get == "/v1/pages/{name}" and "google/api/http.proto" in files
+
 async def main():
     kit = TestKit(Incrementor)
     assert (await kit.ref.add(AddRequest(amount=2))).total == 2
@@ -66,6 +75,24 @@ syntax = "proto3";
 package google.type;
 enum DayOfWeek { DAY_OF_WEEK_UNSPECIFIED = 0; MONDAY = 1; }
 message Later { enum Kind { KIND_UNSPECIFIED = 0; } }
+"""
+
+# Compares the files of a descriptor set with those of the official modules.
+_SAME = """
+import importlib, pathlib
+from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
+files = FileDescriptorSet.FromString(pathlib.Path("api.binpb").read_bytes()).file
+assert len(files) == 3
+for ours in files:
+    module = importlib.import_module(ours.name.replace(".proto", "_pb2").replace("/", "."))
+    theirs = FileDescriptorProto.FromString(module.DESCRIPTOR.serialized_pb)
+    for file in ours, theirs:
+        for option in "go_package", "objc_class_prefix", "cc_enable_arenas":
+            file.options.ClearField(option)
+        for fields in file.extension, *(message.field for message in file.message_type):
+            for field in fields:
+                field.ClearField("json_name")
+    assert ours == theirs, (ours, theirs)
 """
 
 
@@ -130,16 +157,22 @@ def all_generated_code_loads_beside_googleapis_common_protos(tmp_path: Path) -> 
     proto = protos / "google" / "type" / "dayofweek.proto"
     proto.parent.mkdir(parents=True)
     proto.write_text(_OFFICIAL)
+    shutil.copy(MATRIX / "routes.proto", protos)
     command = [str(_callboard()), "gen", "--lang", "python", "-I", str(protos)]
-    subprocess.run([*command, "--out", str(tmp_path / "ours"), str(proto)], check=True)
+    subprocess.run([*command, "--out", str(tmp_path / "ours"), str(protos)], check=True)
     package = ["--target", str(tmp_path / "official"), "googleapis-common-protos"]
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "--no-deps", *package], check=True)
     variables = {**os.environ, "PYTHONPATH": str(tmp_path / "official")}
     modules = ["ours.google.type.dayofweek_pb2", "google.type.dayofweek_pb2"]
+    modules += ["ours.routes_actor", "google.api.annotations_pb2", "google.api.httpbody_pb2"]
     for order in [modules, modules[::-1]]:
         program = [sys.executable, "-c", _IMPORT, *order]
         subprocess.run(program, cwd=tmp_path, env=variables, check=True)
+    built_in = ROOT / "sdk-gen" / "proto"
+    protoc = [str(ROOT / "tests" / "scripts" / "protoc.sh"), f"-I{built_in}", "-oapi.binpb"]
+    subprocess.run([*protoc, *built_in.glob("google/api/*.proto")], cwd=tmp_path, check=True)
+    subprocess.run([sys.executable, "-c", _SAME], cwd=tmp_path, env=variables, check=True)
 
 
 def all_generated_code_passes_mypy_strict(generated: Path) -> None:

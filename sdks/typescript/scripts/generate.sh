@@ -16,8 +16,8 @@ callboard() {
   fi
 }
 
-callboard gen --lang typescript --layer messages "$@" -I proto -I sdks/typescript/proto \
-  --out sdks/typescript/src/gen \
+callboard gen --lang typescript --layer messages "$@" -I proto -I sdks/typescript/proto -I sdk-gen/proto \
+  --out sdks/typescript/src/gen sdk-gen/proto/google/api \
   proto/callboard/{type,options,gateway,host,control}/v1/*.proto sdks/typescript/proto/google/rpc/status.proto
 callboard gen --lang typescript "$@" -I examples/incrementor \
   --out examples/incrementor/typescript/gen examples/incrementor/incrementor.proto

@@ -12,7 +12,7 @@ use crate::{
     printer::Printer,
 };
 
-/// Where the Python SDK keeps the modules of Callboard's own protos.
+/// Where the Python SDK keeps the modules of Callboard's own protos, and of the built-in ones of `google.api`.
 const SDK_ROOT: &str = "callboard.protocol";
 
 /// The module that comes with googleapis-common-protos or another package of Google's, for files that may have one.
@@ -100,7 +100,9 @@ pub(super) fn import(importer: &File, imported: &File, ending: &str) -> ModuleIm
     let package = folder.replace('/', ".");
     let from = if imported.is_well_known() {
         package
-    } else if imported.is_callboard() && !importer.is_callboard() {
+    } else if (imported.is_callboard() && !importer.is_callboard())
+        || (imported.is_google_api && !imported.generate)
+    {
         format!("{SDK_ROOT}.{package}")
     } else {
         relative(importer, folder)

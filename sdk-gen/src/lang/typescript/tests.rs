@@ -42,7 +42,7 @@ fn the_protocol_layer_of_the_sdk_is_up_to_date() {
     up_to_date(
         "sdks/typescript/src/gen",
         "messages",
-        &["proto", "sdks/typescript/proto"],
+        &["proto", "sdks/typescript/proto", "sdk-gen/proto"],
         &[
             "callboard/type/v1/type.proto",
             "callboard/options/v1/options.proto",
@@ -54,6 +54,9 @@ fn the_protocol_layer_of_the_sdk_is_up_to_date() {
             "callboard/control/v1/dead_letters.proto",
             "callboard/control/v1/quotas.proto",
             "callboard/control/v1/schedules.proto",
+            "google/api/annotations.proto",
+            "google/api/http.proto",
+            "google/api/httpbody.proto",
             "google/rpc/status.proto",
         ],
     );
