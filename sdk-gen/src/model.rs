@@ -7,6 +7,7 @@
 
 mod build;
 mod descriptor;
+mod features;
 mod options;
 mod source;
 
@@ -117,7 +118,7 @@ pub struct File {
     pub generate: bool,
     /// Whether it is one of the built-in files of `google.api`, whose code the SDKs bring along.
     pub is_google_api: bool,
-    /// proto2 or proto3.
+    /// What it is written in.
     pub syntax: Syntax,
     /// Import paths, in the order of the file, public ones included.
     pub dependencies: Vec<String>,
@@ -201,6 +202,8 @@ pub enum Syntax {
     Proto2,
     /// `proto3`.
     Proto3,
+    /// `edition = "2023"`.
+    Edition2023,
 }
 
 /// The file options that decide names in Java.
@@ -295,11 +298,11 @@ pub struct Field {
     pub number: u32,
     /// What it holds.
     pub shape: Shape,
-    /// Whether "not set" and "set to the default" differ: messages, `optional`, oneof members, proto2.
+    /// Whether "not set" and "set to the default" differ: messages, `optional`, oneof members, proto2, explicit presence.
     pub has_presence: bool,
     /// proto3 `optional` (or proto2 `optional`) was written.
     pub is_optional: bool,
-    /// proto2 `required`.
+    /// proto2 `required`, or `LEGACY_REQUIRED`.
     pub is_required: bool,
     /// Index into [`Message::oneofs`], if it is a member of one.
     pub oneof: Option<usize>,
@@ -384,7 +387,7 @@ pub struct Enum {
     pub values: Vec<EnumValue>,
     /// `allow_alias = true`: several names may share a number.
     pub allow_alias: bool,
-    /// Closed (proto2): unknown numbers are not values of it.
+    /// Closed (proto2, or by its features): unknown numbers are not values of it.
     pub closed: bool,
     /// `deprecated = true`.
     pub deprecated: bool,

@@ -9,7 +9,7 @@ use std::{
 
 use callboard_sdk_gen::{
     error::Error,
-    frontend::{descriptor_set, plugin, sources},
+    frontend::{descriptor_set, sources},
     model::{ActorKind, Durability, Model, ServiceKind, Shape},
 };
 use prost::Message;
@@ -157,31 +157,6 @@ fn faults_in_protos_have_file_line_and_column() {
     let import = faults_of("syntax = \"proto3\";\nimport \"b.proto\";\n");
     assert!(import.contains("import 'b.proto' not found"), "{import}");
     assert!(import.contains("-I"), "{import}");
-}
-
-#[test]
-fn editions_are_refused_in_sources_and_imports_and_by_the_plugin() {
-    let text = "// edition = \"2023\";\n/* x */ edition = \"2023\";\nmessage A {}\n";
-    let refused = faults(&[("a.proto", text)]);
-    assert!(refused.starts_with("a.proto:2:9: protobuf editions are not supported"), "{refused}");
-    let import = "syntax = \"proto3\";\nimport \"b.proto\";\n";
-    let refused = faults(&[("a.proto", import), ("b.proto", text)]);
-    assert!(refused.starts_with("b.proto:2:9: protobuf editions"), "{refused}");
-
-    let file = prost_types::FileDescriptorProto {
-        name: Some("a.proto".to_owned()),
-        syntax: Some("editions".to_owned()),
-        ..Default::default()
-    };
-    let request = plugin::Request {
-        file_to_generate: vec!["a.proto".to_owned()],
-        parameter: Some("lang=python".to_owned()),
-        proto_file: vec![file.encode_to_vec()],
-    };
-    let answer = plugin::answer(&request.encode_to_vec()).unwrap();
-    let answer = plugin::Response::decode(answer.as_slice()).unwrap();
-    assert!(answer.error.unwrap().starts_with("a.proto: protobuf editions are not supported"));
-    assert_eq!(answer.supported_features, Some(1));
 }
 
 #[test]

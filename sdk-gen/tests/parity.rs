@@ -220,6 +220,11 @@ fn protoc_and_buf_and_callboard_gen_agree_on_the_matrix() {
 }
 
 #[test]
+fn protoc_and_buf_and_callboard_gen_agree_on_editions() {
+    all_agree(&root().join("sdk-gen/tests/editions"));
+}
+
+#[test]
 fn the_plugin_reports_faults_the_way_compilers_show_them() {
     let folder = tempfile::tempdir().expect("a folder");
     let text = "syntax = \"proto3\";\nimport \"callboard/options/v1/options.proto\";\nservice S {
@@ -238,9 +243,9 @@ fn the_plugin_reports_faults_the_way_compilers_show_them() {
 }
 
 #[test]
-fn editions_reach_the_plugin_and_are_refused_without_a_panic() {
+fn later_editions_reach_the_plugin_and_are_refused_without_a_panic() {
     let folder = tempfile::tempdir().expect("a folder");
-    let text = "edition = \"2023\";\nmessage M { string x = 1; }\n";
+    let text = "edition = \"2024\";\nmessage M { string x = 1; }\n";
     fs::write(folder.path().join("e.proto"), text).expect("written");
     let output = protoc()
         .arg(format!("-I{}", folder.path().display()))
@@ -251,7 +256,7 @@ fn editions_reach_the_plugin_and_are_refused_without_a_panic() {
         .expect("bash runs the script");
     assert!(!output.status.success());
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("protobuf editions are not supported"), "{said}");
+    assert!(said.contains("edition 2024 is not supported"), "{said}");
     assert!(!said.contains("panicked"), "{said}");
 }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
+use callboard_schema::editions::{self, RawSet};
 use prost::Message;
 
 use super::{embedded, pool::Pool};
@@ -9,13 +10,6 @@ use crate::{
     error::{Error, Position},
     model::{self, Model},
 };
-
-/// A descriptor set with its files as bytes: decoding them with prost's own types would drop custom options.
-#[derive(Clone, PartialEq, Message)]
-struct RawFileDescriptorSet {
-    #[prost(bytes = "vec", repeated, tag = "1")]
-    file: Vec<Vec<u8>>,
-}
 
 /// Reads a descriptor set. `targets` are the files to generate, by import path; empty means every file but those that
 /// are built in.
@@ -25,7 +19,7 @@ struct RawFileDescriptorSet {
 /// [`Error::Protos`] for faults in the protos that it holds.
 pub fn read(path: &Path, targets: &[String]) -> Result<Model, Error> {
     let bytes = std::fs::read(path).map_err(|error| Error::io(path, error))?;
-    let set = RawFileDescriptorSet::decode(bytes.as_slice()).map_err(|error| {
+    let set = RawSet::decode(bytes.as_slice()).map_err(|error| {
         Error::Descriptors(format!("{} is not a descriptor set: {error}", path.display()))
     })?;
     let pool = pool(&set.file)?;
@@ -52,7 +46,7 @@ pub(crate) fn names(path: &Path) -> Option<BTreeSet<String>> {
 /// A pool of serialised `FileDescriptorProto`s, in any order.
 ///
 /// # Errors
-/// [`Error::Protos`] if a file uses editions, [`Error::Descriptors`] if one does not decode, or names an import or type
+/// [`Error::Protos`] if a file has a later edition, [`Error::Descriptors`] if one does not decode, or names an import or type
 /// that is not there.
 pub(crate) fn pool(files: &[Vec<u8>]) -> Result<Pool, Error> {
     let mut faults = Vec::new();
@@ -60,7 +54,13 @@ pub(crate) fn pool(files: &[Vec<u8>]) -> Result<Pool, Error> {
     for bytes in files {
         let file = prost_types::FileDescriptorProto::decode(bytes.as_slice())
             .map_err(|error| Error::Descriptors(format!("a file descriptor: {error}")))?;
-        faults.extend(super::unsupported(&file));
+        match editions::has_edition(bytes) {
+            Ok(_) => {}
+            Err(editions::Error::Dialect { file, dialect }) => {
+                faults.push(super::unsupported(Position::file(file), &dialect));
+            }
+            Err(error) => return Err(Error::Descriptors(error.to_string())),
+        }
         waiting.push((file, bytes));
     }
     Error::from_faults(faults)?;

@@ -12,6 +12,7 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 use super::{
+    edition,
     embedded::EmbeddedFiles,
     pool::{self, Pool},
     resolve::Resolver,
@@ -169,12 +170,13 @@ fn parse(name: &str, bytes: &[u8]) -> Result<FileDescriptorProto, Diagnostic> {
         let position = Position { file: name.to_owned(), line: unreadable.line, column: 0 };
         Diagnostic::new(position, unreadable.message, text::SAVE_AS_UTF8)
     })?;
-    if let Some((line, column)) = text::edition(&text) {
-        return Err(super::editions_fault(Position { file: name.to_owned(), line, column }));
-    }
-    let file = File::from_source(name, &text::without_range_options(&text))
-        .map_err(|error| misread(name, &error))?;
-    let mut file = FileDescriptorProto::from(file);
+    let text = text::without_range_options(&text);
+    let parser = |text: &str| {
+        File::from_source(name, text)
+            .map(FileDescriptorProto::from)
+            .map_err(|error| misread(name, &error))
+    };
+    let mut file = edition::parse(name, &text, parser)?;
     let methods = file.service.iter_mut().flat_map(|service| &mut service.method);
     for (method, _) in methods.zip(text::rpc_blocks(&text)).filter(|(_, has_block)| *has_block) {
         method.options.get_or_insert_default();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use callboard_schema::editions::EDITION_2023;
 use prost::Message;
 
 use super::descriptor_set;
@@ -33,9 +34,15 @@ pub struct Response {
     /// Faults in the user's protos. The plugin then still exits with 0, as the protocol wants.
     #[prost(string, optional, tag = "1")]
     pub error: Option<String>,
-    /// A bit set: 1 is proto3 `optional`. Editions (2) are not among ours.
+    /// A bit set: 1 is proto3 `optional`, 2 is editions.
     #[prost(uint64, optional, tag = "2")]
     pub supported_features: Option<u64>,
+    /// The earliest edition that the plugin takes.
+    #[prost(int32, optional, tag = "3")]
+    pub minimum_edition: Option<i32>,
+    /// The latest one.
+    #[prost(int32, optional, tag = "4")]
+    pub maximum_edition: Option<i32>,
     /// The generated files.
     #[prost(message, repeated, tag = "15")]
     pub file: Vec<ResponseFile>,
@@ -53,6 +60,8 @@ pub struct ResponseFile {
 }
 
 const FEATURE_PROTO3_OPTIONAL: u64 = 1;
+const FEATURE_SUPPORTS_EDITIONS: u64 = 2;
+const EDITION_PROTO2: i32 = 998;
 
 /// Answers one request. Faults in protos and parameters become [`Response::error`].
 ///
@@ -63,8 +72,12 @@ pub fn answer(request: &[u8]) -> Result<Vec<u8>, Error> {
     let request = Request::decode(request).map_err(|error| {
         Error::Descriptors(format!("stdin is no CodeGeneratorRequest: {error}"))
     })?;
-    let mut response =
-        Response { supported_features: Some(FEATURE_PROTO3_OPTIONAL), ..Response::default() };
+    let mut response = Response {
+        supported_features: Some(FEATURE_PROTO3_OPTIONAL | FEATURE_SUPPORTS_EDITIONS),
+        minimum_edition: Some(EDITION_PROTO2),
+        maximum_edition: Some(EDITION_2023),
+        ..Response::default()
+    };
     match generate(&request) {
         Ok(files) => {
             response.file = files

@@ -2,10 +2,12 @@
 //!
 //! The reflection library is stricter than protoc in two places: it refuses fields that differ in upper and lower case
 //! only, and it does not follow public imports over more than one file. Both are given to it in a form that it takes, and
-//! [`plain`] and [`Pool::imports`] say what was really written.
+//! [`plain`] and [`Pool::imports`] say what was really written. It knows no editions either: it gets them as proto2, which
+//! allows all that they declare, with their features left in the options, and [`Pool::syntax`] knows better.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use callboard_schema::editions;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorError, DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value,
@@ -13,7 +15,7 @@ use prost_reflect::{
 use prost_types::{DescriptorProto, FileDescriptorProto};
 
 use super::embedded;
-use crate::error::Error;
+use crate::{error::Error, model::Syntax};
 
 /// Ends names that are given to the library in another form. No name in a proto file can hold it.
 const MARK: char = '\'';
@@ -24,6 +26,8 @@ pub(crate) struct Pool {
     descriptors: DescriptorPool,
     /// How many imports a file really has, for those that were given more.
     imports: BTreeMap<String, usize>,
+    /// The files of edition 2023.
+    editions: BTreeSet<String>,
 }
 
 /// The name as it was written.
@@ -48,6 +52,15 @@ impl Pool {
         self.imports.get(file.name()).copied().unwrap_or(all)
     }
 
+    /// What the file is written in.
+    pub(crate) fn syntax(&self, file: &FileDescriptor) -> Syntax {
+        match file.syntax() {
+            _ if self.editions.contains(file.name()) => Syntax::Edition2023,
+            prost_reflect::Syntax::Proto2 => Syntax::Proto2,
+            prost_reflect::Syntax::Proto3 => Syntax::Proto3,
+        }
+    }
+
     /// Adds a file whose imports are there already. `bytes` are those of `file`, with the custom options that its type
     /// cannot hold.
     pub(crate) fn add(
@@ -55,6 +68,15 @@ impl Pool {
         file: &FileDescriptorProto,
         bytes: &[u8],
     ) -> Result<(), DescriptorError> {
+        let mut bytes = bytes.to_vec();
+        if file.syntax() == editions::SYNTAX {
+            self.editions.insert(file.name().to_owned());
+            // Of a field that comes twice the last counts.
+            let proto2 =
+                FileDescriptorProto { syntax: Some("proto2".to_owned()), ..Default::default() };
+            bytes.extend(proto2.encode_to_vec());
+        }
+        let bytes = bytes.as_slice();
         let hidden = self.hidden_imports(file);
         if hidden.is_empty() && !file.message_type.iter().any(has_alike) {
             return self.descriptors.decode_file_descriptor_proto(bytes);

@@ -81,7 +81,7 @@ fn piece(text: &str) -> (Piece, usize) {
 }
 
 /// The words, strings and signs of a text with their places.
-fn pieces(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn pieces(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut at = 0;
     std::iter::from_fn(move || {
         loop {
@@ -95,18 +95,6 @@ fn pieces(text: &str) -> impl Iterator<Item = (usize, &str)> {
             }
         }
     })
-}
-
-/// Where `edition = ` is, if it is the first statement of the file: the only place where it may stand. Line and column
-/// count from 1.
-pub(super) fn edition(text: &str) -> Option<(u32, u32)> {
-    let mut pieces = pieces(text).skip_while(|(_, piece)| *piece == ";");
-    let (at, _) = pieces.next().filter(|(_, word)| *word == "edition")?;
-    pieces.next().filter(|(_, sign)| *sign == "=")?;
-    let before = &text[..at];
-    let line = before.matches('\n').count() + 1;
-    let column = before.rsplit('\n').next().map_or(0, |line| line.chars().count()) + 1;
-    Some((u32::try_from(line).unwrap_or(0), u32::try_from(column).unwrap_or(0)))
 }
 
 /// Whether each rpc of the file, in order, has a block behind it, be it an empty one. protoc notes that in descriptors, and
@@ -192,12 +180,5 @@ mod tests {
         let text = "message A { int32 rpc = 1; } service rpc {
           rpc A(stream B) returns (C) { option deprecated = true; } rpc rpc(B) returns (.x.C); rpc D(B) returns (C) {} }";
         assert_eq!(rpc_blocks(text), [true, false, true]);
-    }
-
-    #[test]
-    fn an_edition_is_only_a_statement_at_the_start() {
-        assert_eq!(edition("// edition = 1\n/* x */ edition = \"2023\";"), Some((2, 9)));
-        assert_eq!(edition("syntax = \"proto3\"; edition = 1;"), None);
-        assert_eq!(edition("edition"), None);
     }
 }

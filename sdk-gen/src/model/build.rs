@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use callboard_schema::editions::Presence;
 use prost_reflect::{
     Cardinality, DescriptorPool, EnumDescriptor, ExtensionDescriptor, FieldDescriptor,
     FileDescriptor, Kind, MessageDescriptor, MethodDescriptor, ServiceDescriptor,
@@ -9,8 +10,8 @@ use prost_reflect::{
 
 use super::{
     Enum, EnumValue, Extension, Field, File, Idempotency, JavaOptions, Message, Method, Model,
-    Oneof, Scalar, Service, Shape, Syntax, TypeLocation, ValueType, descriptor::Canonical, options,
-    source::Source,
+    Oneof, Scalar, Service, Shape, Syntax, TypeLocation, ValueType, descriptor::Canonical,
+    features, options, source::Source,
 };
 use crate::{
     error::{Diagnostic, Error},
@@ -36,7 +37,9 @@ pub(crate) fn build(mut pool: Pool, targets: &BTreeSet<String>) -> Result<Model,
     let mut faults = Vec::new();
     let mut files = Vec::new();
     for file in in_import_order(pool.descriptors()) {
-        let mut builder = Builder { source: Source::new(file.file_descriptor_proto()), faults };
+        let source = Source::new(file.file_descriptor_proto());
+        faults.extend(features::check(&pool, &file, &source));
+        let mut builder = Builder { pool: &pool, source, faults };
         let mut built = builder.file(&file, pool.imports(&file), targets.contains(file.name()));
         faults = builder.faults;
         (built.descriptor, built.descriptor_dependencies) = canonical.encode(&file, &built)?;
@@ -94,12 +97,13 @@ fn index(files: &[File]) -> BTreeMap<String, TypeLocation> {
     types
 }
 
-struct Builder {
+struct Builder<'a> {
+    pool: &'a Pool,
     source: Source,
     faults: Vec<Diagnostic>,
 }
 
-impl Builder {
+impl Builder<'_> {
     fn file(&mut self, file: &FileDescriptor, imports: usize, generate: bool) -> File {
         let raw = file.file_descriptor_proto();
         let java = raw.options.as_ref();
@@ -108,10 +112,7 @@ impl Builder {
             package: file.package_name().to_owned(),
             generate,
             is_google_api: embedded::is_google_api(file),
-            syntax: match file.syntax() {
-                prost_reflect::Syntax::Proto2 => Syntax::Proto2,
-                prost_reflect::Syntax::Proto3 => Syntax::Proto3,
-            },
+            syntax: self.pool.syntax(file),
             dependencies: raw.dependency[..imports].to_vec(),
             public_dependencies: file
                 .public_dependencies()
@@ -172,7 +173,7 @@ impl Builder {
                 self.field(&field, oneof)
             })
             .collect();
-        if message.parent_file().syntax() == prost_reflect::Syntax::Proto3 {
+        if features::has_json(self.pool, message) {
             self.json_names(&fields);
         }
         Message {
@@ -232,16 +233,17 @@ impl Builder {
         }
         let marked = options::flag(&field.options(), "callboard.options.v1.actor_id")
             || options::flag(&field.options(), "spawn.actors.actor_id");
-        let is_proto2 = field.parent_file().syntax() == prost_reflect::Syntax::Proto2;
+        let is_proto2 = self.pool.syntax(&field.parent_file()) == Syntax::Proto2;
+        let presence = features::presence(self.pool, field);
         Field {
             name: plain(field.name()).to_owned(),
             json_name: plain(field.json_name()).to_owned(),
             number: field.number(),
             shape: shape(field),
-            has_presence: field.supports_presence(),
+            has_presence: presence != Presence::Implicit,
             is_optional: raw.proto3_optional()
                 || (is_proto2 && field.cardinality() == Cardinality::Optional && oneof.is_none()),
-            is_required: field.is_required(),
+            is_required: presence == Presence::Required,
             oneof,
             default: raw.default_value.clone(),
             actor_id: marked,
@@ -276,7 +278,7 @@ impl Builder {
                 })
                 .collect(),
             allow_alias: raw.options.as_ref().is_some_and(|options| options.allow_alias()),
-            closed: item.parent_file().syntax() == prost_reflect::Syntax::Proto2,
+            closed: features::is_closed(self.pool, item),
             deprecated: raw.options.as_ref().is_some_and(|options| options.deprecated()),
             comments: self.source.comments(item.path()),
             position: self.source.position(item.path()),

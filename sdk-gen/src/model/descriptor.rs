@@ -4,6 +4,7 @@
 //! in one record or several. Generated code embeds descriptors, so without a canonical form its text would depend on the
 //! compiler that happened to run.
 
+use callboard_schema::editions;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, ExtensionDescriptor, FileDescriptor, MessageDescriptor,
@@ -11,7 +12,7 @@ use prost_reflect::{
 };
 use prost_types::{DescriptorProto, FileDescriptorProto};
 
-use super::{ActorKind, ActorSettings, File, ServiceKind};
+use super::{ActorKind, ActorSettings, File, ServiceKind, Syntax};
 use crate::{
     error::Error,
     frontend::{embedded, pool::plain},
@@ -74,6 +75,12 @@ impl Canonical {
         if message.get_field_by_name("syntax").is_some_and(|s| s.as_str() == Some("proto2")) {
             message.clear_field_by_name("syntax");
         }
+        if built.syntax == Syntax::Edition2023 {
+            message.set_field_by_name("syntax", Value::String(editions::SYNTAX.to_owned()));
+            message.try_set_field_by_name("edition", Value::EnumNumber(editions::EDITION_2023)).map_err(|_| {
+                Error::Descriptors("the given google/protobuf/descriptor.proto is older than editions; remove it".to_owned())
+            })?;
+        }
         if self.spawn_file.as_deref() != Some(file.name()) {
             self.translate_services(&mut message, built);
             self.replace_import(&mut message);
@@ -114,10 +121,11 @@ impl Canonical {
                     }),
                     _ => {}
                 }
-            } else if let Value::Message(options) = value
-                && options.descriptor().full_name() == "google.protobuf.FieldOptions"
-            {
-                self.tidy(options);
+            } else if let Value::Message(options) = value {
+                renumber_utf8_validation(options);
+                if options.descriptor().full_name() == "google.protobuf.FieldOptions" {
+                    self.tidy(options);
+                }
             }
         }
         let is_empty =
@@ -175,6 +183,16 @@ impl Canonical {
         }
         let values = imports.into_iter().map(Value::String).collect();
         message.set_field_by_name("dependency", Value::List(values));
+    }
+}
+
+/// The built-in descriptor.proto is from before editions were released, when `NONE` was 1. It is 3, and 1 is reserved.
+fn renumber_utf8_validation(options: &mut DynamicMessage) {
+    if options.has_field_by_name("features")
+        && let Some(Value::Message(features)) = options.get_field_by_name_mut("features")
+        && features.get_field_by_name("utf8_validation").as_deref() == Some(&Value::EnumNumber(1))
+    {
+        features.set_field_by_name("utf8_validation", Value::EnumNumber(3));
     }
 }
 

@@ -1,1 +1,3 @@
 //! What users' protos say, read from their descriptors. Pure: nothing here knows a node.
+
+pub mod editions;

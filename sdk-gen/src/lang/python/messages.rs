@@ -2,7 +2,7 @@
 
 use super::{begin, escaped, is_keyword, literal, modules};
 use crate::{
-    model::{Enum, File, Message, Model},
+    model::{Enum, File, Message, Model, Syntax},
     printer::Printer,
 };
 
@@ -17,6 +17,13 @@ def _with_api(enumeration, descriptor):
         if name not in enumeration.__members__:
             setattr(enumeration, name, getattr(api, name))
     return enumeration";
+
+/// An older protobuf refuses the descriptor without saying what would help.
+const NEEDS_EDITIONS: &str = "\
+from google.protobuf import __version__ as _version
+
+if [int(_part) for _part in _version.split(\".\")[:2]] < [5, 27]:
+    raise ImportError(f\"{__name__} is of edition 2023, which needs protobuf 5.27 or later, not {_version}\")";
 
 pub(super) fn print(file: &File, model: &Model) -> String {
     let mut p = begin(file, &format!("Messages and enums of {}.", file.path));
@@ -33,6 +40,9 @@ pub(super) fn print(file: &File, model: &Model) -> String {
     }
     p.blank();
     imports(&mut p, file, model);
+    if file.syntax == Syntax::Edition2023 {
+        p.lines(NEEDS_EDITIONS.lines());
+    }
     register(&mut p, file);
     if !enums.is_empty() {
         p.blanks(2).lines(ENUM_API.lines()).blanks(2);

@@ -1,0 +1,187 @@
+//! What the features of edition 2023 mean for a declaration, and where they cannot stand. protoc checks that for the files
+//! that it reads; for sources nobody else does before a runtime refuses to load the generated code.
+
+use callboard_schema::editions::{Features, Presence};
+use prost_reflect::{
+    DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind,
+    MessageDescriptor,
+};
+use prost_types::{FieldDescriptorProto, field_descriptor_proto::Label};
+
+use super::{Source, Syntax};
+use crate::{
+    error::Diagnostic,
+    frontend::pool::{Pool, plain},
+};
+
+const OF_FIELDS: [&str; 4] =
+    ["field_presence", "repeated_field_encoding", "utf8_validation", "message_encoding"];
+const OF_ENUMS: [&str; 2] = ["enum_type", "json_format"];
+
+/// The features of a field, extension or enum: none that matters to them can be set between it and its file.
+fn resolve(file: &FileDescriptor, options: &DynamicMessage) -> Features {
+    Features::EDITION_2023.with(&file.options()).with(options)
+}
+
+/// The presence of a field in any dialect.
+pub(super) fn presence(pool: &Pool, field: &FieldDescriptor) -> Presence {
+    let file = field.parent_file();
+    if field.is_required() {
+        Presence::Required
+    } else if !field.supports_presence() {
+        Presence::Implicit
+    } else if pool.syntax(&file) != Syntax::Edition2023 || field.containing_oneof().is_some() {
+        Presence::Explicit
+    } else {
+        match resolve(&file, &field.options()).presence {
+            Presence::Implicit if field.kind().as_message().is_some() => Presence::Explicit,
+            other => other,
+        }
+    }
+}
+
+/// Whether unknown numbers are no values of the enum.
+pub(super) fn is_closed(pool: &Pool, item: &EnumDescriptor) -> bool {
+    let file = item.parent_file();
+    match pool.syntax(&file) {
+        Syntax::Edition2023 => resolve(&file, &item.options()).closed,
+        other => other == Syntax::Proto2,
+    }
+}
+
+/// Whether the message promises to have a form in JSON.
+pub(super) fn has_json(pool: &Pool, message: &MessageDescriptor) -> bool {
+    fn of(message: &MessageDescriptor) -> Features {
+        match message.parent_message() {
+            Some(outer) => of(&outer).with(&message.options()),
+            None => resolve(&message.parent_file(), &message.options()),
+        }
+    }
+    match pool.syntax(&message.parent_file()) {
+        Syntax::Edition2023 => !of(message).legacy_json,
+        other => other == Syntax::Proto3,
+    }
+}
+
+/// The faults in the features of a file.
+pub(super) fn check(pool: &Pool, file: &FileDescriptor, source: &Source) -> Vec<Diagnostic> {
+    if pool.syntax(file) != Syntax::Edition2023 {
+        return Vec::new();
+    }
+    let mut checker = Checker { pool, file, source, faults: Vec::new() };
+    if Features::EDITION_2023.with(&file.options()).presence == Presence::Required {
+        checker.fault(&[8], "a whole file cannot be LEGACY_REQUIRED", "say it at each field");
+    }
+    file.messages().for_each(|message| checker.message(&message));
+    file.enums().for_each(|item| checker.enumeration(&item));
+    file.extensions().for_each(|extension| checker.extension(&extension));
+    for service in file.services() {
+        checker.only(&[], &service.options(), service.path());
+        service.methods().for_each(|method| checker.only(&[], &method.options(), method.path()));
+    }
+    checker.faults
+}
+
+/// The names of the features that a declaration sets itself.
+fn own(options: &DynamicMessage) -> Vec<String> {
+    let features = options.get_field_by_name("features");
+    let set =
+        features.iter().filter_map(|value| value.as_message()).flat_map(DynamicMessage::fields);
+    set.map(|(feature, _)| feature.name().to_owned()).collect()
+}
+
+struct Checker<'a> {
+    pool: &'a Pool,
+    file: &'a FileDescriptor,
+    source: &'a Source,
+    faults: Vec<Diagnostic>,
+}
+
+impl Checker<'_> {
+    fn fault(&mut self, path: &[i32], message: &str, help: &str) {
+        self.faults.push(Diagnostic::new(self.source.position(path), message, help));
+    }
+
+    fn only(&mut self, allowed: &[&str], options: &DynamicMessage, path: &[i32]) {
+        for name in own(options).iter().filter(|name| !allowed.contains(&name.as_str())) {
+            let message = format!("features.{name} cannot be set here");
+            self.fault(path, &message, "set it for the file, or at what it is about");
+        }
+    }
+
+    fn message(&mut self, message: &MessageDescriptor) {
+        if message.is_map_entry() {
+            return;
+        }
+        self.only(&["json_format"], &message.options(), message.path());
+        message.oneofs().for_each(|oneof| self.only(&[], &oneof.options(), oneof.path()));
+        for field in message.fields() {
+            self.field(
+                field.field_descriptor_proto(),
+                &field.kind(),
+                &field.options(),
+                field.path(),
+            );
+        }
+        message.child_messages().for_each(|inner| self.message(&inner));
+        message.child_enums().for_each(|item| self.enumeration(&item));
+        message.child_extensions().for_each(|extension| self.extension(&extension));
+    }
+
+    fn enumeration(&mut self, item: &EnumDescriptor) {
+        self.only(&OF_ENUMS, &item.options(), item.path());
+        item.values().for_each(|value| self.only(&[], &value.options(), value.path()));
+        let first = item.enum_descriptor_proto().value.first();
+        if !is_closed(self.pool, item) && first.is_some_and(|value| value.number() != 0) {
+            let message = format!("the open enum {} does not begin with 0", item.name());
+            self.fault(
+                item.path(),
+                &message,
+                "add a first value 0, or option features.enum_type = CLOSED;",
+            );
+        }
+    }
+
+    fn extension(&mut self, item: &ExtensionDescriptor) {
+        self.field(item.field_descriptor_proto(), &item.kind(), &item.options(), item.path());
+    }
+
+    fn field(
+        &mut self,
+        raw: &FieldDescriptorProto,
+        kind: &Kind,
+        options: &DynamicMessage,
+        path: &[i32],
+    ) {
+        let features = resolve(self.file, options);
+        let is_repeated = raw.label() == Label::Repeated;
+        let is_map = kind.as_message().is_some_and(MessageDescriptor::is_map_entry);
+        let is_message = kind.as_message().is_some() && !is_map;
+        let is_packable = !matches!(kind, Kind::String | Kind::Bytes | Kind::Message(_));
+        let chooses_presence = !is_repeated && raw.oneof_index.is_none() && raw.extendee.is_none();
+        let is_implicit = chooses_presence && features.presence == Presence::Implicit;
+        let applies = |feature: &&str| match *feature {
+            "field_presence" => chooses_presence && !(is_message && is_implicit),
+            "repeated_field_encoding" => is_repeated && (is_packable || !features.packed),
+            "utf8_validation" => is_map || *kind == Kind::String,
+            _ => is_message,
+        };
+        self.only(&OF_FIELDS.into_iter().filter(applies).collect::<Vec<_>>(), options, path);
+        let explicit = "write [features.field_presence = EXPLICIT]";
+        let (what, help) = if is_message && features.delimited {
+            ("message_encoding = DELIMITED, which is not supported", "use LENGTH_PREFIXED")
+        } else if options.has_field_by_name("packed") {
+            (
+                "the option packed, which editions do not have",
+                "use features.repeated_field_encoding",
+            )
+        } else if is_implicit && raw.default_value.is_some() {
+            ("a default and implicit presence", explicit)
+        } else if is_implicit && kind.as_enum().is_some_and(|item| is_closed(self.pool, item)) {
+            ("a closed enum and implicit presence", explicit)
+        } else {
+            return;
+        };
+        self.fault(path, &format!("field '{}' has {what}", plain(raw.name())), help);
+    }
+}
