@@ -105,7 +105,7 @@ pub fn language(name: &str) -> Result<&'static dyn Language, Error> {
 /// Which part of the output is wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Layer {
-    /// Messages and enums, and the method names and types of plain services. The SDKs are built on this layer of
+    /// Messages and enums, and the method names and types of services. The SDKs are built on this layer of
     /// Callboard's own protos.
     Messages,
     /// What users import for actor services: client, base class, registration constants.

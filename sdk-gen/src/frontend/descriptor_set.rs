@@ -46,8 +46,8 @@ pub(crate) fn names(path: &Path) -> Option<BTreeSet<String>> {
 /// A pool of serialised `FileDescriptorProto`s, in any order.
 ///
 /// # Errors
-/// [`Error::Protos`] if a file has a later edition, [`Error::Descriptors`] if one does not decode, or names an import or type
-/// that is not there.
+/// [`Error::Protos`] if a file has a later edition, [`Error::Descriptors`] if one does not decode, or names an import or
+/// type that is not there.
 pub(crate) fn pool(files: &[Vec<u8>]) -> Result<Pool, Error> {
     let mut faults = Vec::new();
     let mut waiting = Vec::with_capacity(files.len());

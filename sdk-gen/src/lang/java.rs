@@ -1,7 +1,7 @@
 //! Java: clients, actor classes and definitions over the messages that protoc generates.
 //!
 //! Each class is a file of its own, as Java wants it. Messages are protoc's; the `messages` layer only adds the gRPC
-//! method descriptors of plain services, on which the SDK is built.
+//! method descriptors of services, on which the SDK is built.
 
 mod actor;
 mod client;
@@ -61,16 +61,14 @@ impl Language for Java {
         let mut faults = Vec::new();
         for file in model.targets() {
             for service in &file.services {
-                match &service.kind {
-                    ServiceKind::Actor(settings) if options.layer.has_actors() => {
-                        check_futures(service, &mut faults);
-                        let unit = Unit { model, file, service, settings };
-                        files.extend(unit.files());
-                    }
-                    ServiceKind::Plain if options.layer.has_messages() => {
-                        files.extend(methods::file(model, file, service));
-                    }
-                    _ => {}
+                if let ServiceKind::Actor(settings) = &service.kind
+                    && options.layer.has_actors()
+                {
+                    check_futures(service, &mut faults);
+                    files.extend(Unit { model, file, service, settings }.files());
+                }
+                if options.layer.has_messages() {
+                    files.extend(methods::file(model, file, service));
                 }
             }
         }
@@ -226,6 +224,16 @@ service A { option (callboard.options.v1.actor) = {};
         let error = generate(body).expect_err("must be refused").to_string();
         assert!(error.starts_with("t.proto:5:3: rpc AddAsync"), "{error}");
         assert!(generate(&body.replace("AddAsync(M)", "AddAsync(N)")).is_ok());
+    }
+
+    #[test]
+    fn a_message_that_has_the_name_of_the_class_of_methods_keeps_it() {
+        let body = "option java_multiple_files = true; message PaymentMethods {}
+service Payment { option (callboard.options.v1.actor) = {};
+  rpc Put(PaymentMethods) returns (PaymentMethods);
+}";
+        let files = generate(body).expect("no fault");
+        assert!(files.iter().any(|file| file.path == "t/PaymentMethods_.java"));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! - `acme/v1/counter_pb2.py` and `.pyi`: messages and enums. Not protoc's form, which refuses to run on an older protobuf
 //!   than it was made for, but the serialized descriptor and public API only, so it runs on protobuf 4 to 7;
 //! - `acme/v1/counter_actor.py`: references, clients, base classes and definitions of actor services;
-//! - `acme/v1/counter_rpc.py`: the methods of plain services.
+//! - `acme/v1/counter_rpc.py`: the methods of all services, for plain gRPC calls.
 //!
 //! Imports between generated files are relative, so the output works below any package. No `__init__.py` is written:
 //! the folders are namespace packages, and a file shared by several runs of a plugin would be written twice.
@@ -15,7 +15,7 @@ mod modules;
 mod rpc;
 mod stubs;
 
-use super::{Language, Layer, Options, OutputFile, header};
+use super::{Language, Options, OutputFile, header};
 use crate::{
     error::{Diagnostic, Error, Position},
     model::{File, Model},
@@ -95,7 +95,7 @@ impl Language for Python {
             if options.layer.has_actors() && file.actors().next().is_some() {
                 add("actor.py", actors::print(file, model));
             }
-            if options.layer != Layer::Actor && rpc::has_plain(file) {
+            if options.layer.has_messages() && !file.services.is_empty() {
                 add("rpc.py", rpc::print(file, model));
             }
         }

@@ -116,6 +116,17 @@
               </sources>
             </configuration>
           </execution>
+          <execution>
+            <id>generated-for-tests</id>
+            <goals>
+              <goal>add-test-source</goal>
+            </goals>
+            <configuration>
+              <sources>
+                <source>src/test/gen</source>
+              </sources>
+            </configuration>
+          </execution>
         </executions>
       </plugin>
       <plugin>

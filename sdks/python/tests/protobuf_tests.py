@@ -14,6 +14,7 @@ SDK = Path(__file__).parents[1]
 ROOT = SDK.parents[1]
 EXAMPLE = ROOT / "examples" / "incrementor" / "python"
 MATRIX = ROOT / "sdk-gen" / "tests" / "matrix"
+EDITIONS = MATRIX.with_name("editions")
 
 _USE = """
 import asyncio, importlib, pathlib, sys
@@ -51,6 +52,18 @@ from matrix.routes_actor import PageDef
 files = {file.name: file for file in FileDescriptorSet.FromString(descriptor_set([PageDef])).file}
 rule = files["routes.proto"].service[0].method[0].options.Extensions[http]
 assert rule.additional_bindings[0].get == "/v1/pages/{name}" and "google/api/http.proto" in files
+
+try:
+    from editions.explicit_pb2 import Reading
+    from editions.inherited_pb2 import Outer
+except ImportError as error:
+    assert google.protobuf.__version__ < "5" and "needs protobuf 5.27" in str(error), error
+else:
+    for kind in Reading, Outer.Inner:
+        sent = kind(tracked=0, untracked=0, packed=[1, 2], expanded=[1, 2])
+        assert sent.SerializeToString() == bytes.fromhex("1000 22020102 28012802"), kind
+        unknown = kind.FromString(bytes.fromhex("3009 3809"))
+        assert unknown.open == 9 and not unknown.HasField("closed"), kind
 
 async def main():
     kit = TestKit(Incrementor)
@@ -114,6 +127,8 @@ def generated(tmp_path_factory: pytest.TempPathFactory) -> Path:
     protos = [str(path) for path in sorted(MATRIX.rglob("*.proto"))]
     command = [str(_callboard()), "gen", "--lang", "python", "-I", str(MATRIX)]
     subprocess.run([*command, "--out", str(folder / "matrix"), *protos], check=True)
+    editions = ["-I", str(EDITIONS), "--out", str(folder / "editions"), str(EDITIONS)]
+    subprocess.run([*command, *editions], check=True)
     return folder
 
 
@@ -148,6 +163,9 @@ def all_generated_code_loads_beside_what_protoc_makes_of_the_same_files(generate
     protoc = [str(ROOT / "tests" / "scripts" / "protoc.sh"), f"-I{MATRIX}", "--python_out=protoc"]
     subprocess.run([*protoc, *(f"{name}.proto" for name in names)], cwd=generated, check=True)
     ours, theirs = [f"matrix.{name}_pb2" for name in names], [f"{name}_pb2" for name in names]
+    subprocess.run([*protoc, f"-I{EDITIONS}", "inherited.proto"], cwd=generated, check=True)
+    ours.append("editions.inherited_pb2")
+    theirs.append("inherited_pb2")
     for modules in [ours + theirs, theirs + ours]:
         subprocess.run([sys.executable, "-c", _IMPORT, *modules], cwd=generated, check=True)
 
@@ -163,7 +181,7 @@ def all_generated_code_loads_beside_googleapis_common_protos(tmp_path: Path) -> 
     package = ["--target", str(tmp_path / "official"), "googleapis-common-protos"]
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "--no-deps", *package], check=True)
-    variables = {**os.environ, "PYTHONPATH": str(tmp_path / "official")}
+    variables = {**os.environ, "PYTHONPATH": f"{tmp_path / 'official'}{os.pathsep}{SDK / 'src'}"}
     modules = ["ours.google.type.dayofweek_pb2", "google.type.dayofweek_pb2"]
     modules += ["ours.routes_actor", "google.api.annotations_pb2", "google.api.httpbody_pb2"]
     for order in [modules, modules[::-1]]:
@@ -177,6 +195,7 @@ def all_generated_code_loads_beside_googleapis_common_protos(tmp_path: Path) -> 
 
 def all_generated_code_passes_mypy_strict(generated: Path) -> None:
     command = [sys.executable, "-m", "mypy", "--strict", "--explicit-package-bases", "matrix"]
+    command.append("editions")
     config = generated / "mypy.ini"
     config.write_text(
         f"[mypy]\nmypy_path = {SDK / 'src'}\n[mypy-grpc.*]\nignore_missing_imports = True\n"

@@ -20,6 +20,8 @@ export type { Accepted, ActorSnapshot, ClientOptions, MaybeThere, Published, Sen
 export { Client, connect } from "./client/client.js";
 export type { ToolOptions } from "./client/control.js";
 export type { OverlapPolicy, Schedule, Schedules, ScheduleSpec, ScheduleTimes } from "./client/schedules.js";
+export type { RpcOptions, ServiceClientOptions, Stub } from "./client/services.js";
+export { ServiceClient } from "./client/services.js";
 export type {
   ChannelMessage,
   MissedMessages,

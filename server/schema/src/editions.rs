@@ -1,8 +1,8 @@
 //! Protobuf editions, for a reflection library that knows proto2 and proto3 only, and panics on anything else.
 //!
-//! A file of edition 2023 becomes proto3 if proto3 can say all of it, and proto2 otherwise. A file that needs both (a default
-//! beside an open enum, say) keeps its encoding, but its enums read as closed and all its fields as having presence. The
-//! library takes unknown numbers for any enum, so the one difference is that a zero which JSON names is written to the wire.
+//! A file of edition 2023 becomes proto3 if proto3 can say all of it, and proto2 otherwise. A file that needs both (a
+//! default beside an open enum, say) keeps its encoding, but its enums read as closed and all its fields as having presence.
+//! The library takes unknown numbers for any enum, so only presence shows: in which zeros JSON and the wire have.
 
 mod dialect;
 mod features;

@@ -1,4 +1,4 @@
-//! `XMethods`: the gRPC method descriptors of a plain service.
+//! `XMethods`: the gRPC method descriptors of a service.
 
 use super::{names, scope::Scope, source};
 use crate::{
@@ -12,8 +12,8 @@ pub(super) fn file(model: &Model, file: &File, service: &Service) -> Option<Outp
     if service.methods.is_empty() {
         return None;
     }
-    let class = format!("{}Methods", service.name);
     let mut scope = Scope::new(model, file);
+    let class = scope.declare(&format!("{}Methods", service.name));
     let mut printer = Printer::new("  ");
     let mut lines = service.comments.lines();
     if !lines.is_empty() {

@@ -48,6 +48,13 @@ impl<'a> Scope<'a> {
         free
     }
 
+    /// Takes a free name for the file's own class, so that no import has it.
+    pub(super) fn declare(&mut self, name: &str) -> String {
+        let free = self.free(name);
+        self.declared.insert(free.clone());
+        free
+    }
+
     /// A class of the SDK.
     pub(super) fn sdk(&mut self, name: &str) -> String {
         self.class(SDK, name)

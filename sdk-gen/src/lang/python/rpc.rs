@@ -1,27 +1,20 @@
-//! `_rpc.py`: the methods of plain gRPC services, with their paths and types.
+//! `_rpc.py`: the methods of gRPC services, with their paths and types.
 
 use super::{Language, Python, begin, doc, escaped, literal, modules};
 use crate::{
     imports::Imports,
-    model::{File, Model, Service, ServiceKind},
+    model::{File, Model, Service},
     names,
     printer::Printer,
 };
 
-/// True if the file has a service that is no actor.
-pub(super) fn has_plain(file: &File) -> bool {
-    file.services.iter().any(|service| service.kind == ServiceKind::Plain)
-}
-
 pub(super) fn print(file: &File, model: &Model) -> String {
-    let services: Vec<&Service> =
-        file.services.iter().filter(|service| service.kind == ServiceKind::Plain).collect();
     let mut imports = Imports::new();
-    for service in &services {
+    for service in &file.services {
         imports.reserve(escaped(&service.name));
     }
     let mut body = Printer::new("    ");
-    for service in services {
+    for service in &file.services {
         body.blanks(2);
         print_service(&mut body, &mut imports, file, model, service);
     }
@@ -51,7 +44,8 @@ fn print_service(
         for method in &service.methods {
             let input = class_of(imports, file, model, &method.input);
             let output = class_of(imports, file, model, &method.output);
-            let rpc = imports.value("callboard.rpc", "Rpc", "_");
+            let class = if method.server_streaming { "StreamRpc" } else { "Rpc" };
+            let rpc = imports.value("callboard.rpc", class, "_");
             let path = literal(&format!("/{}/{}", service.full_name, method.name));
             p.line(format!(
                 "{} = {rpc}({path}, {input}, {output})",

@@ -42,6 +42,7 @@ from .ref import (
 )
 from .saga import Progress, Saga, SagaError, SagaTurn, Step
 from .schedules import Overlap, Schedule, Schedules, When
+from .services import ServiceClient
 from .subscription import Message, Missed, Published, Subscription
 from .tools import ActorTools, DeadLetter, DeadLetters, Past, Restored, Revision
 from .version import VERSION as __version__
@@ -102,6 +103,7 @@ __all__ = [
     "SagaTurn",
     "Schedule",
     "Schedules",
+    "ServiceClient",
     "SendOptions",
     "SendRef",
     "Sender",

@@ -43,3 +43,9 @@ class Rpc(Generic[Req, Rep]):
             request_serializer=self.request.SerializeToString,
             response_deserializer=self.reply.FromString,
         )
+
+
+class StreamRpc(Rpc[Req, Rep]):
+    """A method that answers a stream."""
+
+    __slots__ = ()

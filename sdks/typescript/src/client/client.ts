@@ -110,7 +110,7 @@ export type StateOf<Def> = Def extends { readonly state: infer S extends DescMes
     ? State
     : unknown;
 
-const DEFAULT_TIMEOUT: Duration = "30s";
+export const DEFAULT_TIMEOUT: Duration = "30s";
 
 /** Calls actors. */
 export class Client implements Invoker {

@@ -21,6 +21,15 @@ public final class PlainMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(Keyed.PutReply.getDefaultInstance()))
           .build();
 
+  /** Method Down. */
+  public static final MethodDescriptor<Keyed.PutRequest, Keyed.PutRequest> DOWN =
+      MethodDescriptor.<Keyed.PutRequest, Keyed.PutRequest>newBuilder()
+          .setType(MethodDescriptor.MethodType.SERVER_STREAMING)
+          .setFullMethodName("matrix.keyed.Plain/Down")
+          .setRequestMarshaller(ProtoUtils.marshaller(Keyed.PutRequest.getDefaultInstance()))
+          .setResponseMarshaller(ProtoUtils.marshaller(Keyed.PutRequest.getDefaultInstance()))
+          .build();
+
   /** Method Many. */
   public static final MethodDescriptor<Keyed.PutRequest, Keyed.PutReply> MANY =
       MethodDescriptor.<Keyed.PutRequest, Keyed.PutReply>newBuilder()

@@ -6,7 +6,10 @@
 
 from __future__ import annotations
 
-from callboard.rpc import Rpc
+from callboard.rpc import (
+    Rpc,
+    StreamRpc,
+)
 
 from .control_pb2 import (
     BackupControlPlaneRequest,
@@ -106,7 +109,7 @@ class ClusterService:
     """The cluster as a whole."""
     GET_CLUSTER_STATUS = Rpc("/callboard.control.v1.ClusterService/GetClusterStatus", GetClusterStatusRequest, GetClusterStatusResponse)
     """Describes nodes and shard ownership as this node sees them, and the leases as the leader knows them."""
-    WATCH_CLUSTER_STATUS = Rpc("/callboard.control.v1.ClusterService/WatchClusterStatus", WatchClusterStatusRequest, WatchClusterStatusResponse)
+    WATCH_CLUSTER_STATUS = StreamRpc("/callboard.control.v1.ClusterService/WatchClusterStatus", WatchClusterStatusRequest, WatchClusterStatusResponse)
     """Sends the status, and again after each change, with what happened in between as events."""
     DRAIN_NODE = Rpc("/callboard.control.v1.ClusterService/DrainNode", DrainNodeRequest, DrainNodeResponse)
     """Takes every shard from a node, call by call, and gives it none until UndrainNode. Returns when the drain has begun."""
@@ -120,5 +123,5 @@ class ClusterService:
     """Writes a snapshot of the control plane on the node that answers, and cuts its log."""
     TRANSFER_LEADER = Rpc("/callboard.control.v1.ClusterService/TransferLeader", TransferLeaderRequest, TransferLeaderResponse)
     """Makes another voter lead the control plane. Returns when it does."""
-    BACKUP_CONTROL_PLANE = Rpc("/callboard.control.v1.ClusterService/BackupControlPlane", BackupControlPlaneRequest, BackupControlPlaneResponse)
+    BACKUP_CONTROL_PLANE = StreamRpc("/callboard.control.v1.ClusterService/BackupControlPlane", BackupControlPlaneRequest, BackupControlPlaneResponse)
     """Sends what the cluster agreed on, for `callboard cluster recover`: one piece of bytes with a checksum, in chunks."""

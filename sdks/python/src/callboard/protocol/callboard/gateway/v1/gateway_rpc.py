@@ -6,7 +6,10 @@
 
 from __future__ import annotations
 
-from callboard.rpc import Rpc
+from callboard.rpc import (
+    Rpc,
+    StreamRpc,
+)
 
 from .gateway_pb2 import (
     GetStateRequest,
@@ -32,11 +35,11 @@ class GatewayService:
     """
     INVOKE = Rpc("/callboard.gateway.v1.GatewayService/Invoke", InvokeRequest, InvokeResponse)
     """Runs one action and answers with its reply."""
-    INVOKE_STREAM = Rpc("/callboard.gateway.v1.GatewayService/InvokeStream", InvokeStreamRequest, InvokeStreamResponse)
+    INVOKE_STREAM = StreamRpc("/callboard.gateway.v1.GatewayService/InvokeStream", InvokeStreamRequest, InvokeStreamResponse)
     """Runs many actions over one stream. Calls to one actor start in the order in which they were sent; replies come in
     any order. The cheapest way to call, and the one that SDK clients use.
     """
-    STREAM_ACTION = Rpc("/callboard.gateway.v1.GatewayService/StreamAction", StreamActionRequest, StreamActionResponse)
+    STREAM_ACTION = StreamRpc("/callboard.gateway.v1.GatewayService/StreamAction", StreamActionRequest, StreamActionResponse)
     """Runs a streaming action and answers with its messages. They leave before the turn commits, which it has once the
     stream ends well. Of any other action, the reply is the only message.
     """
@@ -48,7 +51,7 @@ class GatewayService:
     """Says something on a channel. Returns when everybody who gets it exactly once is sure to get it; a repetition with the
     same request id says it no second time.
     """
-    SUBSCRIBE = Rpc("/callboard.gateway.v1.GatewayService/Subscribe", SubscribeRequest, SubscribeResponse)
+    SUBSCRIBE = StreamRpc("/callboard.gateway.v1.GatewayService/Subscribe", SubscribeRequest, SubscribeResponse)
     """Hears what is said on channels, from outside. Each message is sent at least once while the stream holds; a stream that
     is too slow, or comes back too late, is told that it missed something.
     """

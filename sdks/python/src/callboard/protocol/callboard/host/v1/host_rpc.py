@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from callboard.rpc import Rpc
+from callboard.rpc import StreamRpc
 
 from .host_pb2 import (
     ConnectRequest,
@@ -16,5 +16,5 @@ from .host_pb2 import (
 
 class HostService:
     """Where hosts connect."""
-    CONNECT = Rpc("/callboard.host.v1.HostService/Connect", ConnectRequest, ConnectResponse)
+    CONNECT = StreamRpc("/callboard.host.v1.HostService/Connect", ConnectRequest, ConnectResponse)
     """Opens a host session. It ends when either side closes the stream, or when a Ping stays unanswered."""

@@ -489,6 +489,15 @@ public final class Client implements Caller, AutoCloseable {
       return new Client(this);
     }
 
+    /**
+     * Makes a client for plain gRPC calls with these settings.
+     *
+     * @return a client that has to be closed
+     */
+    public ServiceClient buildServiceClient() {
+      return new ServiceClient(access(), system, timeout);
+    }
+
     private Access access() {
       return Access.of(new Access.Options(servers, ca, cert, certKey, token), System::getenv);
     }

@@ -1,0 +1,164 @@
+/**
+ * Plain gRPC calls of any service, by its descriptor in a generated `_pb` module.
+ */
+import type { DescMessage, DescMethod, DescService, Message, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import type { Client as Channel, ClientReadableStream, StatusObject } from "@grpc/grpc-js";
+import { Metadata } from "@grpc/grpc-js";
+
+import { onAbort } from "../abort.js";
+import type { Duration } from "../duration.js";
+import { toMillis } from "../duration.js";
+import { CallboardError, Code } from "../errors.js";
+import { Access } from "../wire/access.js";
+import type { ClientOptions } from "./client.js";
+import { DEFAULT_TIMEOUT } from "./client.js";
+import { Nodes } from "./nodes.js";
+import { CONNECTION_LOST, errorFromStatus } from "./status.js";
+
+/** Settings of a `ServiceClient`: those of `connect`. */
+export type ServiceClientOptions = Omit<ClientOptions, "transport">;
+
+/** Settings of one gRPC call. */
+export interface RpcOptions {
+  /** Names the actor, if no field of the request does. */
+  readonly key?: string;
+  /** Default: the client's for a unary call, none for a stream. */
+  readonly timeout?: Duration;
+  /** More headers. */
+  readonly metadata?: Readonly<Record<string, string>>;
+  /** Cancels the call when it is aborted. */
+  readonly signal?: AbortSignal;
+}
+
+type StubMethod<M> = M extends { input: infer I extends DescMessage; output: infer O extends DescMessage }
+  ? (
+      request: MessageInitShape<I>,
+      options?: RpcOptions,
+    ) => M extends { methodKind: "unary" } ? Promise<MessageShape<O>> : AsyncIterableIterator<MessageShape<O>>
+  : never;
+
+/** The unary and server-streaming methods of a service. They fail with `CallboardError`. */
+export type Stub<S extends DescService> = {
+  readonly [K in keyof S["method"] as S["method"][K] extends { methodKind: "unary" | "server_streaming" }
+    ? K
+    : never]: StubMethod<S["method"][K]>;
+};
+
+/**
+ * Calls `package.Service/Method` at a node, or at any other gRPC server. A call is made once; if its node cannot answer, the
+ * next call goes to another one.
+ */
+export class ServiceClient {
+  readonly #options: ServiceClientOptions;
+  readonly #access: Access;
+  readonly #nodes: Nodes<Channel>;
+  readonly #closed = new AbortController();
+
+  /** @throws TypeError if the settings cannot be used. */
+  constructor(options: ServiceClientOptions = {}) {
+    this.#options = options;
+    this.#access = new Access(options);
+    this.#nodes = new Nodes(this.#access.addresses, (address, failover) => this.#access.open(address, failover));
+  }
+
+  /** The methods of a service. A stream begins when it is first read, and leaving its loop cancels it. */
+  stub<S extends DescService>(service: S): Stub<S> {
+    const stub: Record<string, (request: Message, options?: RpcOptions) => unknown> = {};
+    for (const method of service.methods) {
+      if (method.methodKind === "unary") {
+        stub[method.localName] = (request, options = {}) => this.#unary(method, request, options);
+      } else if (method.methodKind === "server_streaming") {
+        stub[method.localName] = (request, options = {}) => this.#replies(method, request, options);
+      }
+    }
+    return stub as unknown as Stub<S>;
+  }
+
+  /** Cancels the calls that are under way, and closes the connections. */
+  close(): void {
+    this.#closed.abort();
+    for (const channel of this.#nodes.opened) {
+      channel.close();
+    }
+  }
+
+  /** On the wire a unary call is a stream of one message. */
+  async #unary(method: DescMethod, request: Message, options: RpcOptions): Promise<Message> {
+    const timeout = options.timeout ?? this.#options.timeout ?? DEFAULT_TIMEOUT;
+    const replies = this.#replies(method, request, { ...options, timeout });
+    const [first, second] = [await replies.next(), await replies.next()];
+    if (first.done === true || second.done !== true) {
+      await replies.return();
+      const text = `${method.name} is unary, but the server did not answer one message. Generate from the proto that it serves.`;
+      throw new CallboardError(Code.UNIMPLEMENTED, "NOT_UNARY", text);
+    }
+    return first.value;
+  }
+
+  async *#replies(method: DescMethod, request: Message, options: RpcOptions): AsyncGenerator<Message, void> {
+    const signals = [this.#closed.signal, options.signal];
+    if (signals.some((signal) => signal?.aborted)) {
+      throw new CallboardError(Code.CANCELLED, "CANCELLED", "Nothing was called: the client was closed, or the signal aborted.");
+    }
+    const { address } = this.#nodes;
+    const channel = this.#nodes.connection();
+    const call = channel.makeServerStreamRequest(
+      `/${method.parent.typeName}/${method.name}`,
+      (bytes: Buffer) => bytes,
+      (bytes: Buffer) => fromBinary(method.output, bytes),
+      Buffer.from(toBinary(method.input, create(method.input, request))),
+      this.#headers(options),
+      options.timeout === undefined ? {} : { deadline: Date.now() + toMillis(options.timeout) },
+    );
+    const listeners = signals.map((signal) => onAbort(signal, () => call.cancel()));
+    try {
+      const status = yield* drain(call);
+      if ((status.code as number) !== 0) {
+        const error = errorFromStatus(Object.assign(new Error(status.details), status), address);
+        this.#nodes.failed(address, error);
+        // The next channel reads the certificates again.
+        if (error.reason === CONNECTION_LOST && this.#access.isRenewed && this.#nodes.forget(address, channel)) {
+          channel.close();
+        }
+        throw error;
+      }
+    } finally {
+      listeners.forEach((remove) => remove());
+      call.cancel();
+    }
+  }
+
+  #headers({ key, metadata }: RpcOptions): Metadata {
+    const headers = new Metadata();
+    headers.set("callboard-system", this.#options.system ?? "default");
+    Object.entries({ ...this.#options.metadata, ...metadata }).forEach(([name, value]) => headers.set(name, value));
+    if (key !== undefined) {
+      // A header holds ASCII only.
+      headers.set("callboard-actor-key", key.replace(/[^!-~]+|%/g, encodeURIComponent));
+    }
+    return headers;
+  }
+}
+
+/** Every message of a call, then its status. A failure does not overtake the messages before it. */
+async function* drain(call: ClientReadableStream<Message>): AsyncGenerator<Message, StatusObject> {
+  let status: StatusObject | undefined;
+  let wake = (): void => undefined;
+  call.on("error", () => undefined);
+  call.on("readable", () => wake());
+  call.on("status", (given: StatusObject) => {
+    status = given;
+    wake();
+  });
+  for (;;) {
+    const message = call.read() as Message | null;
+    if (message !== null) {
+      yield message;
+    } else if (status !== undefined) {
+      return status;
+    } else {
+      await new Promise<void>((resolve) => (wake = resolve));
+    }
+  }
+}
