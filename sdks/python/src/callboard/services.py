@@ -18,7 +18,7 @@ from .rpc import Rep, Req, Rpc, StreamRpc
 from .rpcstatus import call_error
 from .transport import Nodes
 
-#: A header holds ASCII only; the rest of a key is percent-encoded.
+#: A header holds ASCII only; the rest of a key or system is percent-encoded.
 _UNESCAPED = string.punctuation.replace("%", "")
 
 
@@ -46,7 +46,7 @@ class ServiceClient:
         )
         self._nodes = Nodes(self._access.addresses)
         self._channels: dict[str, grpc.aio.Channel] = {}
-        self._system = system
+        self._system = quote(system, safe=_UNESCAPED)
         self._timeout = timeout
         self._closed = False
 

@@ -131,14 +131,18 @@ export class ServiceClient {
 
   #headers({ key, metadata }: RpcOptions): Metadata {
     const headers = new Metadata();
-    headers.set("callboard-system", this.#options.system ?? "default");
+    headers.set("callboard-system", percentEncoded(this.#options.system ?? "default"));
     Object.entries({ ...this.#options.metadata, ...metadata }).forEach(([name, value]) => headers.set(name, value));
     if (key !== undefined) {
-      // A header holds ASCII only.
-      headers.set("callboard-actor-key", key.replace(/[^!-~]+|%/g, encodeURIComponent));
+      headers.set("callboard-actor-key", percentEncoded(key));
     }
     return headers;
   }
+}
+
+/** A header holds ASCII only. */
+function percentEncoded(text: string): string {
+  return text.replace(/[^!-~]+|%/g, encodeURIComponent);
 }
 
 /** Every message of a call, then its status. A failure does not overtake the messages before it. */

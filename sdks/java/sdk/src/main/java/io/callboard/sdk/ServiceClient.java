@@ -117,7 +117,7 @@ public final class ServiceClient implements AutoCloseable {
   private Metadata headers(CallOptions options) {
     options.checkNow();
     Metadata headers = new Metadata();
-    set(headers, "callboard-system", system);
+    set(headers, "callboard-system", percentEncoded(system));
     options.metadata().forEach((name, value) -> set(headers, name, value));
     options.idempotencyKey().ifPresent(id -> set(headers, "idempotency-key", id));
     if (key != null) {
