@@ -12,7 +12,7 @@ use std::{
 use clap::{ArgMatches, parser::ValueSource};
 use serde::{Deserialize, Serialize};
 
-use crate::{args::Global, failure::Failure, security::Saved};
+use crate::{args::Global, failure::Failure, output::Format, security::Saved};
 
 /// Largest file that is read: some thousand contexts.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -124,5 +124,34 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
         global.system.clone_from(system);
     }
     global.security.fill(&context.security, stays);
+    let borrows_token = context.security.shows().is_empty() && global.security.has_token();
+    if is_named && borrows_token && !is_typed("token") {
+        guard_exported_token(global, is_typed("context"));
+    }
     Ok(())
+}
+
+/// A context without a key takes `CALLBOARD_TOKEN`, which is how short-lived tokens are used. But a token that is exported
+/// beside the address of another node is that node's.
+fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
+    let exported = env::var("CALLBOARD_SERVER").unwrap_or_default();
+    let what = match host_and_port(&exported) {
+        "" if is_context_typed => {
+            "it is sent CALLBOARD_TOKEN; unset that if it is another cluster's"
+        }
+        "" => return,
+        address if address.eq_ignore_ascii_case(host_and_port(&global.server)) => return,
+        _ => {
+            global.security.drop_token();
+            "CALLBOARD_TOKEN is not sent: CALLBOARD_SERVER names another node. Unset that, or say --token"
+        }
+    };
+    // The command may still fail, and scripts read its error from stderr as one document.
+    if !matches!(global.output, Format::Json | Format::Jsonl) {
+        global.talk().warn(&format!("the context {:?} has no key, and {what}", global.context));
+    }
+}
+
+fn host_and_port(server: &str) -> &str {
+    server.split_once("://").map_or(server, |(_, address)| address).trim().trim_end_matches('/')
 }

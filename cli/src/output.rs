@@ -227,6 +227,11 @@ impl Talk {
         }
     }
 
+    /// Says that something may not be what was meant; `-q` silences it.
+    pub(crate) fn warn(self, text: &str) {
+        self.note(&format!("warning: {text}"));
+    }
+
     /// Says what is being done; only with `-v`.
     pub(crate) fn detail(self, text: &str) {
         if self.level >= 1 {

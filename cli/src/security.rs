@@ -162,6 +162,16 @@ impl Security {
         }
     }
 
+    /// True if calls would carry a token.
+    pub(crate) fn has_token(&self) -> bool {
+        self.token.as_ref().is_some_and(|token| !token.0.trim().is_empty())
+    }
+
+    /// Calls carry no token.
+    pub(crate) fn drop_token(&mut self) {
+        self.token = None;
+    }
+
     /// How to reach `server`: `host:port`, `https://host:port` or `http://host:port`.
     pub(crate) fn route(&self, server: &str) -> Result<Route, Failure> {
         let own = std::env::var_os(format!("{ENV_PREFIX}LISTEN__TLS_CERT"));

@@ -1,6 +1,7 @@
 //! `callboard access …`.
 
 mod explain;
+pub(super) mod review;
 pub(super) mod rule;
 mod whoami;
 

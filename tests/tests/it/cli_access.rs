@@ -105,3 +105,33 @@ fn a_node_that_asks_nobody_says_so() {
     let never = ["keys", "create", "web", "--role", "caller", "--expires", "0s"];
     assert_eq!(shell.run(&never).0, Some(2));
 }
+
+#[test]
+fn whoever_ends_the_last_admin_is_warned() {
+    let shell = Shell::start();
+    let warns =
+        |line: &str| shell.says(&line.split(' ').collect::<Vec<_>>()).contains("last admin");
+    for name in ["ann", "bob"] {
+        shell.json(&["keys", "create", name, "--role", "admin", "--everywhere"]);
+    }
+    shell.json(&["keys", "create", "tenant", "--role", "admin", "--system", "shop"]);
+    assert!(!warns("keys revoke ann"), "bob is left");
+    assert!(warns("access deny key:* admin --everywhere"));
+    assert!(!warns("access remove deny key:* admin --everywhere"));
+    assert!(warns("keys revoke bob"), "the admin of one system cannot change rules");
+    assert!(!warns("keys revoke tenant"));
+    assert!(!warns("access allow group:ops admin --everywhere"));
+    assert!(warns("access remove allow group:ops admin --everywhere"));
+}
+
+#[test]
+fn a_rule_about_a_misspelt_name_does_not_pass_in_silence() {
+    let shell = Shell::start();
+    shell.json(&["keys", "create", "web", "--role", "caller"]);
+    let allow = |who| ["access", "allow", who, "viewer"];
+    assert!(shell.says(&allow("key:wbe")).contains("warning: there is no API key \"wbe\""));
+    for who in ["key:web", "key:app-*", "jwt:ann"] {
+        assert!(!shell.says(&allow(who)).contains("warning"), "{who}");
+    }
+    assert_eq!(shell.fails(&allow("kye:web")).1, "INVALID_ARGUMENT");
+}

@@ -5,6 +5,7 @@ use std::{
     process::{Command, Output},
 };
 
+use callboard_tests::local::LocalNode;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -79,4 +80,29 @@ fn a_context_stands_for_address_and_key_until_a_node_is_named() {
     assert!(broken.status.code() == Some(2) && said.contains("contexts.toml"), "{said}");
     assert!(!said.contains(TOKEN), "{said}");
     home.run(&["health", "--server", first.address()], &[]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_context_without_a_key_gets_no_token_that_is_exported_for_another_node() {
+    const TOKEN: &str = "the-key-of-the-admin-of-this-test";
+    let node = LocalNode::start_with(|config| {
+        config.access.required = true;
+        config.access.admin_key = callboard_server::config::Secret(TOKEN.into());
+    })
+    .await;
+    let (home, address) =
+        (Home(tempfile::tempdir().expect("a folder")), node.address().to_string());
+    home.json(&["context", "add", "bare", "--server", &address]);
+    let sent_and_warned = |exported: &str, more: &[&str]| {
+        let arguments = [&["access", "whoami", "--context", "bare"], more].concat();
+        let output =
+            home.run(&arguments, &[("CALLBOARD_TOKEN", TOKEN), ("CALLBOARD_SERVER", exported)]);
+        let has = |bytes: &[u8], text: &str| String::from_utf8_lossy(bytes).contains(text);
+        (has(&output.stdout, "admin-key"), has(&output.stderr, "has no key"))
+    };
+    let other = Node::start();
+    assert_eq!(sent_and_warned(other.address(), &[]), (false, true));
+    assert_eq!(sent_and_warned(other.address(), &["--token", TOKEN]), (true, false));
+    assert_eq!(sent_and_warned(&format!("http://{address}/"), &[]), (true, false));
+    assert_eq!(sent_and_warned("", &[]), (true, true), "nothing says whose it is");
 }

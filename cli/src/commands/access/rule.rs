@@ -3,9 +3,11 @@
 use callboard_proto::control::v1::{
     self as control, AddRuleRequest, ListRulesRequest, RemoveRuleRequest,
 };
+use callboard_types::access::{self, Effect};
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
+use super::review::{self, Change};
 use crate::{actor_ref::ActorRef, args::Global, failure::Failure, output::Noun, shell::word};
 
 /// Stands for any rest of a name.
@@ -128,18 +130,26 @@ impl RuleArgs {
     pub(super) async fn add(self, global: &Global, deny: bool) -> Result<(), Failure> {
         let rule = self.rule(global, deny);
         let connection = global.connect().await?;
+        let warning = review::warning(&connection, Change::AddRule(&rule)).await;
         let request = AddRuleRequest { rule: Some(rule.clone()) };
         connection.answer(connection.access().add_rule(request)).await?;
         global.talk().note(&format!("the rule holds: {}", Rule::from(rule).name()));
+        if let Some(warning) = warning {
+            global.talk().warn(&warning);
+        }
         Ok(())
     }
 
     async fn remove(self, global: &Global, deny: bool) -> Result<(), Failure> {
         let rule = self.rule(global, deny);
         let connection = global.connect().await?;
+        let warning = review::warning(&connection, Change::RemoveRule(&rule)).await;
         let request = RemoveRuleRequest { rule: Some(rule.clone()) };
         connection.answer(connection.access().remove_rule(request)).await?;
         global.talk().note(&format!("the rule is gone: {}", Rule::from(rule).name()));
+        if let Some(warning) = warning {
+            global.talk().warn(&warning);
+        }
         Ok(())
     }
 }
@@ -211,6 +221,14 @@ impl Noun for Rule {
         }
         name
     }
+}
+
+/// The rule as nodes decide by it. None if they would refuse it.
+pub(super) fn parse(rule: &control::Rule) -> Option<access::Rule> {
+    let effect = if rule.deny { Effect::Deny } else { Effect::Allow };
+    let Rule { who, role, system, r#type, key, action, .. } = rule.clone().into();
+    let role = access::Role::named(role)?;
+    access::Rule::parse(effect, &who, role, [&system, &r#type, &key, &action]).ok()
 }
 
 /// Lists the rules.

@@ -3,7 +3,11 @@
 use callboard_proto::control::v1::RevokeApiKeyRequest;
 use clap::Args;
 
-use crate::{args::Global, failure::Failure};
+use crate::{
+    args::Global,
+    commands::access::review::{self, Change},
+    failure::Failure,
+};
 
 /// Which key to end.
 #[derive(Args)]
@@ -19,9 +23,13 @@ impl RevokeArgs {
     /// Ends the key.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
+        let warning = review::warning(&connection, Change::RevokeKey(&self.name)).await;
         let request = RevokeApiKeyRequest { name: self.name.clone() };
         connection.answer(connection.access().revoke_api_key(request)).await?;
         global.talk().note(&format!("the key {} has ended", self.name));
+        if let Some(warning) = warning {
+            global.talk().warn(&warning);
+        }
         Ok(())
     }
 }
