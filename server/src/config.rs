@@ -5,6 +5,7 @@
 
 mod access;
 mod cluster;
+mod joining;
 mod layers;
 mod memory;
 mod secret;

@@ -8,9 +8,11 @@ mod certificates;
 mod files;
 mod gateway;
 mod issuer;
+mod join_token;
 mod keeper;
 mod leaving;
 mod membership;
+mod peer_certificates;
 mod peers;
 mod process;
 mod secrets;
@@ -156,15 +158,11 @@ impl Node {
         let addresses = listeners.addresses();
         let identity = listeners.secrets.as_ref().map(Secrets::identity);
         listeners.certificates.into_iter().for_each(|read| background.spawn(files::follow(read)));
-        listeners.secrets.into_iter().for_each(|read| background.spawn(files::follow(read)));
-        let (ready, ready_seen) = watch::channel(admin::Readiness::default());
         // Probes are answered while the node waits for its cluster: it lives, and is not ready.
-        let admin = admin::serve(listeners.admin, ready_seen, stop.clone());
-        background.spawn(async move {
-            if let Err(error) = admin.await {
-                tracing::error!(%error, "the admin listener failed");
-            }
-        });
+        let ready = answer_probes(listeners.admin, stop, background);
+        if let Some(secrets) = listeners.secrets {
+            secrets.start(background).await?;
+        }
         let (alarm, failed) = watch::channel(None);
         let (gateway, peer) = addresses.advertised(config);
         let options =
@@ -187,14 +185,17 @@ impl Node {
             }
         };
 
-        let data_options = data_options(config, identity);
+        if let Some(identity) = &identity {
+            identity.accept_join_tokens(control_handle.lease().clock());
+        }
+        let data_options = data_options(config, identity.clone());
         let directory = Arc::new(ControlDirectory(control_handle.clone()));
         let plane = DataPlane::new(&data_options, node, state, directory);
         let data = plane.handle;
         background.spawn(plane.catalog);
         forwarding.open(data.forward_service());
 
-        let process = process::Process::new(&config.log.filter, control_handle.view());
+        let process = process::Process::new(&config.log.filter, control_handle.view(), identity);
         let door = door_of(config, &control_handle, background).await?;
         let (health, routes) = gateway::routes(&data, &control_handle, process).await;
         // The store's tasks go beside the first worker.
@@ -439,6 +440,22 @@ impl Addresses {
         let peer = self.peer.map(|bound| advertised(&config.listen.advertise_peer, bound));
         (gateway, peer.unwrap_or_default())
     }
+}
+
+/// Serves health and metrics. Returns where the node says whether it is ready.
+fn answer_probes(
+    listener: std::net::TcpListener,
+    stop: &CancellationToken,
+    background: &mut Background,
+) -> watch::Sender<admin::Readiness> {
+    let (ready, ready_seen) = watch::channel(admin::Readiness::default());
+    let admin = admin::serve(listener, ready_seen, stop.clone());
+    background.spawn(async move {
+        if let Err(error) = admin.await {
+            tracing::error!(%error, "the admin listener failed");
+        }
+    });
+    ready
 }
 
 fn data_options(config: &Config, identity: Option<PeerIdentity>) -> DataOptions {

@@ -6,6 +6,7 @@ mod log;
 mod node;
 pub(super) mod recover;
 mod status;
+mod token;
 mod watch;
 mod work;
 
@@ -22,6 +23,8 @@ pub(crate) enum ClusterCommand {
     Status(status::StatusArgs),
     /// Run a node that joins a cluster; the same as `callboard serve --join`
     Join(join::JoinArgs),
+    /// Make a token that lets new nodes join for a while, in place of the cluster's secret
+    Token(token::TokenArgs),
     /// Take every shard from a node, without a failed call, and give it none until `undrain`
     Drain(node::DrainArgs),
     /// Let a draining node take shards again
@@ -48,6 +51,7 @@ impl ClusterCommand {
         match self {
             Self::Status(args) => client(args.run(global)),
             Self::Join(args) => return args.run(global),
+            Self::Token(args) => client(args.run(global)),
             Self::Drain(args) => client(args.run(global)),
             Self::Undrain(args) => client(args.run(global)),
             Self::Remove(args) => client(args.run(global)),

@@ -81,6 +81,14 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "FILE")]
     admin_key_file: Option<String>,
 
+    /// What `callboard cluster token` made, in place of the cluster's secret (cluster.join_token)
+    #[arg(long, value_name = "TOKEN")]
+    join_token: Option<String>,
+
+    /// A file with that token, which keeps it out of the list of processes (cluster.join_token_file)
+    #[arg(long, value_name = "FILE", conflicts_with = "join_token")]
+    join_token_file: Option<String>,
+
     /// The data folder (node.data)
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
@@ -139,6 +147,8 @@ impl Settings {
             ("listen.tls_key", &self.tls_key),
             ("listen.tls_client_ca", &self.tls_client_ca),
             ("access.admin_key_file", &self.admin_key_file),
+            ("cluster.join_token", &self.join_token),
+            ("cluster.join_token_file", &self.join_token_file),
             ("node.data", &self.data),
         ];
         for (key, value) in named {

@@ -26,6 +26,19 @@ pub struct ClusterConfig {
     pub previous_secret: Secret,
     /// A file with it instead; empty while nothing is being changed.
     pub previous_secret_file: PathBuf,
+    /// What `callboard cluster token` made. A node without a secret exchanges it for the secret, and keeps that in its data
+    /// folder. Printed as "redacted".
+    pub join_token: Secret,
+    /// A file with the token instead. Refused if everybody may read it; not needed once the node has joined.
+    pub join_token_file: PathBuf,
+    /// The certificate that other nodes see, and those between it and its CA, in PEM. With it they must show one, too.
+    pub tls_cert: PathBuf,
+    /// Its key; empty if it is in the same file. Refused if everybody may read it.
+    pub tls_key: PathBuf,
+    /// The CAs of the nodes' certificates, in PEM.
+    pub tls_ca: PathBuf,
+    /// A DNS name that every node's certificate has; empty if each names the host that its node is called by.
+    pub tls_name: String,
     /// How often the leader shows that it is there, in milliseconds; 0 is as seldom as elections allow.
     pub heartbeat_ms: u64,
     /// Silence of the leader after which a node may stand for election, in milliseconds: at least.
@@ -55,6 +68,12 @@ impl Default for ClusterConfig {
             secret_file: PathBuf::new(),
             previous_secret: Secret::default(),
             previous_secret_file: PathBuf::new(),
+            join_token: Secret::default(),
+            join_token_file: PathBuf::new(),
+            tls_cert: PathBuf::new(),
+            tls_key: PathBuf::new(),
+            tls_ca: PathBuf::new(),
+            tls_name: String::new(),
             heartbeat_ms: 0,
             election_min_ms: 300,
             election_max_ms: 600,
@@ -109,7 +128,7 @@ impl ClusterConfig {
             Error::Invalid(format!(
                 "a node of a cluster needs the cluster's secret: set cluster.secret or \
                  cluster.secret_file to the same {SECRET_BYTES_MIN} bytes or more on every node, \
-                 for example from `openssl rand -hex 32`"
+                 for example from `openssl rand -hex 32`; or join with --join-token, from `callboard cluster token`"
             ))
         })
     }
@@ -162,6 +181,11 @@ impl ClusterConfig {
                 self.bootstrap_expect
             ));
         }
+        if self.has_join_token() && self.peers.is_empty() {
+            return invalid(
+                "a join token does not say where its cluster is: name a node of it with --join or cluster.peers",
+            );
+        }
         if !config.is_clustered() {
             return Ok(());
         }
@@ -172,8 +196,10 @@ impl ClusterConfig {
                  cluster.bootstrap_expect out for a node that is alone",
             );
         }
-        self.read_secret()?;
-        self.read_previous_secret().map(drop)
+        match config.pending_join_token()? {
+            Some(_) => Ok(()),
+            None => config.read_secrets().map(drop),
+        }
     }
 }
 

@@ -97,7 +97,7 @@ pub fn load(
         };
         let table: Table = text.parse().map_err(unread)?;
         for (key, value) in flatten(&table) {
-            if ["cluster.secret", "access.admin_key", "store.encryption_keys"]
+            if ["cluster.secret", "cluster.join_token", "access.admin_key", "store.encryption_keys"]
                 .contains(&key.as_str())
             {
                 let what = format!("a configuration file that holds {key}");

@@ -1,4 +1,4 @@
-//! The files behind `listen.tls_cert`, `listen.tls_key` and `listen.tls_client_ca`: read together, refused by name.
+//! The files behind `listen.tls_*` and `cluster.tls_*`: read together, refused by name.
 
 use std::{
     fs::File,
@@ -6,14 +6,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use callboard_transport::certificates::{self, Fault, Files, Part};
+use callboard_transport::{
+    certificates::{self, Fault, Files, Part},
+    peer::MutualTls,
+};
 use callboard_types::Millis;
-use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::{ServerConfig, pki_types::ServerName};
 
-use super::{Error, ListenConfig, secret::check_private};
+use super::{ClusterConfig, Error, ListenConfig, secret::check_private};
 
 /// Largest file that is read, in bytes. The CAs of the whole world are 200 KiB.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// The name of a setting, and the file that it names.
+type Setting<'a> = (&'static str, &'a Path);
 
 /// The settings, and what their files held when they were read.
 #[derive(PartialEq, Eq)]
@@ -38,26 +44,54 @@ impl TlsFiles {
     /// # Errors
     /// A setting without the one that it belongs to, or a file that cannot be read or that everybody may read.
     pub(crate) fn read(listen: &ListenConfig) -> Result<Option<Self>, Error> {
-        let ListenConfig { tls_cert, tls_key, tls_client_ca, .. } = listen;
-        let is_set = |path: &Path| !path.as_os_str().is_empty();
-        if !is_set(tls_cert) {
-            let lonely = [("listen.tls_key", tls_key), ("listen.tls_client_ca", tls_client_ca)];
-            return match lonely.iter().find(|(_, path)| is_set(path)) {
+        Self::read_settings(
+            ("listen.tls_cert", &listen.tls_cert),
+            ("listen.tls_key", &listen.tls_key),
+            ("listen.tls_client_ca", &listen.tls_client_ca),
+            "`callboard certs` makes certificates",
+        )
+    }
+
+    /// The same for the port for nodes. None if they have no certificates.
+    pub(crate) fn of_cluster(cluster: &ClusterConfig) -> Result<Option<Self>, Error> {
+        let files = Self::read_settings(
+            ("cluster.tls_cert", &cluster.tls_cert),
+            ("cluster.tls_key", &cluster.tls_key),
+            ("cluster.tls_ca", &cluster.tls_ca),
+            "name this node's certificate there",
+        )?;
+        let text = match &files {
+            Some(Self { client_ca: None, .. }) => {
+                "cluster.tls_cert needs cluster.tls_ca: the CAs of the nodes' certificates"
+            }
+            None if !cluster.tls_name.is_empty() => {
+                "cluster.tls_name does nothing without cluster.tls_cert"
+            }
+            _ => return Ok(files),
+        };
+        Err(Error::Invalid(text.to_owned()))
+    }
+
+    fn read_settings(
+        cert: Setting<'_>,
+        key: Setting<'_>,
+        ca: Setting<'_>,
+        advice: &str,
+    ) -> Result<Option<Self>, Error> {
+        let is_set = |(_, path): &Setting<'_>| !path.as_os_str().is_empty();
+        if !is_set(&cert) {
+            return match [key, ca].into_iter().find(is_set) {
                 Some((setting, _)) => Err(Error::Invalid(format!(
-                    "{setting} does nothing without listen.tls_cert; `callboard certs` makes certificates"
+                    "{setting} does nothing without {}; {advice}",
+                    cert.0
                 ))),
                 None => Ok(None),
             };
         }
-        let certificate = Source::read("listen.tls_cert", tls_cert)?;
-        let key = match is_set(tls_key) {
-            true => Source::read("listen.tls_key", tls_key)?,
-            false => Source::read("listen.tls_cert", tls_cert)?,
-        };
+        let certificate = Source::read(cert)?;
+        let key = Source::read(if is_set(&key) { key } else { cert })?;
         check_private(&key.path, &format!("{}, which holds a key,", key.setting))?;
-        let client_ca = is_set(tls_client_ca)
-            .then(|| Source::read("listen.tls_client_ca", tls_client_ca))
-            .transpose()?;
+        let client_ca = is_set(&ca).then(|| Source::read(ca)).transpose()?;
         Ok(Some(Self { certificate, key, client_ca }))
     }
 
@@ -66,12 +100,27 @@ impl TlsFiles {
     /// # Errors
     /// The setting, the file, and why it cannot be used.
     pub(crate) fn server_config(&self, now: Millis) -> Result<ServerConfig, Error> {
-        let files = Files {
+        certificates::server_config(self.files(), now).map_err(|fault| self.wrong(fault))
+    }
+
+    /// What nodes speak TLS with to each other. `name` is `cluster.tls_name`.
+    ///
+    /// # Errors
+    /// As for [`server_config`](Self::server_config).
+    pub(crate) fn mutual_tls(&self, name: &str, now: Millis) -> Result<MutualTls, Error> {
+        let shared = (!name.is_empty()).then(|| ServerName::try_from(name.to_owned())).transpose();
+        let shared = shared.map_err(|_| {
+            Error::Invalid(format!("cluster.tls_name must be a DNS name, not {name:?}"))
+        })?;
+        MutualTls::new(self.files(), shared, now).map_err(|fault| self.wrong(fault))
+    }
+
+    fn files(&self) -> Files<'_> {
+        Files {
             certificate: &self.certificate.bytes,
             key: &self.key.bytes,
             client_ca: self.client_ca.as_ref().map(|source| source.bytes.as_slice()),
-        };
-        certificates::server_config(files, now).map_err(|fault| self.wrong(fault))
+        }
     }
 
     /// From when until when its certificate is good.
@@ -96,7 +145,7 @@ impl TlsFiles {
 // === impl Source ===
 
 impl Source {
-    fn read(setting: &'static str, path: &Path) -> Result<Self, Error> {
+    fn read((setting, path): Setting<'_>) -> Result<Self, Error> {
         let mut source = Self { setting, path: path.to_owned(), bytes: Vec::new() };
         let read = File::open(path).and_then(|file| {
             // A pipe would be empty when it is read again.

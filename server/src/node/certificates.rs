@@ -1,6 +1,8 @@
 //! The certificates of the gateway's port: read at the start, and again whenever their files change. Connections that there
 //! are stay as they are.
 
+use std::path::Path;
+
 use callboard_transport::{accept::Tls, metrics::CERTIFICATE_EXPIRES};
 use callboard_types::Millis;
 
@@ -13,7 +15,12 @@ pub(super) struct Certificates {
     tls: Tls,
     /// What is in use.
     used: TlsFiles,
-    /// From when until when its certificate is good.
+    expiry: Expiry,
+}
+
+/// Tells operators when a certificate ends.
+pub(super) struct Expiry {
+    /// From when until when the certificate is good.
     validity: (Millis, Millis),
     /// The log hears of a certificate that is about to end once a day.
     next_word: Millis,
@@ -29,6 +36,28 @@ fn is_overdue((begins, ends): (Millis, Millis), now: Millis) -> bool {
     now.0 >= ends.0.saturating_sub(within)
 }
 
+// === impl Expiry ===
+
+impl Expiry {
+    pub(super) fn of(files: &TlsFiles, now: Millis) -> Result<Self, Error> {
+        Ok(Self { validity: files.validity(now)?, next_word: now })
+    }
+
+    /// Sets the gauge, and warns if the certificate in this file is overdue.
+    pub(super) fn report(&mut self, gauge: &'static str, file: &Path, now: Millis) {
+        ::metrics::gauge!(gauge).set((self.validity.1.0 / 1_000) as f64);
+        if is_overdue(self.validity, now) && now >= self.next_word {
+            self.next_word = now.plus(DAY_MS);
+            let hours = (self.validity.1.0 - now.0) / 3_600_000;
+            tracing::warn!(
+                "the certificate {} ends in {hours} hours, and nobody can connect then: put a new one there. The node \
+                 takes it by itself",
+                file.display()
+            );
+        }
+    }
+}
+
 // === impl Certificates ===
 
 impl Certificates {
@@ -42,8 +71,8 @@ impl Certificates {
         };
         let now = Millis::now();
         let tls = Tls::new(used.server_config(now)?);
-        let validity = used.validity(now)?;
-        Ok(Some(Self { listen: listen.clone(), tls, used, validity, next_word: now }))
+        let expiry = Expiry::of(&used, now)?;
+        Ok(Some(Self { listen: listen.clone(), tls, used, expiry }))
     }
 
     pub(super) fn tls(&self) -> Tls {
@@ -59,21 +88,12 @@ impl Files for Certificates {
         if let Some(files) = TlsFiles::read(&self.listen)?
             && files != self.used
         {
-            self.validity = files.validity(now)?;
+            let expiry = Expiry::of(&files, now)?;
             self.tls.replace(files.server_config(now)?);
-            (self.used, self.next_word) = (files, now);
+            (self.used, self.expiry) = (files, expiry);
             tracing::info!("new connections get the new certificate");
         }
-        ::metrics::gauge!(CERTIFICATE_EXPIRES).set((self.validity.1.0 / 1_000) as f64);
-        if is_overdue(self.validity, now) && now >= self.next_word {
-            self.next_word = now.plus(DAY_MS);
-            let hours = (self.validity.1.0 - now.0) / 3_600_000;
-            tracing::warn!(
-                "the certificate {} ends in {hours} hours, and nobody can connect then: put a new one there. The node \
-                 takes it by itself",
-                self.listen.tls_cert.display()
-            );
-        }
+        self.expiry.report(CERTIFICATE_EXPIRES, &self.listen.tls_cert, now);
         Ok(())
     }
 }

@@ -111,13 +111,17 @@ pub(super) async fn control_options(
     Ok(options)
 }
 
+/// Where other nodes are looked for.
+pub(super) fn places(config: &Config) -> Result<Vec<Place>, Error> {
+    config.cluster.peers.iter().map(|peer| peer.parse().map_err(Error::Failed)).collect()
+}
+
 /// What a node with an empty folder becomes. A store that has a cluster is never given another one.
 async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Error> {
     let taken = store.cluster_id().await?;
     // The control plane writes it when it is a member, and never before.
     let is_new = !config.node.data.join("control/identity.json").exists();
-    let places = config.cluster.peers.iter().map(|peer| peer.parse::<Place>());
-    let places: Vec<Place> = places.collect::<Result<_, _>>().map_err(Error::Failed)?;
+    let places = places(config)?;
     if places.is_empty() {
         if let (Some(cluster), true) = (taken, is_new) {
             return Err(Error::Cluster(format!(

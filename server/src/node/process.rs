@@ -6,10 +6,10 @@ use std::{
 };
 
 use callboard_proto::control::v1::{
-    GetLogFilterRequest, GetLogFilterResponse, SetLogFilterRequest, SetLogFilterResponse,
-    node_service_server::NodeService,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, GetLogFilterRequest, GetLogFilterResponse,
+    SetLogFilterRequest, SetLogFilterResponse, node_service_server::NodeService,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{door::Visitor, peer::PeerIdentity, status::to_status};
 use callboard_types::{CallError, ClusterView, ErrorKind, Target};
 use tokio::{sync::watch, task::AbortHandle};
 use tonic::{Request, Response, Status};
@@ -30,15 +30,21 @@ pub(super) struct Process {
     view: watch::Receiver<Arc<ClusterView>>,
     settings: Arc<str>,
     filter: Arc<Mutex<Filter>>,
+    /// None on a node that is alone.
+    identity: Option<PeerIdentity>,
 }
 
 // === impl Process ===
 
 impl Process {
     /// A process whose settings have the given `log.filter`.
-    pub(super) fn new(filter: &str, view: watch::Receiver<Arc<ClusterView>>) -> Self {
+    pub(super) fn new(
+        filter: &str,
+        view: watch::Receiver<Arc<ClusterView>>,
+        identity: Option<PeerIdentity>,
+    ) -> Self {
         let now = Filter { now: filter.to_owned(), end: None };
-        Self { view, settings: filter.into(), filter: Arc::new(Mutex::new(now)) }
+        Self { view, settings: filter.into(), filter: Arc::new(Mutex::new(now)), identity }
     }
 
     /// Checks that whoever makes the request may do that with the cluster, of which the node is a part.
@@ -91,5 +97,21 @@ impl NodeService for Process {
         self.write_by(filter.clone(), Duration::from_millis(lasts_ms))
             .map_err(|error| to_status(&CallError::new(ErrorKind::InvalidArgument, error)))?;
         Ok(Response::new(SetLogFilterResponse { filter }))
+    }
+
+    async fn create_join_token(
+        &self,
+        request: Request<CreateJoinTokenRequest>,
+    ) -> Result<Response<CreateJoinTokenResponse>, Status> {
+        self.admit(&request)?;
+        let Some(identity) = &self.identity else {
+            let text = "this node is alone, and no other can join it: a cluster begins with --bootstrap-expect, \
+                        cluster.secret and a store.url of PostgreSQL";
+            return Err(to_status(&CallError::new(ErrorKind::InvalidArgument, text)));
+        };
+        let issued = identity.issue_join_token(request.get_ref().lasts_ms);
+        let issued = issued.map_err(|error| to_status(&error))?;
+        let (token, expires_at_ms) = (issued.expose(), issued.expires_at().0);
+        Ok(Response::new(CreateJoinTokenResponse { token, expires_at_ms }))
     }
 }

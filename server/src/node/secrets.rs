@@ -1,19 +1,28 @@
 //! The secret that nodes prove to each other that they know, and how it is changed while they run.
 
-use callboard_transport::peer::PeerIdentity;
-
-use super::files::Files;
-use crate::{
-    Config,
-    config::{ClusterConfig, Error},
+use callboard_transport::{
+    door::secret::draw,
+    peer::{JoinToken, PeerIdentity},
 };
+
+use super::{
+    Background,
+    files::{Files, follow},
+    join_token,
+    peer_certificates::PeerCertificates,
+    settings,
+};
+use crate::{Config, config::Error};
 
 /// What a node proves with, and where that came from.
 pub(crate) struct Secrets {
-    cluster: ClusterConfig,
+    config: Box<Config>,
     identity: PeerIdentity,
     /// The secret in use, and the previous one.
     used: (String, Option<String>),
+    /// What the secret is yet to be got for.
+    join_token: Option<JoinToken>,
+    certificates: Option<PeerCertificates>,
 }
 
 // === impl Secrets ===
@@ -27,11 +36,35 @@ impl Secrets {
         if !config.is_clustered() {
             return Ok(None);
         }
-        let cluster = config.cluster.clone();
-        let used = read(&cluster)?;
-        let identity = PeerIdentity::new(&used.0);
+        let join_token = config.pending_join_token()?;
+        // Until its token is redeemed, a node has a secret that nobody shares.
+        let used = if join_token.is_some() { (draw(), None) } else { config.read_secrets()? };
+        let certificates = PeerCertificates::load(&config.cluster, &used.0)?;
+        let identity = match &certificates {
+            Some(certificates) => certificates.identity(),
+            None => PeerIdentity::new(&used.0),
+        };
         identity.renew(&used.0, used.1.as_ref());
-        Ok(Some(Self { cluster, identity, used }))
+        Ok(Some(Self {
+            config: Box::new(config.clone()),
+            identity,
+            used,
+            join_token,
+            certificates,
+        }))
+    }
+
+    /// Gets the secret if the node has a join token in its place, and follows the files from then on.
+    pub(super) async fn start(mut self, background: &mut Background) -> Result<(), super::Error> {
+        if let Some(certificates) = self.certificates.take() {
+            background.spawn(follow(certificates));
+        }
+        if let Some(token) = self.join_token.take() {
+            Box::pin(join_token::redeem(&self.config, &self.identity, &token)).await?;
+            self.look().map_err(|error| settings(&error))?;
+        }
+        background.spawn(follow(self));
+        Ok(())
     }
 
     pub(crate) fn identity(&self) -> PeerIdentity {
@@ -43,7 +76,7 @@ impl Files for Secrets {
     const WHAT: &'static str = "the cluster's secret";
 
     fn look(&mut self) -> Result<(), Error> {
-        let found = read(&self.cluster)?;
+        let found = self.config.read_secrets()?;
         if found != self.used {
             self.identity.renew(&found.0, found.1.as_ref());
             self.used = found;
@@ -51,10 +84,6 @@ impl Files for Secrets {
         }
         Ok(())
     }
-}
-
-fn read(cluster: &ClusterConfig) -> Result<(String, Option<String>), Error> {
-    Ok((cluster.read_secret()?, cluster.read_previous_secret()?))
 }
 
 #[cfg(test)]

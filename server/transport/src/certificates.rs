@@ -122,7 +122,7 @@ pub fn validity(certificate: &[u8], key: &[u8], now: Millis) -> Result<(Millis, 
     Ok((begins, ends))
 }
 
-fn own(
+pub(crate) fn own(
     certificate: &[u8],
     key: &[u8],
     provider: &CryptoProvider,
@@ -148,14 +148,19 @@ fn client_verifier(
     pem: &[u8],
     provider: Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    WebPkiClientVerifier::builder_with_provider(roots(pem)?, provider)
+        .allow_unauthenticated()
+        .build()
+        .map_err(|error| format!("cannot be used: {error}"))
+}
+
+/// The CAs of a PEM file.
+pub(crate) fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem)? {
         roots.add(certificate).map_err(|error| format!("holds a broken certificate: {error}"))?;
     }
-    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
-        .allow_unauthenticated()
-        .build()
-        .map_err(|error| format!("cannot be used: {error}"))
+    Ok(Arc::new(roots))
 }
 
 /// Every certificate of a PEM file, in its order.
@@ -314,4 +319,4 @@ fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> 
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

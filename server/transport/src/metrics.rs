@@ -10,6 +10,8 @@ pub const CONNECTIONS_OPEN: &str = "callboard_connections_open";
 pub const CONNECTIONS_REFUSED: &str = "callboard_connections_refused_total";
 /// When the certificate of the gateway's port ends, in Unix seconds.
 pub const CERTIFICATE_EXPIRES: &str = "callboard_tls_certificate_expires_timestamp_seconds";
+/// When the certificate that other nodes see ends, in Unix seconds.
+pub const PEER_CERTIFICATE_EXPIRES: &str = "callboard_peer_certificate_expires_timestamp_seconds";
 /// Requests that were refused because of who made them; label `reason`.
 pub const REQUESTS_DENIED: &str = "callboard_requests_denied_total";
 /// Sessions that other nodes opened with this one.
@@ -33,6 +35,11 @@ pub fn describe() {
         CONNECTIONS_REFUSED,
         Unit::Count,
         "Connections closed before they were served, by reason"
+    );
+    describe_gauge!(
+        PEER_CERTIFICATE_EXPIRES,
+        Unit::Seconds,
+        "When the certificate that other nodes see ends, in Unix seconds"
     );
     describe_gauge!(
         CERTIFICATE_EXPIRES,

@@ -2,7 +2,7 @@
 //!
 //! Nodes of one cluster share a secret. The first call on every connection is `HandshakeService.Open`: each side proves
 //! by HMAC-SHA256 over both sides' fresh nonces, ids, the cluster's id and the protocol's version that it knows the
-//! secret, which never travels. What comes of it is a session: a token that both sides derive and that goes as metadata
+//! secret, without sending it. What comes of it is a session: a token that both sides derive and that goes as metadata
 //! with every further call. A session belongs to its connection: a token that somebody overheard opens nothing elsewhere.
 //!
 //! * [`PeerIdentity`]: the secret, and who this node is once it knows. One per node, shared by the two below.
@@ -20,7 +20,11 @@
 //!
 //! Connections are encrypted without certificates, and the proofs cover the connection: see `tls`. Nodes of releases before
 //! that (protocol 1) speak plain text, and are spoken to in it. Two that both know TLS never do: the version that the caller
-//! proves to speak says so.
+//! proves to speak says so. A site with a CA of its own has certificates verified as well: see [`MutualTls`].
+//!
+//! # Join tokens
+//!
+//! A new node may have a [`JoinToken`] in place of the secret, and exchanges it for the secret at any member.
 
 mod channel;
 mod complaints;
@@ -28,6 +32,8 @@ mod dial;
 mod error;
 mod guard;
 mod handshake;
+mod join_token;
+mod mutual_tls;
 mod proof;
 mod sessions;
 mod tls;
@@ -41,7 +47,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use callboard_proto::peer::v1::handshake_service_server::HandshakeServiceServer;
-use callboard_types::{CallError, ErrorKind, NodeId};
+use callboard_types::{CallError, ErrorKind, NodeId, clock::ClusterClock};
 use parking_lot::Mutex;
 
 use crate::accept::Tls;
@@ -50,6 +56,8 @@ pub use dial::Met;
 pub use error::PeerError;
 pub use guard::PeerGuard;
 pub use handshake::Handshake;
+pub use join_token::JoinToken;
+pub use mutual_tls::MutualTls;
 
 use complaints::Complaints;
 use proof::{Nonce, Secret, Secrets};
@@ -62,6 +70,8 @@ pub const PROTOCOLS: RangeInclusive<u32> = 1..=ENCRYPTED;
 const ENCRYPTED: u32 = 2;
 /// Shortest secret of a cluster, in bytes.
 pub const SECRET_BYTES_MIN: usize = 16;
+/// How long a join token may be valid, in days. Only a change of the secret ends one early.
+pub const JOIN_TOKEN_DAYS_MAX: u64 = 7;
 /// Sessions that a node keeps. A node opens two or three with each of its peers; a cluster has at most 100 or so.
 pub const SESSIONS_MAX: usize = 1_024;
 /// How long connecting to a peer may take.
@@ -95,6 +105,8 @@ struct Inner {
     tls: PeerTls,
     protocols: RangeInclusive<u32>,
     settled: OnceLock<Settled>,
+    /// What join tokens expire by. Set once the node is a member.
+    clock: OnceLock<ClusterClock>,
     sessions: Sessions,
     /// Nonces of handshakes that this node begins now: one that comes back was sent to itself.
     dialing: Mutex<Vec<Nonce>>,
@@ -138,15 +150,26 @@ impl PeerIdentity {
         Self::with_protocols(secret, PROTOCOLS)
     }
 
+    /// The same for a node that talks only to nodes with a certificate of its site's CAs.
+    #[must_use]
+    pub fn with_certificates(secret: impl AsRef<[u8]>, certificates: MutualTls) -> Self {
+        Self::with_tls(secret, PROTOCOLS, PeerTls::mutual(certificates))
+    }
+
     fn with_protocols(secret: impl AsRef<[u8]>, protocols: RangeInclusive<u32>) -> Self {
+        Self::with_tls(secret, protocols, PeerTls::new())
+    }
+
+    fn with_tls(secret: impl AsRef<[u8]>, protocols: RangeInclusive<u32>, tls: PeerTls) -> Self {
         Self(Arc::new(Inner {
             secrets: ArcSwap::from_pointee(Secrets {
                 current: Secret::new(secret.as_ref()),
                 previous: None,
             }),
-            tls: PeerTls::new(),
+            tls,
             protocols,
             settled: OnceLock::new(),
+            clock: OnceLock::new(),
             sessions: Sessions::new(SESSIONS_MAX),
             dialing: Mutex::default(),
             complaints: Complaints::default(),
@@ -160,6 +183,11 @@ impl PeerIdentity {
             current: Secret::new(secret.as_ref()),
             previous: previous.map(|previous| Secret::new(previous.as_ref())),
         }));
+    }
+
+    /// New connections of a node that began [`with_certificates`](Self::with_certificates) use these. Others stay.
+    pub fn renew_certificates(&self, certificates: MutualTls) {
+        self.0.tls.renew(certificates);
     }
 
     /// What the listener for nodes is to speak.

@@ -3,6 +3,7 @@
 #![expect(clippy::print_stderr, reason = "what a test measured, and the logs of one that fails")]
 
 mod clocks;
+mod credentials;
 mod fleet;
 mod healing;
 mod joining;

@@ -9,7 +9,7 @@ use crate::{args::Global, commands::serve, failure::Failure};
 /// Which cluster, and the node's own settings.
 #[derive(Args)]
 #[command(
-    after_help = "Every node of a cluster has the same cluster.secret and the same store.url:\n  \
+    after_help = "Every node of a cluster has the same cluster.secret (or a --join-token) and the same store.url:\n  \
     callboard cluster join 10.0.0.1:7072 --peer-listen 10.0.0.2:7072 --config callboard.toml"
 )]
 pub(crate) struct JoinArgs {

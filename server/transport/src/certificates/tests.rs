@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 
 use super::*;
 
-type Ca = CertifiedIssuer<'static, KeyPair>;
+pub(crate) type Ca = CertifiedIssuer<'static, KeyPair>;
 
 /// Certificate and key, in PEM.
 type Pair = (String, String);
@@ -20,7 +20,7 @@ fn named(common_name: &str) -> CertificateParams {
     params
 }
 
-fn ca(name: &str, issuer: Option<&Ca>) -> Ca {
+pub(crate) fn ca(name: &str, issuer: Option<&Ca>) -> Ca {
     let mut params = named(name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().expect("a key");
@@ -31,7 +31,7 @@ fn ca(name: &str, issuer: Option<&Ca>) -> Ca {
     .expect("signed")
 }
 
-fn issue(issuer: &Ca, params: &CertificateParams) -> Pair {
+pub(crate) fn issue(issuer: &Ca, params: &CertificateParams) -> Pair {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key");
     let certificate = params.signed_by(&key, issuer).expect("signed");
     (certificate.pem(), key.serialize_pem())

@@ -1,7 +1,7 @@
 //! One connection to a peer: TCP, HTTP/2, and the handshake of the side that calls.
 
 use std::{
-    fmt,
+    fmt, io,
     task::{Context, Poll},
     time::Duration,
 };
@@ -19,7 +19,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
+use tokio_rustls::{client::TlsStream, rustls};
 use tokio_util::either::Either;
 use tonic::{Code, Status, body::Body};
 use tower::Service;
@@ -31,6 +31,9 @@ use super::{
     proof::{Answer, Digest, Nonce, Offer, Secret},
 };
 use crate::{accept::Binding, server, status::from_status};
+
+/// What is said of a connection that ended. Generated clients pass on only the text if it ended before the call.
+const BROKEN: &str = "the connection to the peer broke";
 
 /// Who answered a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +64,7 @@ pub(super) struct Live {
 
 /// A connection as a service, for the handshake and for everything after it.
 #[derive(Clone)]
-struct Wire {
+pub(super) struct Wire {
     sender: SendRequest<Body>,
     authority: Authority,
 }
@@ -125,11 +128,7 @@ impl Live {
         };
         let mut client = HandshakeServiceClient::new(wire.clone())
             .max_decoding_message_size(HANDSHAKE_BYTES_MAX);
-        let answer = tokio::time::timeout(HANDSHAKE_TIMEOUT, client.open(request)).await;
-        let response = answer
-            .map_err(|_| unreachable(to, &silence(HANDSHAKE_TIMEOUT)))?
-            .map_err(|status| refusal(to, &status))?
-            .into_inner();
+        let response = first_call(identity, to, client.open(request)).await?;
         let token = check(identity, to, &offer, &response, secret)?;
         let met = Met { cluster_id: response.cluster_id, node: NodeId(response.node_id) };
         Ok(Self {
@@ -156,6 +155,24 @@ impl Live {
     ) -> Result<Response<Incoming>, Status> {
         request.headers_mut().insert(SESSION_KEY, self.token);
         self.wire.call(request).await
+    }
+}
+
+/// Waits for the answer to a call of `HandshakeService`.
+pub(super) async fn first_call<T>(
+    identity: &PeerIdentity,
+    to: &Target,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, PeerError> {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        // In TLS 1.3 a client's handshake is over before the server has looked at its certificate.
+        Ok(Err(status)) if identity.0.tls.is_mutual() && status.message().contains(BROKEN) => {
+            let reason = "it hung up when it was shown this node's certificate".to_owned();
+            Err(PeerError::Certificate { peer: to.to_string(), reason })
+        }
+        Ok(Err(status)) => Err(refusal(to, &status)),
+        Err(_) => Err(unreachable(to, &silence(HANDSHAKE_TIMEOUT))),
     }
 }
 
@@ -231,14 +248,17 @@ impl Drop for Attempt<'_> {
 // === impl Wire ===
 
 impl Wire {
-    async fn connect(
+    pub(super) async fn connect(
         identity: &PeerIdentity,
         to: &Target,
     ) -> Result<(Self, Option<Binding>), PeerError> {
-        let encrypted = identity.0.tls.connect(reach(to).await?);
+        let encrypted = identity.0.tls.connect(reach(to).await?, &to.address);
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, encrypted).await {
             Ok(Ok((stream, binding))) => {
                 Ok((Self::speak(to, Either::Right(stream)).await?, Some(binding)))
+            }
+            Ok(Err(error)) if identity.0.tls.is_mutual() || is_alert(&error) => {
+                Err(PeerError::Certificate { peer: to.to_string(), reason: error.to_string() })
             }
             // A release that knows no TLS between nodes hangs up. Who only pretends to be one gains nothing: the caller's
             // newest version is part of its proof, and a node that shares it refuses plain text.
@@ -273,6 +293,12 @@ impl Wire {
         }));
         Ok(Self { sender, authority })
     }
+}
+
+/// True if the other side speaks TLS, and refused.
+fn is_alert(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::AlertReceived(_)))
 }
 
 async fn reach(to: &Target) -> Result<TcpStream, PeerError> {
@@ -320,7 +346,7 @@ impl Service<Request<Body>> for Wire {
 
 /// The connection ended before an answer came. What was sent may have been done.
 fn broken(error: &hyper::Error) -> Status {
-    Status::unavailable(format!("the connection to the peer broke: {error}"))
+    Status::unavailable(format!("{BROKEN}: {error}"))
 }
 
 /// A token as metadata.

@@ -65,6 +65,23 @@ pub enum PeerError {
         /// Whom.
         peer: String,
     },
+    /// One of the two does not take the other's certificate, or only one of them has one.
+    #[error(
+        "TLS with {peer} failed: {reason}. Either no node has cluster.tls_cert, or each has one that is valid for its \
+         address (or cluster.tls_name) and signed by a CA in every node's cluster.tls_ca"
+    )]
+    Certificate {
+        /// Whom.
+        peer: String,
+        /// What TLS says.
+        reason: String,
+    },
+    /// The peer is of a release before join tokens.
+    #[error("{peer} takes no join tokens: upgrade it, or give this node cluster.secret")]
+    NoJoinTokens {
+        /// Whom.
+        peer: String,
+    },
     /// The peer belongs to another cluster that has the same secret.
     #[error("{peer} belongs to cluster {theirs}, and this node to {ours}")]
     ForeignCluster {
@@ -113,6 +130,8 @@ impl PeerError {
             Self::Myself { .. } => "self",
             Self::Version { .. } => "version",
             Self::WrongSecret { .. } => "secret",
+            Self::Certificate { .. } => "certificate",
+            Self::NoJoinTokens { .. } => "join_token",
             Self::ForeignCluster { .. } => "cluster",
             Self::OtherNode { .. } => "other_node",
         }
@@ -123,11 +142,14 @@ impl From<PeerError> for Status {
     fn from(error: PeerError) -> Self {
         let kind = match &error {
             PeerError::Unreachable { .. } | PeerError::OtherNode { .. } => None,
+            // A peer that dies during the handshake looks the same, and its calls must be tried again.
+            PeerError::Certificate { .. } => None,
             PeerError::Version { .. } => Some(ErrorKind::ProtocolVersion),
             PeerError::Refused { error, .. } => Some(error.kind),
             PeerError::NotANode { .. }
             | PeerError::Myself { .. }
             | PeerError::WrongSecret { .. }
+            | PeerError::NoJoinTokens { .. }
             | PeerError::ForeignCluster { .. } => Some(ErrorKind::PeerRefused),
         };
         let text = error.to_string();

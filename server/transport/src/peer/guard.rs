@@ -19,7 +19,8 @@ use super::{
 use crate::{metrics::PEER_REFUSED, status::to_status};
 
 /// What may be called without a session.
-const OPEN: &str = "/callboard.peer.v1.HandshakeService/Open";
+const HANDSHAKES: [&str; 2] =
+    ["/callboard.peer.v1.HandshakeService/Open", "/callboard.peer.v1.HandshakeService/Redeem"];
 /// What a node without a number may call: who is there, and may I join.
 const NEWCOMERS: [&str; 2] =
     ["/callboard.peer.v1.MembershipService/Greet", "/callboard.peer.v1.MembershipService/Join"];
@@ -98,7 +99,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        if request.uri().path() == OPEN {
+        if HANDSHAKES.contains(&request.uri().path()) {
             let answer = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.inner.call(request));
             return Box::pin(async {
                 answer.await.unwrap_or_else(|_| {

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use callboard_proto::peer::v1::{
-    OpenRequest, OpenResponse, handshake_service_server::HandshakeService,
+    OpenRequest, OpenResponse, RedeemRequest, RedeemResponse,
+    handshake_service_server::HandshakeService,
 };
 use callboard_types::{CallError, ErrorKind, NodeId};
 use tonic::{Request, Response, Status};
@@ -15,6 +16,7 @@ use super::{
 };
 use crate::{
     accept::{Binding, ConnectInfo},
+    door::AUDIT,
     metrics::{PEER_REFUSED, PEER_SESSIONS_OPENED},
     status::to_status,
 };
@@ -33,7 +35,7 @@ pub(super) const MYSELF: &str = "self";
 pub(super) const SECRET: &str = "secret";
 
 /// A refusal, and its word in metrics.
-type Refusal = (&'static str, CallError);
+pub(super) type Refusal = (&'static str, CallError);
 
 // === impl Handshake ===
 
@@ -132,8 +134,15 @@ impl Handshake {
     }
 }
 
-fn refused(label: &'static str, text: String) -> Refusal {
+pub(super) fn refused(label: &'static str, text: String) -> Refusal {
     (label, CallError::new(ErrorKind::PeerRefused, text).with(REFUSED_KEY, label))
+}
+
+fn turn_away((label, error): &Refusal, remote: Option<SocketAddr>) -> Status {
+    ::metrics::counter!(PEER_REFUSED, "reason" => *label).increment(1);
+    // Strangers could fill a log that tells of each; the counter does, and the other side's log.
+    tracing::debug!(?remote, reason = label, "a handshake was refused");
+    to_status(error)
 }
 
 #[tonic::async_trait]
@@ -149,12 +158,21 @@ impl HandshakeService for Handshake {
                 tracing::debug!(node = request.from_node, ?remote, "a peer opened a session");
                 Ok(Response::new(answer))
             }
-            Err((label, error)) => {
-                ::metrics::counter!(PEER_REFUSED, "reason" => label).increment(1);
-                // Strangers could fill a log that tells of each; the counter does, and the other side's log.
-                tracing::debug!(?remote, reason = label, "a handshake was refused");
-                Err(to_status(&error))
-            }
+            Err(refusal) => Err(turn_away(&refusal, remote)),
         }
+    }
+
+    async fn redeem(
+        &self,
+        request: Request<RedeemRequest>,
+    ) -> Result<Response<RedeemResponse>, Status> {
+        let remote = request.remote_addr();
+        let binding = request.extensions().get::<ConnectInfo>().and_then(ConnectInfo::binding);
+        let granted = self.identity.grant(request.get_ref(), binding);
+        let granted = granted.map_err(|refusal| turn_away(&refusal, remote))?;
+        let remote = remote.map(|address| address.to_string()).unwrap_or_default();
+        let expires_at_ms = request.get_ref().expires_at_ms;
+        tracing::info!(target: AUDIT, outcome = "done", remote, expires_at_ms, "a join token was redeemed");
+        Ok(Response::new(granted))
     }
 }

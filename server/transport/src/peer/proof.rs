@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use callboard_types::Millis;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
@@ -18,10 +19,22 @@ pub(super) type Digest = [u8; 32];
 const OFFER: &[u8] = b"callboard.peer.v1 offer";
 const ANSWER: &[u8] = b"callboard.peer.v1 answer";
 const SESSION: &[u8] = b"callboard.peer.v1 session";
+const JOIN_KEY: &[u8] = b"callboard.peer.v1 join key";
+const REDEEM: &[u8] = b"callboard.peer.v1 redeem";
+const GRANT: &[u8] = b"callboard.peer.v1 grant";
 
-/// The cluster's secret, ready to be used. Never shown.
+/// The cluster's secret, or the key of a join token. Never shown.
 #[derive(Clone)]
-pub(super) struct Secret(Hmac<Sha256>);
+pub(super) struct Secret(Vec<u8>);
+
+/// What a side proves with the key of a join token. The binding is new with each connection, so no nonce is needed.
+#[derive(Clone, Copy)]
+pub(super) enum Claim<'a> {
+    /// The new node: it has the token.
+    Redeem(&'a Binding),
+    /// The member: this is the secret of the token's cluster.
+    Grant(&'a Binding, &'a [u8]),
+}
 
 /// What a node proves that it knows, and what it takes from others beside that while the secret is being changed.
 #[derive(Debug)]
@@ -65,7 +78,26 @@ impl Secrets {
 
 impl Secret {
     pub(super) fn new(secret: &[u8]) -> Self {
-        Self(Hmac::new_from_slice(secret).expect("HMAC takes keys of every length"))
+        Self(secret.to_vec())
+    }
+
+    pub(super) fn expose(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// The key of a join token. It is another one for every other expiry, so that nobody can prolong a token.
+    pub(super) fn join_key(&self, cluster_id: &str, expires_at: Millis) -> Self {
+        let fields = [JOIN_KEY, cluster_id.as_bytes(), &expires_at.0.to_be_bytes()];
+        Self::new(&digest(self.mac_of(&fields)))
+    }
+
+    pub(super) fn prove_claim(&self, claim: Claim<'_>) -> Digest {
+        digest(self.mac_of_claim(claim))
+    }
+
+    /// In constant time.
+    pub(super) fn claim_holds(&self, claim: Claim<'_>, proof: &[u8]) -> bool {
+        self.mac_of_claim(claim).verify_slice(proof).is_ok()
     }
 
     pub(super) fn prove_offer(&self, offer: &Offer<'_>) -> Digest {
@@ -96,9 +128,21 @@ impl Secret {
         digest(self.mac(SESSION, offer, Some(answer)))
     }
 
+    fn mac_of(&self, fields: &[&[u8]]) -> Hmac<Sha256> {
+        let mut mac = Hmac::new_from_slice(&self.0).expect("HMAC takes keys of every length");
+        fields.iter().for_each(|bytes| field(&mut mac, bytes));
+        mac
+    }
+
+    fn mac_of_claim(&self, claim: Claim<'_>) -> Hmac<Sha256> {
+        match claim {
+            Claim::Redeem(binding) => self.mac_of(&[REDEEM, binding]),
+            Claim::Grant(binding, secret) => self.mac_of(&[GRANT, binding, secret]),
+        }
+    }
+
     fn mac(&self, label: &[u8], offer: &Offer<'_>, answer: Option<&Answer<'_>>) -> Hmac<Sha256> {
-        let mut mac = self.0.clone();
-        field(&mut mac, label);
+        let mut mac = self.mac_of(&[label]);
         field(&mut mac, &offer.protocol.to_be_bytes());
         field(&mut mac, offer.cluster_id.as_bytes());
         field(&mut mac, &offer.from_node.to_be_bytes());

@@ -11,8 +11,10 @@ use std::{
 
 use callboard_proto::peer::v1::{
     GreetRequest, GreetResponse, HandOverRequest, HandOverResponse, JoinRequest, JoinResponse,
-    ListLeasesRequest, ListLeasesResponse, OpenRequest, RenewLeaseRequest, RenewLeaseResponse,
+    ListLeasesRequest, ListLeasesResponse, OpenRequest, OpenResponse, RedeemRequest,
+    RedeemResponse, RenewLeaseRequest, RenewLeaseResponse,
     handshake_service_client::HandshakeServiceClient,
+    handshake_service_server::HandshakeService,
     membership_service_client::MembershipServiceClient,
     membership_service_server::{MembershipService, MembershipServiceServer},
 };
@@ -36,6 +38,8 @@ use crate::{
 mod attacks;
 mod channel;
 mod encryption;
+mod join_tokens;
+mod mutual_tls;
 
 const SECRET: &str = "the secret of these tests";
 
@@ -86,6 +90,32 @@ impl MembershipService for Members {
     ) -> Result<Response<HandOverResponse>, Status> {
         self.0.fetch_add(1, Ordering::SeqCst);
         Ok(Response::new(HandOverResponse::default()))
+    }
+}
+
+/// Answers every handshake by echoing what it was sent, as somebody without the secret would.
+#[derive(Clone)]
+struct Echo;
+
+#[tonic::async_trait]
+impl HandshakeService for Echo {
+    async fn open(&self, request: Request<OpenRequest>) -> Result<Response<OpenResponse>, Status> {
+        let request = request.into_inner();
+        Ok(Response::new(OpenResponse {
+            protocol: request.protocol,
+            cluster_id: request.cluster_id,
+            node_id: request.to_node,
+            nonce: request.nonce,
+            proof: request.proof,
+        }))
+    }
+
+    async fn redeem(
+        &self,
+        request: Request<RedeemRequest>,
+    ) -> Result<Response<RedeemResponse>, Status> {
+        let proof = request.into_inner().proof;
+        Ok(Response::new(RedeemResponse { secret: "the secret of an impostor".into(), proof }))
     }
 }
 
@@ -237,25 +267,6 @@ async fn another_secret_is_refused_and_the_dialing_side_says_so() {
 
 #[tokio::test]
 async fn a_listener_that_does_not_know_the_secret_is_refused_by_the_dialing_side() {
-    // It answers every handshake by echoing what it was sent, as somebody without the secret would.
-    #[derive(Clone)]
-    struct Echo;
-    #[tonic::async_trait]
-    impl callboard_proto::peer::v1::handshake_service_server::HandshakeService for Echo {
-        async fn open(
-            &self,
-            request: Request<OpenRequest>,
-        ) -> Result<Response<callboard_proto::peer::v1::OpenResponse>, Status> {
-            let request = request.into_inner();
-            Ok(Response::new(callboard_proto::peer::v1::OpenResponse {
-                protocol: request.protocol,
-                cluster_id: request.cluster_id,
-                node_id: request.to_node,
-                nonce: request.nonce,
-                proof: request.proof,
-            }))
-        }
-    }
     let socket = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("bind");
     let address = socket.local_addr().expect("bound").to_string();
     let incoming = tokio_stream::wrappers::TcpListenerStream::new(socket);

@@ -6,6 +6,7 @@
 
 use std::{io, sync::Arc};
 
+use arc_swap::ArcSwap;
 use ring::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair},
@@ -28,6 +29,7 @@ use tokio_rustls::{
     },
 };
 
+use super::MutualTls;
 use crate::{
     accept::{Binding, Tls, binding_of},
     certificates::provider,
@@ -37,7 +39,25 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(super) struct PeerTls {
     pub(super) listening: Tls,
-    dialing: Arc<ClientConfig>,
+    dialing: Arc<ArcSwap<Dialing>>,
+}
+
+/// How other nodes are called.
+#[derive(Debug)]
+pub(super) struct Dialing {
+    pub(super) config: Arc<ClientConfig>,
+    pub(super) name: Name,
+}
+
+/// The name that the node which is called must have in its certificate.
+#[derive(Debug)]
+pub(super) enum Name {
+    /// It has no certificate.
+    None,
+    /// The host of the address that is called.
+    Host,
+    /// The same for all nodes.
+    Shared(ServerName<'static>),
 }
 
 /// Takes every key, and makes sure that the other side has the private one.
@@ -71,17 +91,45 @@ impl PeerTls {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyKey(algorithms)))
             .with_no_client_auth();
-        Self { listening: Tls::or_plain(listening), dialing: Arc::new(dialing) }
+        let dialing = Dialing { config: Arc::new(dialing), name: Name::None };
+        Self {
+            listening: Tls::or_plain(listening),
+            dialing: Arc::new(ArcSwap::from_pointee(dialing)),
+        }
     }
 
-    /// Encrypts a connection.
+    pub(super) fn mutual(MutualTls { listening, dialing }: MutualTls) -> Self {
+        Self { listening: Tls::new(listening), dialing: Arc::new(ArcSwap::from_pointee(dialing)) }
+    }
+
+    pub(super) fn renew(&self, MutualTls { listening, dialing }: MutualTls) {
+        self.listening.replace(listening);
+        self.dialing.store(Arc::new(dialing));
+    }
+
+    /// True if both sides show certificates.
+    pub(super) fn is_mutual(&self) -> bool {
+        !matches!(self.dialing.load().name, Name::None)
+    }
+
+    /// Encrypts a connection that was made to `address`, a host:port.
     pub(super) async fn connect(
         &self,
         stream: TcpStream,
+        address: &str,
     ) -> io::Result<(TlsStream<TcpStream>, Binding)> {
-        // It is sent to nobody: keys have no names.
-        let name = ServerName::IpAddress(stream.peer_addr()?.ip().into());
-        let stream = TlsConnector::from(Arc::clone(&self.dialing)).connect(name, stream).await?;
+        let dialing = self.dialing.load_full();
+        let name = match &dialing.name {
+            // It is sent to nobody: keys have no names.
+            Name::None => ServerName::IpAddress(stream.peer_addr()?.ip().into()),
+            Name::Host => {
+                let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+                ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+                    .map_err(io::Error::other)?
+            }
+            Name::Shared(name) => name.clone(),
+        };
+        let stream = TlsConnector::from(Arc::clone(&dialing.config)).connect(name, stream).await?;
         let binding = binding_of(stream.get_ref().1).map_err(io::Error::other)?;
         Ok((stream, binding))
     }

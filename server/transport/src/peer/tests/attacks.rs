@@ -24,7 +24,8 @@ async fn nothing_but_a_handshake_is_heard_without_a_session_and_no_body_is_read(
     let stream = TcpStream::connect(listening.address).await.expect("connect");
     let (mut sending, connection) = h2::client::handshake(stream).await.expect("handshake");
     tokio::spawn(connection);
-    for path in paths.iter().filter(|path| !path.ends_with("HandshakeService/Open")) {
+    let handshakes = ["HandshakeService/Open", "HandshakeService/Redeem"];
+    for path in paths.iter().filter(|path| !handshakes.iter().any(|one| path.ends_with(one))) {
         for token in ["", "00", &"ab".repeat(32)] {
             let mut request = http::Request::post(format!("http://{}{path}", listening.address))
                 .header("content-type", "application/grpc");

@@ -6,7 +6,7 @@ use super::*;
 
 /// What somebody between two nodes does with each connection.
 #[derive(Clone, Copy)]
-enum Between {
+pub(super) enum Between {
     /// Ends the TLS of one side and begins another one to the other side.
     Reads,
     /// Keeps TLS out, hoping that the two speak plain text then.
@@ -14,7 +14,7 @@ enum Between {
 }
 
 /// Somebody between the nodes. Where to find them.
-async fn between(listening: &Listening, how: Between) -> String {
+pub(super) async fn between(listening: &Listening, how: Between) -> String {
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("bind");
     let at = socket.local_addr().expect("bound").to_string();
     let (to, tls) = (listening.address, PeerTls::new());
@@ -28,7 +28,7 @@ async fn between(listening: &Listening, how: Between) -> String {
                 match how {
                     Between::Reads => {
                         let mut from = tls.listening.accept(from).await.expect("it trusts any key");
-                        let (mut on, _) = tls.connect(on).await.expect("so does the other one");
+                        let (mut on, _) = tls.connect(on, "").await.expect("so does the other one");
                         tokio::io::copy_bidirectional(&mut from, &mut on).await.map(drop)
                     }
                     Between::Strips if seen.is_ok() && first == [22] => Ok(()),

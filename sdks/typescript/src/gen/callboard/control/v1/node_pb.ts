@@ -8,7 +8,7 @@ import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2
 
 /** Describes the file callboard/control/v1/node.proto. */
 export const file_callboard_control_v1_node: GenFile = /*@__PURE__*/ fileDesc(
-  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9ub2RlLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90byIVChNHZXRMb2dGaWx0ZXJSZXF1ZXN0IiYKFEdldExvZ0ZpbHRlclJlc3BvbnNlEg4KBmZpbHRlchgBIAEoCSI3ChNTZXRMb2dGaWx0ZXJSZXF1ZXN0Eg4KBmZpbHRlchgBIAEoCRIQCghsYXN0c19tcxgCIAEoBCImChRTZXRMb2dGaWx0ZXJSZXNwb25zZRIOCgZmaWx0ZXIYASABKAky5wEKC05vZGVTZXJ2aWNlEmsKDEdldExvZ0ZpbHRlchIpLmNhbGxib2FyZC5jb250cm9sLnYxLkdldExvZ0ZpbHRlclJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRMb2dGaWx0ZXJSZXNwb25zZSIEoOcYBBJrCgxTZXRMb2dGaWx0ZXISKS5jYWxsYm9hcmQuY29udHJvbC52MS5TZXRMb2dGaWx0ZXJSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuU2V0TG9nRmlsdGVyUmVzcG9uc2UiBKDnGAVCJgoXaW8uY2FsbGJvYXJkLmNvbnRyb2wudjFCCU5vZGVQcm90b1ABYgZwcm90bzM",
+  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9ub2RlLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90byIVChNHZXRMb2dGaWx0ZXJSZXF1ZXN0IiYKFEdldExvZ0ZpbHRlclJlc3BvbnNlEg4KBmZpbHRlchgBIAEoCSI3ChNTZXRMb2dGaWx0ZXJSZXF1ZXN0Eg4KBmZpbHRlchgBIAEoCRIQCghsYXN0c19tcxgCIAEoBCImChRTZXRMb2dGaWx0ZXJSZXNwb25zZRIOCgZmaWx0ZXIYASABKAkiKgoWQ3JlYXRlSm9pblRva2VuUmVxdWVzdBIQCghsYXN0c19tcxgBIAEoBCI/ChdDcmVhdGVKb2luVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIVCg1leHBpcmVzX2F0X21zGAIgASgDMt0CCgtOb2RlU2VydmljZRJrCgxHZXRMb2dGaWx0ZXISKS5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRMb2dGaWx0ZXJSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0TG9nRmlsdGVyUmVzcG9uc2UiBKDnGAQSawoMU2V0TG9nRmlsdGVyEikuY2FsbGJvYXJkLmNvbnRyb2wudjEuU2V0TG9nRmlsdGVyUmVxdWVzdBoqLmNhbGxib2FyZC5jb250cm9sLnYxLlNldExvZ0ZpbHRlclJlc3BvbnNlIgSg5xgFEnQKD0NyZWF0ZUpvaW5Ub2tlbhIsLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUpvaW5Ub2tlblJlcXVlc3QaLS5jYWxsYm9hcmQuY29udHJvbC52MS5DcmVhdGVKb2luVG9rZW5SZXNwb25zZSIEoOcYBkImChdpby5jYWxsYm9hcmQuY29udHJvbC52MUIJTm9kZVByb3RvUAFiBnByb3RvMw",
   [file_callboard_options_v1_permission],
 );
 
@@ -53,6 +53,29 @@ export type SetLogFilterResponse = Message<"callboard.control.v1.SetLogFilterRes
 export const SetLogFilterResponseSchema: GenMessage<SetLogFilterResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 3);
 
+/** Asks for a join token. */
+export type CreateJoinTokenRequest = Message<"callboard.control.v1.CreateJoinTokenRequest"> & {
+  /** How long it is valid, in milliseconds: more than 0, and at most seven days. */
+  lastsMs: bigint;
+};
+
+/** Describes the message callboard.control.v1.CreateJoinTokenRequest. Use `create(CreateJoinTokenRequestSchema)` to make one. */
+export const CreateJoinTokenRequestSchema: GenMessage<CreateJoinTokenRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_node, 4);
+
+/** A join token. The cluster keeps no copy. */
+export type CreateJoinTokenResponse = Message<"callboard.control.v1.CreateJoinTokenResponse"> & {
+  /** For the setting `cluster.join_token` of a new node. */
+  token: string;
+
+  /** When it expires, in milliseconds since 1970. */
+  expiresAtMs: bigint;
+};
+
+/** Describes the message callboard.control.v1.CreateJoinTokenResponse. Use `create(CreateJoinTokenResponseSchema)` to make one. */
+export const CreateJoinTokenResponseSchema: GenMessage<CreateJoinTokenResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_node, 5);
+
 /** The process of the node that answers. */
 export const NodeService: GenService<{
   /** Says what the node writes to its log. */
@@ -69,6 +92,12 @@ export const NodeService: GenService<{
     methodKind: "unary";
     input: typeof SetLogFilterRequestSchema;
     output: typeof SetLogFilterResponseSchema;
+  };
+  /** Issues a token that new nodes exchange for the cluster's secret at any member, until it expires or the secret changes. */
+  createJoinToken: {
+    methodKind: "unary";
+    input: typeof CreateJoinTokenRequestSchema;
+    output: typeof CreateJoinTokenResponseSchema;
   };
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_node, 0);

@@ -1,0 +1,61 @@
+//! `callboard cluster token`.
+
+use std::time::Duration;
+
+use callboard_proto::control::v1::CreateJoinTokenRequest;
+use clap::Args;
+use serde::Serialize;
+
+use crate::{
+    args::Global,
+    failure::Failure,
+    output::{self, Noun},
+};
+
+/// Which join token to make.
+#[derive(Args)]
+#[command(after_help = "Example:\n  \
+    TOKEN=$(callboard cluster token --for 10m -o name)\n  \
+    callboard serve --join 10.0.0.1:7072 --join-token \"$TOKEN\" --config callboard.toml")]
+pub(crate) struct TokenArgs {
+    /// How long nodes can join with it; at most 7d
+    #[arg(long = "for", default_value = "1h", value_name = "TIME", value_parser = crate::duration::parse)]
+    lasts: Duration,
+}
+
+/// A join token as it is shown.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct JoinToken {
+    token: String,
+    expires_at_ms: i64,
+}
+
+impl Noun for JoinToken {
+    const KIND: &'static str = "JoinToken";
+    const COLUMNS: &'static [&'static str] = &["TOKEN", "EXPIRES"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name(), output::time(self.expires_at_ms)]
+    }
+
+    fn name(&self) -> String {
+        self.token.clone()
+    }
+}
+
+// === impl TokenArgs ===
+
+impl TokenArgs {
+    /// Makes the token and prints it.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let lasts_ms = u64::try_from(self.lasts.as_millis()).unwrap_or(u64::MAX);
+        let request = CreateJoinTokenRequest { lasts_ms };
+        let connection = global.connect().await?;
+        let made = connection.answer(connection.node().create_join_token(request)).await?;
+        global.talk().note("until it expires, whoever has this token can get the cluster's secret");
+        Ok(global
+            .printer()
+            .one(&JoinToken { token: made.token, expires_at_ms: made.expires_at_ms })?)
+    }
+}

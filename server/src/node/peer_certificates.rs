@@ -1,0 +1,53 @@
+//! The certificates between nodes, if the site has a CA: read at the start, and again whenever their files change.
+
+use callboard_transport::{metrics::PEER_CERTIFICATE_EXPIRES, peer::PeerIdentity};
+use callboard_types::Millis;
+
+use super::{certificates::Expiry, files::Files};
+use crate::config::{ClusterConfig, Error, TlsFiles};
+
+/// An identity with certificates, and the files that they came from.
+pub(super) struct PeerCertificates {
+    cluster: ClusterConfig,
+    identity: PeerIdentity,
+    used: TlsFiles,
+    expiry: Expiry,
+}
+
+// === impl PeerCertificates ===
+
+impl PeerCertificates {
+    /// Reads the files, for a node with this secret. None if the settings name none.
+    pub(super) fn load(cluster: &ClusterConfig, secret: &str) -> Result<Option<Self>, Error> {
+        let Some(used) = TlsFiles::of_cluster(cluster)? else {
+            return Ok(None);
+        };
+        let now = Millis::now();
+        let identity =
+            PeerIdentity::with_certificates(secret, used.mutual_tls(&cluster.tls_name, now)?);
+        let expiry = Expiry::of(&used, now)?;
+        Ok(Some(Self { cluster: cluster.clone(), identity, used, expiry }))
+    }
+
+    pub(super) fn identity(&self) -> PeerIdentity {
+        self.identity.clone()
+    }
+}
+
+impl Files for PeerCertificates {
+    const WHAT: &'static str = "the certificate for other nodes";
+
+    fn look(&mut self) -> Result<(), Error> {
+        let now = Millis::now();
+        if let Some(files) = TlsFiles::of_cluster(&self.cluster)?
+            && files != self.used
+        {
+            let expiry = Expiry::of(&files, now)?;
+            self.identity.renew_certificates(files.mutual_tls(&self.cluster.tls_name, now)?);
+            (self.used, self.expiry) = (files, expiry);
+            tracing::info!("new connections between nodes use the new certificate and CAs");
+        }
+        self.expiry.report(PEER_CERTIFICATE_EXPIRES, &self.cluster.tls_cert, now);
+        Ok(())
+    }
+}
