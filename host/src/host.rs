@@ -46,7 +46,7 @@ pub struct Host<A> {
 
 impl<A: Fn(Turn, Context<'_>) -> Done + Send + Sync + 'static> Host<A> {
     /// Answers every node of the cluster that the nodes at these addresses, separated by commas, belong to. When `leave`
-    /// is over it lets all turns end, and returns.
+    /// is over it lets all turns end but those that wait for a reader, and returns.
     ///
     /// # Errors
     /// If an address is none.

@@ -20,10 +20,12 @@
 //! ```
 //!
 //! [`Session`] is the level beneath: one connection to one node, frame by frame where that is wanted. Turns run one after
-//! the other where they are read, so an action computes, and sets things going, but waits for nothing.
+//! the other where they are read, so an action computes, and sets things going, but waits for nothing. A streaming
+//! action returns all its messages at once ([`Done::stream`]); the session sends them as their reader makes room.
 
 mod host;
 mod session;
+mod streams;
 mod turns;
 
 pub use host::Host;

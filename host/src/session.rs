@@ -3,17 +3,15 @@
 use std::vec::IntoIter;
 
 use callboard_proto::host::v1::{
-    ConnectRequest, ConnectResponse, Hello, HostFrame, NodeFrame, Pong, Register, Turn, TurnRun,
-    Welcome, host_frame::Frame, host_service_client::HostServiceClient,
-    node_frame::Frame as NodeSays,
+    ConnectRequest, ConnectResponse, Hello, HostFrame, NodeFrame, Pong, Register, Turn, Welcome,
+    host_frame::Frame, host_service_client::HostServiceClient, node_frame::Frame as NodeSays,
 };
 use futures::FutureExt;
-use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming, transport::Channel};
 
-use crate::{Context, Done, Error, turns};
+use crate::{Context, Done, Error, streams::Streams, turns};
 
 /// Messages that may wait to be sent. Each answers everything that had arrived when it was made.
 const OUTBOX_MESSAGES: usize = 16;
@@ -31,6 +29,7 @@ pub struct Session {
     inbox: Streaming<ConnectResponse>,
     /// What came and was not yet looked at.
     heard: IntoIter<NodeFrame>,
+    streams: Streams,
     /// What the node said first; its nodes are those of the last registration.
     pub welcome: Welcome,
 }
@@ -81,7 +80,7 @@ impl Session {
         let inbox = client.connect(request).await.map_err(Box::new)?;
         let inbox = inbox.into_inner();
         let (heard, welcome) = (Vec::new().into_iter(), Welcome::default());
-        let mut session = Self { outbox, inbox, heard, welcome };
+        let mut session = Self { outbox, inbox, heard, streams: Streams::default(), welcome };
         loop {
             if let NodeSays::Welcome(welcome) = session.next().await? {
                 session.welcome = welcome;
@@ -162,10 +161,19 @@ impl Session {
                 continue;
             };
             match frame.frame {
-                Some(NodeSays::Run(run)) => answer.run(run, act),
+                Some(NodeSays::Run(run)) => {
+                    if let Some(turn) = turns::run(run, act, |end| answer.add(Frame::Result(end))) {
+                        self.streams.go_on(turn, |frame| answer.add(frame));
+                    }
+                }
+                Some(NodeSays::Window(window)) => {
+                    self.streams.widen(window, |frame| answer.add(frame));
+                }
                 Some(NodeSays::Ping(ping)) => answer.add(Frame::Pong(Pong { nonce: ping.nonce })),
-                // A turn is over before the next frame is looked at, so its result is on the way already.
-                Some(NodeSays::Cancel(_)) | None => {}
+                Some(NodeSays::Cancel(cancel)) => {
+                    self.streams.cancel(cancel.turn_id, |frame| answer.add(frame));
+                }
+                None => {}
                 Some(other) => {
                     answer.send(&self.outbox).await?;
                     return Ok(other);
@@ -198,19 +206,13 @@ struct Answer {
 }
 
 impl Answer {
-    fn run(&mut self, run: TurnRun, act: &impl Fn(Turn, Context<'_>) -> Done) {
-        turns::run(run, act, |result| {
-            let bytes = result.encoded_len();
-            if self.bytes + bytes > ANSWER_BYTES && !self.frames.is_empty() {
-                self.full.push(ConnectRequest { frames: std::mem::take(&mut self.frames) });
-                self.bytes = 0;
-            }
-            self.bytes += bytes;
-            self.add(Frame::Result(result));
-        });
-    }
-
     fn add(&mut self, frame: Frame) {
+        let bytes = frame.encoded_len();
+        if self.bytes + bytes > ANSWER_BYTES && !self.frames.is_empty() {
+            self.full.push(ConnectRequest { frames: std::mem::take(&mut self.frames) });
+            self.bytes = 0;
+        }
+        self.bytes += bytes;
         self.frames.push(HostFrame { frame: Some(frame) });
     }
 

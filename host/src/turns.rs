@@ -1,5 +1,7 @@
 //! Turns: what an action knows, what it says, and how one builds on the other.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
 use callboard_proto::{
     host::v1::{Turn, TurnResult, TurnRun, Workflow, turn_result::Outcome, turn_run::State},
@@ -7,6 +9,8 @@ use callboard_proto::{
         ActionDefinition, ActorId, ActorTypeDefinition, CallError, Durability, Kind, Payload,
     },
 };
+
+use crate::streams::Streamed;
 
 /// What an action knows beside its turn.
 #[derive(Debug, Clone, Copy)]
@@ -28,28 +32,45 @@ pub struct Done {
     pub state: Option<Payload>,
     /// What the turn sets going.
     pub workflow: Option<Workflow>,
+    /// The messages of a streaming action, which go before the outcome.
+    pub messages: Vec<Payload>,
+    /// What the caller gets beside the first message, or else beside the outcome.
+    pub metadata: HashMap<String, String>,
 }
 
 impl Done {
     /// A reply, and nothing else.
     #[must_use]
     pub fn reply(reply: Payload) -> Self {
-        Self { outcome: Outcome::Reply(reply), state: None, workflow: None }
+        Self {
+            outcome: Outcome::Reply(reply),
+            state: None,
+            workflow: None,
+            messages: Vec::new(),
+            metadata: HashMap::new(),
+        }
+    }
+
+    /// The messages of a streaming action, and nothing else.
+    #[must_use]
+    pub fn stream(messages: impl IntoIterator<Item = Payload>) -> Self {
+        Self { messages: messages.into_iter().collect(), ..Self::reply(Payload::default()) }
     }
 
     /// An error.
     #[must_use]
     pub fn error(error: CallError) -> Self {
-        Self { outcome: Outcome::Error(error), state: None, workflow: None }
+        Self { outcome: Outcome::Error(error), ..Self::reply(Payload::default()) }
     }
 }
 
-/// Runs the turns of a run in order, each on the state that the one before it left.
+/// Runs the turns of a run in order, each on the state that the one before it left. A turn whose messages are read is a run
+/// of its own: it is returned, with its result.
 pub(crate) fn run(
     run: TurnRun,
     act: &impl Fn(Turn, Context<'_>) -> Done,
     mut result: impl FnMut(TurnResult),
-) {
+) -> Option<Streamed> {
     let (actor, epoch) = (run.actor.unwrap_or_default(), run.epoch);
     let mut state = match run.state {
         Some(State::StateFull(state)) => Some(state),
@@ -58,27 +79,33 @@ pub(crate) fn run(
     };
     let mut turns = run.turns.into_iter();
     while let Some(turn) = turns.next() {
-        let turn_id = turn.turn_id;
+        let (turn_id, window) = (turn.turn_id, turn.window_bytes);
         let done = act(turn, Context { actor: &actor, epoch, state: state.as_ref() });
         if done.state.is_some() && turns.len() > 0 {
             state.clone_from(&done.state);
         }
-        result(TurnResult {
+        let ended = TurnResult {
             turn_id,
             outcome: Some(done.outcome),
             state: done.state,
             tags: None,
             workflow: done.workflow,
-            reply_metadata: Default::default(),
-        });
+            reply_metadata: done.metadata,
+        };
+        if window > 0 {
+            return Some(Streamed::new(done.messages, window, ended));
+        }
+        result(ended);
     }
+    None
 }
 
-/// A type with these actions. A name that ends in `?` is read-only.
+/// A type with these actions. A name that ends in `?` is read-only; one with `*` behind it, before any `?`, streams.
 #[must_use]
 pub fn definition(name: &str, durability: Durability, actions: &[&str]) -> ActorTypeDefinition {
     let actions = actions.iter().map(|action| ActionDefinition {
-        name: action.trim_end_matches('?').to_owned(),
+        name: action.trim_end_matches(['*', '?']).to_owned(),
+        streaming: action.contains('*'),
         read_only: action.ends_with('?'),
         ..ActionDefinition::default()
     });

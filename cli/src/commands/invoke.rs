@@ -2,8 +2,10 @@
 
 mod grpcurl;
 mod request;
+mod stream;
 
 use std::{
+    collections::BTreeMap,
     io::{self, Write},
     time::Duration,
 };
@@ -13,6 +15,7 @@ use callboard_proto::{
         InvokeMode, InvokeRequest, InvokeResponse, invoke_request::Argument, invoke_response::Reply,
     },
     json::Json,
+    types::v1::ActorId,
 };
 use callboard_types::Millis;
 use clap::Args;
@@ -34,6 +37,7 @@ use crate::{
 #[command(after_help = "Examples:\n  \
     callboard invoke Incrementor/u1 Add -d '{\"amount\": 1}'\n  \
     callboard invoke Incrementor/u1 Cast -d @amount.json --async --key order-17\n  \
+    callboard invoke Report/r1 Rows --stream --timeout 10m\n  \
     callboard invoke Incrementor/u1 Total -o json")]
 pub(crate) struct InvokeArgs {
     /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
@@ -50,6 +54,10 @@ pub(crate) struct InvokeArgs {
     /// Return as soon as the call is accepted; for durable actors it then survives any crash
     #[arg(long = "async")]
     asynchronous: bool,
+
+    /// Print the messages of a streaming action as they come, one a line; --timeout bounds the whole stream
+    #[arg(long, conflicts_with = "asynchronous")]
+    stream: bool,
 
     /// The request id: calls with the same one are applied once. Best a UUIDv7, which holds the time of the first try;
     /// drawn anew if left out
@@ -82,6 +90,8 @@ struct Invocation {
     durable: bool,
     revision: u64,
     reply: Json,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: BTreeMap<String, String>,
 }
 
 impl Noun for Invocation {
@@ -118,17 +128,20 @@ impl InvokeArgs {
         let request = self.request(global)?;
         if self.print_grpcurl {
             let route = global.security.route(&global.server)?;
-            let command = grpcurl::command(&request, &route);
+            let command = grpcurl::command(&request, self.stream, &route);
             return Ok(global.printer().text(&format!("{command}\n"))?);
         }
         let connection = global.connect().await?;
         global.talk().detail(&format!("request id {}", request.request_id));
         let actor = request.actor.clone().unwrap_or_default();
         let request_id = request.request_id.clone();
-        let answer = connection
-            .answer(request::invoke(connection.line(), request))
-            .await
-            .map_err(|failure| retry_with_same_id(failure, &request_id))?;
+        let mut replies = Replies { connection: &connection, actor: &actor, descriptors: None };
+        let answer = if self.stream {
+            stream::print(global, &mut replies, request).await
+        } else {
+            connection.answer(request::invoke(connection.line(), request)).await
+        };
+        let answer = answer.map_err(|failure| retry_with_same_id(failure, &request_id))?;
         self.comment(global, &answer);
         let invocation = Invocation {
             actor: name_of(&actor),
@@ -137,7 +150,8 @@ impl InvokeArgs {
             accepted: self.asynchronous,
             durable: answer.durable,
             revision: answer.revision,
-            reply: reply(&connection, &actor.system, &actor.r#type, answer).await?,
+            reply: replies.readable(answer.reply).await?,
+            metadata: answer.metadata.into_iter().collect(),
         };
         Ok(global.printer().one(&invocation)?)
     }
@@ -170,7 +184,7 @@ impl InvokeArgs {
             global.talk().note("accepted and stored: the call will run whatever crashes");
         } else if self.asynchronous {
             global.talk().note("accepted in memory: a crash of the node loses the call");
-        } else if answer.reply.is_none() {
+        } else if answer.reply.is_none() && !self.stream {
             global.talk().note("done; the action has no reply");
         }
     }
@@ -207,23 +221,27 @@ pub(super) fn retry_with_same_id(failure: Failure, request_id: &str) -> Failure 
     failure
 }
 
-async fn reply(
-    connection: &Connection,
-    system: &str,
-    actor_type: &str,
-    answer: InvokeResponse,
-) -> Result<Json, Failure> {
-    match answer.reply {
-        None => Ok(Json::Null),
-        Some(Reply::Json(json)) => Ok(payload::from_value(json)),
-        Some(Reply::JsonText(text)) => Ok(Json::parse(&text).unwrap_or(Json::String(text))),
-        Some(Reply::Payload(reply)) => {
-            let descriptors = if payload::needs_descriptors(&reply) {
-                descriptor_set(connection, system, actor_type).await?
-            } else {
-                Vec::new()
-            };
-            Ok(payload::readable(&reply, &descriptors))
+/// Makes what an actor answers readable.
+struct Replies<'a> {
+    connection: &'a Connection,
+    actor: &'a ActorId,
+    /// Those of its type, once they were needed.
+    descriptors: Option<Vec<u8>>,
+}
+
+impl Replies<'_> {
+    async fn readable(&mut self, reply: Option<Reply>) -> Result<Json, Failure> {
+        match reply {
+            None => Ok(Json::Null),
+            Some(Reply::Json(json)) => Ok(payload::from_value(json)),
+            Some(Reply::JsonText(text)) => Ok(Json::parse(&text).unwrap_or(Json::String(text))),
+            Some(Reply::Payload(reply)) => {
+                if self.descriptors.is_none() && payload::needs_descriptors(&reply) {
+                    let ActorId { system, r#type, .. } = self.actor;
+                    self.descriptors = Some(descriptor_set(self.connection, system, r#type).await?);
+                }
+                Ok(payload::readable(&reply, self.descriptors.as_deref().unwrap_or_default()))
+            }
         }
     }
 }
@@ -241,6 +259,7 @@ mod tests {
             request_id: "0193a0c4-0000-7000-8000-000000000001".into(),
             accepted,
             durable: true,
+            metadata: BTreeMap::new(),
             revision: if accepted { 0 } else { 4 },
             reply: if accepted {
                 Json::Null

@@ -90,6 +90,20 @@ impl Drop for Weighed {
     }
 }
 
+/// So many bytes, counted until it is dropped.
+#[derive(Debug)]
+pub struct Weight {
+    bytes: i64,
+    part: Part,
+    of: Arc<Held>,
+}
+
+impl Drop for Weight {
+    fn drop(&mut self) {
+        self.of.add(self.part, -self.bytes);
+    }
+}
+
 fn weight(data: &Bytes) -> i64 {
     i64::try_from(data.len()).unwrap_or(i64::MAX)
 }
@@ -115,6 +129,14 @@ impl Budget {
         }
         self.0.add(part, weight(&data));
         Bytes::from_owner(Weighed { data, part, of: Arc::clone(&self.0) })
+    }
+
+    /// Counts bytes, however few, for as long as the result is kept.
+    #[must_use]
+    pub fn weigh(&self, part: Part, bytes: usize) -> Weight {
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        self.0.add(part, bytes);
+        Weight { bytes, part, of: Arc::clone(&self.0) }
     }
 
     /// What somebody holds has changed by so many bytes.

@@ -3,6 +3,8 @@
 //! Made by a gateway, an in-turn call or the inbox; owned by the activation it waits for until it is answered, once.
 
 mod delivery;
+mod outlet;
+mod reply;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,12 +13,14 @@ use std::{
 
 use bytes::Bytes;
 use callboard_types::{
-    ActorId, CallError, ErrorKind, Millis, NodeId, Revision, Tick, access::PRINCIPAL_ENTRY, limits,
+    ActorId, CallError, ErrorKind, Millis, NodeId, Tick, access::PRINCIPAL_ENTRY, limits,
     shard::key_hash,
 };
 use tokio::sync::{mpsc, oneshot};
 
 pub use delivery::{DeliveryEnd, DeliveryWaiter};
+pub use outlet::{Messages, Outlet, Yielded, interrupted};
+pub use reply::{Link, Outcome, Reply, ReplyExtras};
 
 use crate::{
     budget::Budget,
@@ -80,6 +84,12 @@ pub struct Payload {
 
 /// What the caller attached: trace context and its own entries.
 pub type Metadata = HashMap<String, String>;
+
+/// The bytes of all names and values.
+#[must_use]
+pub fn size_of_metadata(metadata: &Metadata) -> usize {
+    metadata.iter().map(|(name, value)| name.len() + value.len()).sum()
+}
 
 /// Puts the name of whoever makes a call in the place of what the caller may have written there; no name is no entry.
 pub fn sign(metadata: &mut Metadata, principal: &str) {
@@ -212,36 +222,10 @@ impl Call {
     }
 }
 
-/// What an action answered.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reply {
-    /// The reply; no content type for "no value".
-    pub payload: Payload,
-    /// The revision that the reply was computed on or produced.
-    pub revision: Revision,
-    /// True if the effect, or the acceptance, is committed.
-    pub durable: bool,
-    /// Set if another actor gives the reply, because the turn has passed the call on. Nobody but custody and the worker sees
-    /// such a reply: whoever answers callers follows the link.
-    pub next: Option<Box<Link>>,
-}
-
-/// Where the reply to a call is to be had that was passed on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Link {
-    /// The next actor.
-    pub actor: ActorId,
-    /// The request id of the call to it.
-    pub request_id: String,
-}
-
-/// The end of a call.
-pub type Outcome = Result<Reply, CallError>;
-
 /// Who waits for the outcome of a call.
 #[derive(Debug)]
 pub enum ReplyTo {
-    /// A call of an `InvokeStream`.
+    /// A call of an `InvokeStream` or of another node, or one whose caller reads messages.
     Stream {
         /// The stream.
         sink: Arc<StreamSink>,
@@ -310,7 +294,11 @@ impl ReplyTo {
     #[must_use]
     pub fn is_gone(&self, cancelled: &HashSet<(u64, u64)>) -> bool {
         match self {
-            Self::Stream { sink, .. } => sink.batches.is_closed() || self.is_named_in(cancelled),
+            Self::Stream { sink, .. } => {
+                sink.batches.is_closed()
+                    || self.is_named_in(cancelled)
+                    || self.outlet().is_some_and(Outlet::is_cut_off)
+            }
             Self::Unary(waiter) => waiter.is_closed(),
             Self::Turn { session, .. } => session.is_closed(),
             Self::Delivery(_) | Self::Walk(_) | Self::Nobody => false,
@@ -400,4 +388,6 @@ pub struct StreamExtras {
     pub schedule: String,
     /// Of another node's call: its type and shard, for the answer that the shard is not here.
     pub forwarded: Option<(Arc<TypeRuntime>, u32)>,
+    /// Set if the caller reads the messages of a streaming action.
+    pub outlet: Option<Box<Outlet>>,
 }

@@ -8,7 +8,7 @@ use callboard_statestore::StateBlob;
 use callboard_transport::status;
 use callboard_types::{ActorId, CallError, ErrorKind, Target, limits};
 
-use crate::call::{Metadata, Payload};
+use crate::call::{Metadata, Payload, size_of_metadata};
 
 /// The system that an empty name stands for.
 pub const DEFAULT_SYSTEM: &str = "default";
@@ -130,7 +130,7 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), CallError> {
     if metadata.is_empty() {
         return Ok(());
     }
-    let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let bytes = size_of_metadata(metadata);
     if metadata.len() <= limits::METADATA_ENTRIES_MAX && bytes <= limits::METADATA_BYTES_MAX {
         return Ok(());
     }

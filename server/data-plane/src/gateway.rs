@@ -435,6 +435,7 @@ pub(crate) fn respond(
         request_id,
         revision: reply.revision.0,
         durable: reply.durable,
+        metadata: reply.extras.map(|extras| extras.metadata).unwrap_or_default(),
         ..InvokeResponse::default()
     })
 }

@@ -248,6 +248,15 @@ impl Handle {
             // Calls of this node's callers that other nodes run.
             self.forwards.idle().await;
         };
+        let all = async {
+            // A stream may go on for as long as its deadline, at the pace of its reader.
+            let grace = Duration::from_millis(limits::STREAMING_DRAIN_MS).min(patience / 2);
+            let mut all = std::pin::pin!(all);
+            if tokio::time::timeout(grace, &mut all).await.is_err() {
+                self.router.cut_off_readers().await;
+                all.await;
+            }
+        };
         let in_time = tokio::time::timeout(patience, all).await.is_ok();
         self.sessions.close_all();
         in_time

@@ -8,6 +8,7 @@ use callboard_types::{
     ActorId, CallError, Caller, ClusterClock, ErrorKind, Kind, Lease, NodeId, ShardOwner, Target,
     Tick, actor_id::check_key, shard::key_hash,
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     budget::Budget,
@@ -28,6 +29,7 @@ pub struct Router {
     forwards: ForwardQueue,
     lease: Lease,
     budget: Budget,
+    readers_cut_off: CancellationToken,
 }
 
 /// Where the calls of an actor go.
@@ -72,7 +74,15 @@ impl Router {
         lease: Lease,
     ) -> Self {
         let budget = Budget::new(u64::MAX);
-        Self { node, catalog, workers, forwards, lease, budget }
+        Self {
+            node,
+            catalog,
+            workers,
+            forwards,
+            lease,
+            budget,
+            readers_cut_off: CancellationToken::new(),
+        }
     }
 
     /// The same router over the node's memory.
@@ -277,6 +287,18 @@ impl Router {
     pub fn callers_gone(&self, worker: usize) {
         let _ = self.workers.try_send(worker, Message::CallersGone);
         self.forwards.callers_gone(&HashSet::new());
+    }
+
+    /// Cancelled by [`cut_off_readers`](Self::cut_off_readers).
+    #[must_use]
+    pub fn readers_cut_off(&self) -> CancellationToken {
+        self.readers_cut_off.clone()
+    }
+
+    /// The node stops: whoever reads a streaming action here or through here counts as gone.
+    pub async fn cut_off_readers(&self) {
+        self.readers_cut_off.cancel();
+        self.cancel(HashSet::new()).await;
     }
 
     /// Tells everybody that calls of a stream were cancelled, as (sink, stream id).

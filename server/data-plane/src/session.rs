@@ -133,6 +133,12 @@ impl SessionLink {
         self.closed.store(true, Ordering::Release);
     }
 
+    /// Closes the link and wakes its stream, which would not notice before the next frame.
+    pub fn cut_off(&self) {
+        self.close();
+        self.send(Vec::new());
+    }
+
     /// Queues frames. A host that lets thousands of batches pile up is cut off: its turns run elsewhere.
     pub fn send(&self, frames: Vec<NodeFrame>) {
         if self.frames.try_send(frames).is_err() {

@@ -16,10 +16,12 @@ mod operate;
 mod outbox;
 mod pressure;
 mod steady;
+mod streams;
 mod table;
 mod targets;
 mod types;
 mod unleased;
+mod unwanted;
 mod walks;
 
 use std::{
@@ -35,7 +37,7 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) use unleased::{lease_lost, shutting_down};
 
 use crate::{
-    activation::machine::{Activation, Admission, Effect, Env, Timer, cancelled_by_caller},
+    activation::machine::{Activation, Admission, Effect, Env, Timer},
     budget::Budget,
     call::{Call, Reply, ReplyTo},
     catalog::{Catalog, Place},
@@ -242,6 +244,8 @@ impl Worker {
         match message {
             Message::Calls(calls) => self.on_calls(calls),
             Message::Results { session, results } => self.on_results(&session, results),
+            Message::Yielded { session, messages } => self.on_yielded(&session, messages),
+            Message::Read { turn_id, bytes } => self.on_read(turn_id, bytes),
             Message::Written(verdicts) => self.on_written(verdicts),
             Message::OutboxRead { place, page } => self.on_outbox_read(place, page),
             Message::InboxRead { place, epoch, limit, bytes, rows } => {
@@ -543,33 +547,6 @@ impl Worker {
         }
         self.see_moves_through();
         self.outbox.flush(&self.lease, self.catalog.view.version);
-    }
-
-    /// Forgets calls whose callers have gone.
-    fn drop_unwanted(&mut self) {
-        self.callers_gone = false;
-        let cancelled = std::mem::take(&mut self.cancelled);
-        let gone = |to: &ReplyTo| to.is_gone(&cancelled);
-        let mut unwanted = Vec::new();
-        self.waiting.retain(|_, waiting| {
-            unwanted.extend(waiting.extract_if(.., |routed| gone(&routed.call.reply_to)));
-            !waiting.is_empty()
-        });
-        self.held = self.held.saturating_sub(unwanted.len());
-        let (left, kept) = std::mem::take(&mut self.unleased)
-            .into_iter()
-            .partition::<Vec<_>, _>(|routed| gone(&routed.call.reply_to));
-        self.unleased = kept.into();
-        for routed in unwanted.into_iter().chain(left) {
-            self.refuse(routed.call.reply_to, cancelled_by_caller());
-        }
-        for slot in self.busy_slots() {
-            self.step(slot, |activation, _, fx| {
-                activation.on_callers_gone(gone, fx);
-            });
-        }
-        // What went into custody before this is looked through there.
-        self.outbox.callers_gone(cancelled);
     }
 
     /// The slots that hold calls. Also forgets those that no longer do.

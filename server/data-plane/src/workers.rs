@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     activation::{machine::TurnEnd, outcome::LookedUp},
-    call::{Call, Payload},
+    call::{Call, Payload, Yielded},
     catalog::{Catalog, CatalogReader, Place, TypeRuntime},
     channels::Said,
     deliveries::machine::Page,
@@ -255,6 +255,20 @@ pub enum Message {
         /// (turn, how it ended).
         results: Vec<(u64, TurnEnd)>,
     },
+    /// Messages of a session's streaming actions, in order.
+    Yielded {
+        /// The session.
+        session: Arc<SessionLink>,
+        /// The messages.
+        messages: Vec<Yielded>,
+    },
+    /// The caller of a streaming action has read on.
+    Read {
+        /// The turn.
+        turn_id: u64,
+        /// What its window gets back.
+        bytes: u32,
+    },
     /// Calls that a session's turns make.
     SessionCalls {
         /// The session.
@@ -370,6 +384,11 @@ impl Workers {
     /// Sends to one worker, waiting for room. False if the worker has ended.
     pub async fn send(&self, worker: usize, message: Message) -> bool {
         self.0[worker].send(message).await.is_ok()
+    }
+
+    /// Gives a turn back what its reader has read of its window.
+    pub async fn read(&self, turn_id: u64, bytes: u32) {
+        self.send(self.of_turn(turn_id), Message::Read { turn_id, bytes }).await;
     }
 
     /// Sends to one worker if it has room.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use callboard_proto::types::v1 as pb;
 use callboard_types::{
     CallError, ErrorKind, Retry,
-    error::{ActorFailure, MARK_CRASHED, MARK_TRY_AGAIN},
+    error::{ActorFailure, MARK_CRASHED, MARK_REPLY, MARK_TRY_AGAIN},
 };
 use prost::Message;
 use prost_types::Any;
@@ -132,7 +132,7 @@ pub fn to_proto(error: &CallError) -> pb::CallError {
         metadata: facts(error).map(|(k, v)| (k.clone(), v.clone())).collect(),
         details: details.unwrap_or_default(),
         crashed: error.is_crash(),
-        reply_metadata: HashMap::new(),
+        reply_metadata: error.reply_metadata().map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
     }
 }
 
@@ -142,6 +142,7 @@ fn facts(error: &CallError) -> impl Iterator<Item = (&String, &String)> {
         .metadata
         .iter()
         .filter(|(name, _)| !matches!(name.as_str(), MARK_CRASHED | MARK_TRY_AGAIN))
+        .filter(|(name, _)| !name.starts_with(MARK_REPLY))
 }
 
 /// Reads an error from a stream's message.
@@ -158,6 +159,7 @@ pub fn from_proto(error: pb::CallError) -> CallError {
         try_again: error.retry == i32::from(pb::Retry::Safe),
         details: error.details.into_iter().map(|detail| (detail.type_url, detail.value)).collect(),
     })
+    .with_reply_metadata(error.reply_metadata)
 }
 
 /// What both encodings say about an error.

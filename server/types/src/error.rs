@@ -137,6 +137,10 @@ kinds! {
     UnknownQuota = "UNKNOWN_QUOTA", 5, Never;
     /// The system uses as much as its quota allows at the moment.
     SystemOverQuota = "SYSTEM_OVER_QUOTA", 8, Safe;
+    /// The messages of a streaming action broke off. A retry begins at the first one, unless the turn has committed.
+    StreamInterrupted = "STREAM_INTERRUPTED", 10, SameId;
+    /// The streaming action was applied for an earlier call with the request id, and only that one got its messages.
+    MessagesNotKept = "MESSAGES_NOT_KEPT", 9, Never;
 }
 
 /// Why a call failed. The one error type of the invocation path.
@@ -161,6 +165,8 @@ pub const MARK_CRASHED: &str = "$crashed";
 pub const MARK_TRY_AGAIN: &str = "$try-again";
 /// Among an error's facts: the [`RetryPolicy`](crate::host_settings::RetryPolicy) by which the call is to be tried again.
 pub const MARK_POLICY: &str = "$policy";
+/// Begins the names of those facts of an error that are the reply metadata of its action.
+pub const MARK_REPLY: &str = "$reply:";
 
 /// What an actor's own code said about its failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -205,6 +211,24 @@ impl CallError {
         self
     }
 
+    /// Adds what the action attached for its caller.
+    #[must_use]
+    pub fn with_reply_metadata(
+        mut self,
+        entries: impl IntoIterator<Item = (String, String)>,
+    ) -> Self {
+        let marked =
+            entries.into_iter().map(|(name, value)| (format!("{MARK_REPLY}{name}"), value));
+        self.metadata.extend(marked);
+        self
+    }
+
+    /// What the action attached for its caller.
+    pub fn reply_metadata(&self) -> impl Iterator<Item = (&str, &str)> {
+        let facts = self.metadata.iter();
+        facts.filter_map(|(name, value)| Some((name.strip_prefix(MARK_REPLY)?, value.as_str())))
+    }
+
     /// Adds advice on when to try again.
     #[must_use]
     pub fn retry_after(mut self, millis: u32) -> Self {
@@ -216,7 +240,11 @@ impl CallError {
     #[must_use]
     pub fn size(&self) -> usize {
         let details = self.from_actor.iter().flat_map(|failure| &failure.details);
-        self.message.len() + details.map(|(url, data)| url.len() + data.len()).sum::<usize>()
+        let attached: usize =
+            self.reply_metadata().map(|(name, value)| name.len() + value.len()).sum();
+        self.message.len()
+            + attached
+            + details.map(|(url, data)| url.len() + data.len()).sum::<usize>()
     }
 
     /// The `google.rpc.Code` number.

@@ -24,6 +24,8 @@ pub struct ActionSettings {
     pub reasons: Vec<String>,
     /// How long one turn may take, in milliseconds; 0 for the type's limit.
     pub turn_timeout_ms: u64,
+    /// True if it answers with messages in place of one reply.
+    pub streaming: bool,
 }
 
 impl HostSettings {
@@ -34,7 +36,9 @@ impl HostSettings {
     pub fn join(&mut self, other: &Self) {
         self.state_version = self.state_version.max(other.state_version);
         for (name, action) in &other.actions {
-            self.actions.entry(name.clone()).or_insert_with(|| action.clone());
+            let known = self.actions.entry(name.clone()).or_insert_with(|| action.clone());
+            // Whichever host gets the turn, its messages must not be lost.
+            known.streaming |= action.streaming;
         }
     }
 }

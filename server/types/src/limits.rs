@@ -97,6 +97,15 @@ pub const STREAM_OUTBOX_BATCHES: usize = 1_024;
 /// Stream messages that wait for a slow host. Bounded by credits as well.
 pub const SESSION_OUTBOX_BATCHES: usize = 4_096;
 
+/// Bytes of messages that a streaming action may send ahead of its reader. The last message may reach beyond.
+pub const TURN_WINDOW_BYTES: u32 = 256 * 1024;
+/// What a message takes of the window beside its data, in bytes. Part of the host protocol.
+pub const TURN_MESSAGE_OVERHEAD_BYTES: u32 = 64;
+/// Longest content type and message name of such a message together, in bytes: the window does not count them.
+pub const TURN_MESSAGE_TYPE_BYTES_MAX: usize = 1_024;
+/// How long streaming actions may go on at a node that stops, in milliseconds.
+pub const STREAMING_DRAIN_MS: u64 = 2_000;
+
 /// Most turns in one run. A host that dies costs at most this many turns again.
 pub const RUN_TURNS_MAX: usize = 64;
 /// Turns of one actor that may wait for their commit while later ones run on top of them.

@@ -203,6 +203,7 @@ impl Actor {
                 state: Some(state::blob(&adds)),
                 tags: None,
                 workflow: None,
+                metadata: None,
             };
             (turn.turn_id, end)
         });

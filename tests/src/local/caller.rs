@@ -6,8 +6,9 @@ pub use callboard_host::json;
 use callboard_proto::{
     gateway::v1::{
         GetStateRequest, GetStateResponse, InvokeMode, InvokeRequest, InvokeResponse,
-        InvokeStreamRequest, StreamCall, StreamReply, gateway_service_client::GatewayServiceClient,
-        invoke_request::Argument, invoke_response, stream_reply,
+        InvokeStreamRequest, StreamActionRequest, StreamActionResponse, StreamCall, StreamReply,
+        gateway_service_client::GatewayServiceClient, invoke_request::Argument, invoke_response,
+        stream_action_response::Item, stream_reply,
     },
     types::v1::ActorId,
 };
@@ -88,6 +89,18 @@ impl Caller {
         answer.map(tonic::Response::into_inner).map_err(|status| status::from_status(&status))
     }
 
+    /// Calls a streaming action.
+    ///
+    /// # Errors
+    /// Why the gateway refused it.
+    pub async fn read(&self, call: InvokeRequest) -> Result<Reading, CallError> {
+        let answer =
+            self.client.clone().stream_action(StreamActionRequest { call: Some(call) }).await;
+        answer
+            .map(|items| Reading(items.into_inner()))
+            .map_err(|status| status::from_status(&status))
+    }
+
     /// Reads an actor's committed state.
     ///
     /// # Errors
@@ -106,6 +119,37 @@ impl Caller {
             calls,
             replies: answer.expect("the stream opens").into_inner(),
             waiting: vec![],
+        }
+    }
+}
+
+/// What a streaming action answers. Dropping it cancels the call.
+#[derive(Debug)]
+pub struct Reading(Streaming<StreamActionResponse>);
+
+impl Reading {
+    async fn item(&mut self) -> Result<Item, CallError> {
+        let next = self.0.message().await.map_err(|status| status::from_status(&status))?;
+        Ok(next.and_then(|next| next.item).expect("a stream says how it ends"))
+    }
+
+    /// The next item, which must be a message.
+    pub async fn message(&mut self) -> InvokeResponse {
+        match self.item().await {
+            Ok(Item::Message(message)) => message,
+            other => panic!("expected a message, got {other:?}"),
+        }
+    }
+
+    /// The messages that are left, as text, and the end.
+    pub async fn rest(mut self) -> (Vec<String>, Result<InvokeResponse, CallError>) {
+        let mut messages = Vec::new();
+        loop {
+            match self.item().await {
+                Ok(Item::Message(message)) => messages.push(text(&message)),
+                Ok(Item::End(end)) => return (messages, Ok(end)),
+                Err(error) => return (messages, Err(error)),
+            }
         }
     }
 }

@@ -27,6 +27,7 @@ mod readme;
 mod requests;
 mod sessions;
 mod shell;
+mod streaming;
 mod tidy;
 mod tls;
 mod tools;

@@ -64,7 +64,7 @@ fn a_quota_may_be_there_before_its_system_and_needs_a_limit_that_calls_can_keep(
 }
 
 /// Gives the default system a quota.
-async fn limit(node: &LocalNode, limits: Amounts) {
+pub(crate) async fn limit(node: &LocalNode, limits: Amounts) {
     let mut quotas = QuotasServiceClient::new(node.channel().await);
     let request = SetQuotaRequest { system: "default".into(), limits: Some(limits) };
     quotas.set_quota(request).await.expect("set");

@@ -11,15 +11,17 @@ use serde_json::{Map, Value, json};
 use crate::security::{Route, Trust};
 use crate::shell::quoted;
 
-/// The method that `invoke` calls.
-const METHOD: &str = "callboard.gateway.v1.GatewayService/Invoke";
+/// The service that `invoke` calls.
+const SERVICE: &str = "callboard.gateway.v1.GatewayService";
 
 /// A shell command that makes the call. The request id is left in, so that running it twice shows the stored outcome
 /// instead of a second application.
-pub(super) fn command(request: &InvokeRequest, route: &Route) -> String {
-    let message = Value::Object(message(request)).to_string();
+pub(super) fn command(request: &InvokeRequest, stream: bool, route: &Route) -> String {
+    let call = Value::Object(message(request));
+    let (method, message) =
+        if stream { ("StreamAction", json!({ "call": call })) } else { ("Invoke", call) };
     let way = way(route);
-    format!("grpcurl {way}-d {} {} {METHOD}", quoted(&message), route.address)
+    format!("grpcurl {way}-d {} {} {SERVICE}/{method}", quoted(&message.to_string()), route.address)
 }
 
 /// The flags that reach the node, each with a space behind it. The token stays in the environment.
@@ -97,7 +99,7 @@ mod tests {
         };
         let mut route =
             Route { address: "127.0.0.1:7070".into(), tls: None, identity: None, bearer: None };
-        insta::assert_snapshot!(command(&request, &route), @r#"
+        insta::assert_snapshot!(command(&request, false, &route), @r#"
         grpcurl -plaintext -d '{"action":"Add","actor":{"key":"o'\''neil","system":"default","type":"Incrementor"},"json":{"amount":1},"mode":"INVOKE_MODE_ASYNC","requestId":"order-17"}' 127.0.0.1:7070 callboard.gateway.v1.GatewayService/Invoke
         "#);
         route.tls = Some(Trust::Ca("my ca.pem".into()));

@@ -7,11 +7,13 @@
 mod admission;
 mod commit;
 mod ends;
+mod extras;
 mod internal;
 mod leave;
 mod operate;
 mod outputs;
 mod retries;
+mod streams;
 mod time;
 mod timers;
 mod turns;
@@ -34,6 +36,7 @@ use crate::{
 pub use admission::Admission;
 use admission::{refuse, unknown_action};
 pub use commit::CommitUnit;
+pub use streams::Passage;
 pub use time::Timer;
 pub(crate) use time::cancelled as cancelled_by_caller;
 pub use timers::TIMER_ENTRY;
@@ -338,6 +341,8 @@ struct Busy {
     /// The session that runs the current run.
     session: SessionId,
     run: VecDeque<Running>,
+    /// Set if the run is one turn whose messages were asked for.
+    window: Option<streams::Window>,
     /// When the first turn of the run began, as far as the node can tell.
     head_since: Tick,
     /// When the outcomes of its calls are asked for next, so that they are not forgotten before the turn has ended.

@@ -18,8 +18,8 @@ use super::{
 };
 use crate::call::drawn_at;
 
-use stored::encode;
 pub use stored::{LookedUp, StoredEnd, StoredOutcome, decode, fingerprint, id_hash};
+use stored::{decode_front, encode, encode_front};
 
 /// What the activation knows about a request id.
 #[derive(Debug, PartialEq)]
@@ -85,11 +85,7 @@ impl Outcomes {
     /// # Errors
     /// The decoder's words if the row cannot be read.
     pub fn load(row: &[u8], spilled_until: Millis) -> Result<Self, String> {
-        let (inline, marks): (Vec<StoredOutcome>, &[u8]) = if row.is_empty() {
-            (Vec::new(), row)
-        } else {
-            postcard::take_from_bytes(row).map_err(|error| error.to_string())?
-        };
+        let (inline, marks) = decode_front(row)?;
         let marks = Marks::load(marks)?;
         let inline: VecDeque<_> = inline.into();
         let inline_bytes = inline.iter().map(StoredOutcome::size).sum();
@@ -275,8 +271,7 @@ impl Outcomes {
         if self.marks.is_empty() {
             return encode(self.inline.iter());
         }
-        let outcomes: Vec<&StoredOutcome> = self.inline.iter().collect();
-        let mut row = postcard::to_stdvec(&outcomes).expect("plain data always encodes");
+        let mut row = encode_front(self.inline.iter());
         self.marks.encode_behind(&mut row);
         row.into()
     }

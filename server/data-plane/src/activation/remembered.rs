@@ -36,7 +36,7 @@ impl Remembered {
     pub fn add(&mut self, request_id: &str, outcome: &Outcome, now: Tick) {
         let bytes = request_id.len()
             + match outcome {
-                Ok(reply) => reply.payload.data.len(),
+                Ok(reply) => reply.size(),
                 Err(error) => error.size(),
             };
         self.bytes += bytes;

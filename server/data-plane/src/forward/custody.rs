@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     answers::Answers,
+    call::{Outlet, interrupted},
     catalog::{Catalog, CatalogReader, TypeRuntime},
     transcode,
     workers::{Message, RoutedCall, Workers},
@@ -168,6 +169,11 @@ impl Custody {
         let call = &parcel.routed.call;
         if call.deadline <= self.now {
             return parcel.refuse(&mut self.answers, too_late);
+        }
+        if call.reply_to.outlet().is_some_and(Outlet::is_used) {
+            let why =
+                |_: &Parcel| interrupted("its actor has moved, or the way to its node was lost");
+            return parcel.refuse(&mut self.answers, why);
         }
         let known = &parcel.routed.actor_type.view;
         let Some(newest) = catalog.type_of(&known.system, &known.name) else {

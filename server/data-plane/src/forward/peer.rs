@@ -4,13 +4,15 @@
 //! flight. A call stays in the task's hands until its end has come: when the stream breaks, calls in flight are sent
 //! again with their request ids, and when the view names another owner, calls that wait go back to the custody.
 
+mod messages;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     future::pending,
     time::Duration,
 };
 
-use callboard_proto::peer::v1::{ForwardRequest, ForwardResponse, ForwardedReply};
+use callboard_proto::peer::v1::{ForwardRequest, ForwardResponse, ForwardedReply, ForwardedWindow};
 use callboard_types::{CallError, ErrorKind, NodeId, Retry, Tick, limits};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -70,6 +72,10 @@ pub(super) struct Peer {
     flights: BTreeMap<u64, Flight>,
     next_id: u64,
     credits: usize,
+    /// True if the peer passes on the messages of streaming actions.
+    streams: bool,
+    /// What their readers have read, for the next message.
+    windows: Vec<ForwardedWindow>,
     /// Calls in flight that nobody waits for any longer, for the next message.
     cancels: Vec<u64>,
     /// Calls that belong elsewhere.
@@ -101,6 +107,8 @@ impl Peer {
             flights: BTreeMap::new(),
             next_id: 1,
             credits: 0,
+            streams: false,
+            windows: Vec::new(),
             cancels: Vec::new(),
             back: Vec::new(),
             sweep_at: Tick::NEVER,
@@ -197,6 +205,8 @@ impl Peer {
     /// Sends and receives until the stream breaks or the custody lets go.
     async fn serve(&mut self, link: Link) -> Status {
         let Link { calls, mut ends } = link;
+        // Lives with the stream: at the peer's next life, the ids of its turns mean others.
+        let (read, mut windows) = mpsc::channel(limits::FORWARDS_IN_FLIGHT_MAX);
         let mut round = Vec::new();
         loop {
             let sendable = self.is_sendable();
@@ -204,10 +214,11 @@ impl Peer {
             tokio::select! {
                 taken = self.inbox.recv_many(&mut round, ROUND_MAX) => self.retired = taken == 0,
                 message = ends.message() => match message {
-                    Ok(Some(message)) => self.on_ends(message),
+                    Ok(Some(message)) => self.on_ends(message, &read),
                     Ok(None) => return Status::unavailable("the peer ended the stream"),
                     Err(status) => return status,
                 },
+                _ = windows.recv_many(&mut self.windows, ROUND_MAX) => {}
                 free = calls.reserve(), if sendable => if free.is_err() {
                     return Status::unavailable("the connection broke");
                 },
@@ -234,14 +245,17 @@ impl Peer {
 
     fn is_sendable(&self) -> bool {
         let room = self.flights.len() < self.credits;
-        !self.cancels.is_empty() || (room && !self.waiting.is_empty())
+        !self.cancels.is_empty() || !self.windows.is_empty() || (room && !self.waiting.is_empty())
     }
 
     /// Packs what waits.
     fn message(&mut self) -> ForwardRequest {
         let version = self.catalog.load().view.version;
-        let mut message =
-            ForwardRequest { calls: Vec::new(), cancelled: std::mem::take(&mut self.cancels) };
+        let mut message = ForwardRequest {
+            calls: Vec::new(),
+            cancelled: std::mem::take(&mut self.cancels),
+            windows: std::mem::take(&mut self.windows),
+        };
         let mut bytes = 0;
         while bytes < MESSAGE_SOFT_BYTES && self.flights.len() < self.credits {
             let Some(mut parcel) = self.waiting.pop_front() else {
@@ -249,6 +263,10 @@ impl Peer {
             };
             if parcel.routed.call.deadline <= self.now {
                 parcel.refuse(&mut self.answers, too_late);
+                continue;
+            }
+            if !self.streams && parcel.routed.call.reply_to.outlet().is_some() {
+                parcel.refuse(&mut self.answers, messages::too_old);
                 continue;
             }
             let id = self.next_id;
@@ -263,13 +281,17 @@ impl Peer {
         message
     }
 
-    fn on_ends(&mut self, message: ForwardResponse) {
+    fn on_ends(&mut self, message: ForwardResponse, read: &mpsc::Sender<ForwardedWindow>) {
         self.now = Tick::now();
         if !message.replies.is_empty() {
             self.failures = 0;
         }
         if message.credits > 0 {
             self.credits = (message.credits as usize).min(limits::FORWARDS_IN_FLIGHT_MAX);
+            self.streams = message.streams;
+        }
+        for yielded in message.messages {
+            self.on_yielded(yielded, read);
         }
         for end in message.replies {
             self.on_end(end);
@@ -280,6 +302,9 @@ impl Peer {
         let Some(Some((mut parcel, sent_before))) = self.flights.remove(&end.forward_id) else {
             return;
         };
+        if let Some(outlet) = parcel.routed.call.reply_to.outlet_mut() {
+            outlet.complete = end.messages == Some(outlet.passed);
+        }
         let refused = match wire::outcome(end) {
             None => ErrorKind::NotOwner,
             Some(Err(error)) if comes_back(&parcel, &error) => error.kind,
@@ -339,6 +364,7 @@ impl Peer {
     fn take_back(&mut self, why: &Status) {
         self.credits = 0;
         self.cancels.clear();
+        self.windows.clear();
         let flights = std::mem::take(&mut self.flights);
         let mut lost: Vec<Parcel> =
             flights.into_values().flatten().map(|(parcel, _)| parcel).collect();

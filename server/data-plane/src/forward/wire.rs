@@ -14,7 +14,7 @@ use callboard_types::{ActorId, CallError, ErrorKind, Millis, Tick, limits};
 use super::Parcel;
 use crate::{
     activation::operate::Tool,
-    call::{Call, Hop, Lineage, Link, Outcome, Reply},
+    call::{Call, Hop, Lineage, Link, Outcome, Reply, ReplyExtras, size_of_metadata},
     convert,
 };
 
@@ -58,6 +58,7 @@ pub(super) fn call(parcel: &Parcel, forward_id: u64, now: Tick, version: u64) ->
         activates_only: call.activates_only,
         delivery: call.delivery,
         tries: call.tries,
+        reads_messages: call.reply_to.outlet().is_some(),
         hops: call.hops.iter().flat_map(|hops| hops.iter()).map(hop_to_proto).collect(),
     }
 }
@@ -68,7 +69,7 @@ fn hop_to_proto(hop: &Hop) -> pb_peer::Hop {
 
 /// About how many bytes a call takes in a message, never much less than it does.
 pub(super) fn size(call: &ForwardedCall) -> usize {
-    let metadata: usize = call.metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let metadata = size_of_metadata(&call.metadata);
     let chain: usize = call.chain.iter().map(|id| id.key.len() + 300).sum();
     let payload = call.payload.as_ref().map_or(0, |payload| payload.data.len());
     let hops: usize = call.hops.iter().map(|hop| hop.action.len() + 800).sum();
@@ -124,24 +125,37 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
     })
 }
 
-/// The end of a call for the peer that waits for it. `redirect` says where the shard is if it is not here.
+/// The end of a call for the peer that waits for it. `redirect` says where the shard is if it is not here, `messages` how
+/// many were sent for the call if those were all.
 pub(crate) fn reply(
     forward_id: u64,
     outcome: Outcome,
+    messages: Option<u64>,
     redirect: impl FnOnce() -> Option<Redirect>,
 ) -> ForwardedReply {
-    let (outcome, revision, durable, next) = match outcome {
-        Ok(Reply { payload, revision, durable, next }) => {
+    let (outcome, revision, durable, next, extras) = match outcome {
+        Ok(Reply { payload, revision, durable, next, extras }) => {
             let payload = convert::payload_to_proto(payload).unwrap_or_default();
-            (Ended::Reply(payload), revision.0, durable, next.map(link_to_proto))
+            (Ended::Reply(payload), revision.0, durable, next.map(link_to_proto), extras)
         }
         Err(error) => {
             let redirect = (error.kind == ErrorKind::NotOwner).then(redirect).flatten();
             let error = || Ended::Error(convert::error_to_proto(&error));
-            (redirect.map_or_else(error, Ended::Redirect), 0, false, None)
+            (redirect.map_or_else(error, Ended::Redirect), 0, false, None, None)
         }
     };
-    ForwardedReply { forward_id, outcome: Some(outcome), revision, durable, next }
+    let ReplyExtras { metadata: reply_metadata, streamed } =
+        extras.map(|extras| *extras).unwrap_or_default();
+    ForwardedReply {
+        forward_id,
+        outcome: Some(outcome),
+        revision,
+        durable,
+        next,
+        reply_metadata,
+        streamed,
+        messages,
+    }
 }
 
 #[expect(clippy::boxed_local, reason = "it is boxed where it comes from")]
@@ -165,6 +179,7 @@ pub(super) fn outcome(reply: ForwardedReply) -> Option<Outcome> {
                 revision: callboard_types::Revision(reply.revision),
                 durable: reply.durable,
                 next,
+                extras: ReplyExtras::of(reply.reply_metadata, reply.streamed),
             }))
         }
         Some(Ended::Error(error)) => Some(Err(status::from_proto(error))),

@@ -1,23 +1,187 @@
 //! Calls whose caller reads messages one by one.
 
-use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse, stream_action_response::Item};
-use callboard_transport::door::Visitor;
-use callboard_types::CallError;
+use std::{mem::take, sync::atomic::Ordering};
 
-use super::{Gateway, Items};
+use callboard_proto::{
+    gateway::v1::{InvokeRequest, InvokeResponse, stream_action_response::Item},
+    peer::v1::ForwardedWindow,
+};
+use callboard_transport::door::Visitor;
+use callboard_types::{CallError, ErrorKind, Retry, limits};
+use tokio::sync::mpsc;
+
+use super::{Checked, Gateway, Items, respond, stopped};
+use crate::{
+    call::{JsonFor, Messages, Payload, Reply, ReplyTo, StreamAnswer, Yielded, interrupted},
+    quotas::StreamPermits,
+    router::Router,
+    worker::shutting_down,
+};
+
+/// A turn hears of what was read in steps of so many bytes. Less than its window, or it would wait for ever.
+const READ_STEP_BYTES: u32 = limits::TURN_WINDOW_BYTES / 4;
 
 impl Gateway {
     /// Makes one call, and hands out what its action answers as it comes. Dropping that ends the call.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// Why it was refused at the gateway. What the actor's owner refuses is the first item.
     pub async fn stream(
         &self,
         visitor: &Visitor,
         request: InvokeRequest,
     ) -> Result<Items<Item>, CallError> {
-        let message = self.call(visitor, request).await?;
-        let end = InvokeResponse { reply: None, metadata: Default::default(), ..message.clone() };
-        Ok(Box::pin(futures::stream::iter([Ok(Item::Message(message)), Ok(Item::End(end))])))
+        let checked = self.check(visitor, &self.router.catalog(), request, self.now())?;
+        let Checked { queue, worker, mut routed, json_for, due } = checked;
+        if due.is_some() || routed.call.asynchronous {
+            let text = "a call that is asynchronous or for later has no messages to read; it was not run. Make it with Invoke";
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        if self.refuses.load(Ordering::Acquire) {
+            return Err(shutting_down());
+        }
+        let mut permits = StreamPermits::default();
+        permits.enter(routed.actor_type.usage())?;
+        let (id, memory) =
+            (self.sinks.fetch_add(1, Ordering::Relaxed), self.router.budget().clone());
+        let (to, messages, end) = ReplyTo::reader(id, memory, self.router.readers_cut_off());
+        routed.call.reply_to = to;
+        let reading = Box::new(Reading {
+            router: self.router.clone(),
+            worker,
+            request_id: routed.call.request_id.clone(),
+            json_for,
+            messages,
+            end,
+            stage: Stage::Running,
+            begun: false,
+            read: 0,
+            _permits: permits,
+        });
+        self.router.send(queue, vec![routed]).await;
+        Ok(Box::pin(futures::stream::unfold(Some(reading), |reading| async {
+            let mut reading = reading?;
+            let item = reading.next().await;
+            let goes_on = matches!(item, Ok(Item::Message(_)));
+            Some((item, goes_on.then_some(reading)))
+        })))
+    }
+}
+
+/// A caller's side of one call.
+struct Reading {
+    router: Router,
+    /// The worker that has the call if this node runs it.
+    worker: usize,
+    request_id: String,
+    json_for: Option<JsonFor>,
+    messages: Messages,
+    end: mpsc::Receiver<Vec<StreamAnswer>>,
+    stage: Stage,
+    /// True once a message was handed out.
+    begun: bool,
+    /// What was read of the window since the turn last heard of it.
+    read: u32,
+    _permits: StreamPermits,
+}
+
+enum Stage {
+    Running,
+    /// The call has ended; messages may still wait.
+    Answered(StreamAnswer),
+    /// The one reply of an action that does not stream was handed out, and this is the end.
+    Replied(InvokeResponse),
+    Over,
+}
+
+impl Reading {
+    async fn next(&mut self) -> Result<Item, CallError> {
+        if matches!(self.stage, Stage::Running) {
+            tokio::select! {
+                biased;
+                Some((_, message)) = self.messages.recv() => {
+                    self.give_back(&message).await;
+                    return self.message(message);
+                }
+                answers = self.end.recv() => {
+                    let answer = answers.and_then(|mut answers| answers.pop());
+                    self.stage = answer.map_or(Stage::Over, Stage::Answered);
+                }
+            }
+        }
+        if let Ok((_, message)) = self.messages.try_recv() {
+            return self.message(message);
+        }
+        match std::mem::replace(&mut self.stage, Stage::Over) {
+            Stage::Answered(answer) => self.finish(answer),
+            Stage::Replied(end) => Ok(Item::End(end)),
+            Stage::Running | Stage::Over => Err(self.explain(stopped())),
+        }
+    }
+
+    /// Lets the turn send as much as was read.
+    async fn give_back(&mut self, message: &Yielded) {
+        let turn_id = message.turn_id;
+        // A call to a pool may have gone to another instance.
+        self.worker = self.router.workers().of_turn(turn_id);
+        self.read += message.cost();
+        if self.read < READ_STEP_BYTES {
+            return;
+        }
+        let bytes = take(&mut self.read);
+        match &message.via {
+            // If the stream to the peer has ended, so has the call.
+            Some(peer) => _ = peer.send(ForwardedWindow { turn_id, bytes }).await,
+            None => self.router.workers().read(turn_id, bytes).await,
+        }
+    }
+
+    fn message(&mut self, message: Yielded) -> Result<Item, CallError> {
+        let Yielded { payload, metadata, .. } = message;
+        let request_id = if self.begun { String::new() } else { self.request_id.clone() };
+        self.begun = true;
+        let response =
+            respond(Reply { payload, ..Reply::default() }, request_id, self.json_for.as_ref())?;
+        Ok(Item::Message(InvokeResponse { metadata, ..response }))
+    }
+
+    fn finish(&mut self, answer: StreamAnswer) -> Result<Item, CallError> {
+        let reply = answer.outcome.map_err(|error| self.explain(error))?;
+        let request_id = take(&mut self.request_id);
+        if !self.begun && !reply.extras.as_ref().is_some_and(|extras| extras.streamed) {
+            let end =
+                Reply { revision: reply.revision, durable: reply.durable, ..Reply::default() };
+            self.stage = Stage::Replied(respond(end, request_id.clone(), None)?);
+            return respond(reply, request_id, self.json_for.as_ref()).map(Item::Message);
+        }
+        if !answer.extras.and_then(|extras| extras.outlet).is_some_and(|outlet| outlet.complete) {
+            let text = "a call with this request id has been applied, and is not run again; the messages of a streaming \
+                        action are not kept. Read the actor's state, or call with a new request id";
+            return Err(
+                CallError::new(ErrorKind::MessagesNotKept, text).with("revision", reply.revision.0)
+            );
+        }
+        respond(Reply { payload: Payload::default(), ..reply }, request_id, None).map(Item::End)
+    }
+
+    /// Clients repeat a call by themselves after most errors of the platform, which would give them its messages twice.
+    fn explain(&self, error: CallError) -> CallError {
+        match error.kind {
+            _ if error.from_actor.is_some() || error.retry() == Retry::Never => error,
+            ErrorKind::DeadlineExceeded | ErrorKind::StreamInterrupted => error,
+            // Not by this caller, who is still here.
+            ErrorKind::Cancelled => interrupted("a node or a host that serves it is stopping"),
+            _ if self.begun => interrupted(error.reason()).retry_after(error.retry_after_ms),
+            _ => error,
+        }
+    }
+}
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        if matches!(self.stage, Stage::Running) {
+            self.end.close();
+            self.router.callers_gone(self.worker);
+        }
     }
 }

@@ -6,19 +6,20 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use callboard_proto::{
-    host::v1::{TurnCall, TurnResult, turn_result},
+    host::v1::{TurnCall, TurnMessage, TurnResult, turn_result},
     types::v1 as pb,
 };
 use callboard_statestore::StateBlob;
 use callboard_transport::status;
 use callboard_types::{
     Action, ActorId, CallError, Durability, ErrorKind, Kind, Millis, TypeDefinition, TypeSettings,
+    error::MARK_REPLY,
     host_settings::{ActionSettings, HostSettings, RetryPolicy},
     limits,
     settings::{Deliver, History, Pool, RECEIVE_ACTION, Subscription, Timer},
 };
 
-use crate::{activation::machine::TurnEnd, workers::SessionCall};
+use crate::{activation::machine::TurnEnd, budget::Budget, call::Yielded, workers::SessionCall};
 
 pub use workflow::check_action;
 
@@ -56,12 +57,27 @@ pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
         }),
         tags: result.tags.map(|tags| tags_from_proto(tags.values)),
         workflow: result.workflow.and_then(|from| workflow::workflow(from, now)),
+        metadata: (!result.reply_metadata.is_empty()).then(|| Box::new(result.reply_metadata)),
     }
+}
+
+/// A message of a streaming action.
+#[must_use]
+pub fn yielded(message: TurnMessage, memory: &Budget) -> Yielded {
+    Yielded::new(
+        message.turn_id,
+        payload_from_proto(message.payload),
+        message.reply_metadata,
+        memory,
+    )
 }
 
 /// Why a turn has no reply. What a host says beside not having understood it is the action's answer; an error of the
 /// platform, as from a call that the action made, is one that the action did not catch.
-fn host_error(error: pb::CallError) -> CallError {
+fn host_error(mut error: pb::CallError) -> CallError {
+    // What another actor attached to an error that this one throws again was meant for this one, not for its caller.
+    error.reply_metadata.clear();
+    error.metadata.retain(|name, _| !name.starts_with(MARK_REPLY));
     if error.from_actor {
         return status::from_proto(error);
     }
@@ -184,7 +200,7 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
     let mut to = HostSettings { state_version: from.state_version, ..HostSettings::default() };
     for action in &from.actions {
         let policy = action.retry.as_ref();
-        if policy.is_none() && action.turn_timeout_ms == 0 {
+        if policy.is_none() && action.turn_timeout_ms == 0 && !action.streaming {
             continue;
         }
         let retry = policy.map(retry_policy).unwrap_or_default();
@@ -203,7 +219,8 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
             return Err(CallError::new(ErrorKind::InvalidArgument, message));
         }
         let turn_timeout_ms = action.turn_timeout_ms;
-        let settings = ActionSettings { retry, reasons, turn_timeout_ms };
+        let settings =
+            ActionSettings { retry, reasons, turn_timeout_ms, streaming: action.streaming };
         to.actions.insert(action.name.clone(), settings);
     }
     Ok(to)

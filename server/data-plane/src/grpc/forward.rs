@@ -3,32 +3,31 @@
 //! Served behind [`callboard_transport::peer::PeerGuard`] only. A forwarded call is never forwarded again: if the shard is
 //! not here, the sender hears where it is, as far as this node knows.
 
+mod ends;
+
 use std::{
-    collections::{HashMap, HashSet},
-    pin::Pin,
+    collections::{HashMap, HashSet, VecDeque},
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
-    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use callboard_proto::peer::v1::{
-    BroadcastRequest, BroadcastResponse, ForwardRequest, ForwardResponse, ForwardedCall,
-    ReadStateRequest, ReadStateResponse, ReadUsageRequest, ReadUsageResponse,
-    forward_service_server::ForwardService, read_state_response::Outcome as Read,
+    BroadcastRequest, BroadcastResponse, ForwardRequest, ForwardedCall, ReadStateRequest,
+    ReadStateResponse, ReadUsageRequest, ReadUsageResponse, forward_service_server::ForwardService,
+    read_state_response::Outcome as Read,
 };
 use callboard_transport::{peer::PeerNode, status::to_status};
 use callboard_types::{CallError, ErrorKind, NodeId, Tick, limits};
-use futures::Stream;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::convert;
 use crate::{
     budget::Part,
-    call::{ReplyTo, StreamAnswer, StreamExtras, StreamSink},
+    call::{Messages, Outlet, ReplyTo, StreamAnswer, StreamExtras, StreamSink, Yielded},
     catalog::{Catalog, CatalogReader},
     forward::wire,
     gateway::Channels,
@@ -39,10 +38,6 @@ use crate::{
 
 /// How long a call waits until this node's view is as new as its sender's.
 const VIEW_WAIT: Duration = Duration::from_millis(500);
-/// Ends of one message, in bytes, before the next one is begun.
-const MESSAGE_SOFT_BYTES: usize = 256 * 1024;
-/// Batches that one message takes at most.
-const MESSAGE_BATCHES: usize = 64;
 
 /// The service of one node. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -172,6 +167,7 @@ impl ForwardService for Forwarding {
         let open = OpenStream::count(peer, &self.streams).map_err(|error| to_status(&error))?;
         let id = self.sinks.fetch_add(1, Ordering::Relaxed);
         let (batches, answers) = mpsc::channel(limits::FORWARDS_IN_FLIGHT_MAX);
+        let (outlets, messages) = mpsc::unbounded_channel();
         let (broken, breach) = oneshot::channel();
         let in_flight = Arc::new(AtomicUsize::new(0));
         let memory = self.router.budget().clone();
@@ -179,6 +175,7 @@ impl ForwardService for Forwarding {
             router: self.router.clone(),
             sink: Arc::new(StreamSink { id, peer: true, memory, batches }),
             in_flight: Arc::clone(&in_flight),
+            outlets,
             missed: 0,
         };
         let calls = request.into_inner();
@@ -191,6 +188,8 @@ impl ForwardService for Forwarding {
         Ok(Response::new(Ends {
             router: self.router.clone(),
             answers,
+            messages,
+            ahead: VecDeque::new(),
             in_flight,
             taken: Vec::new(),
             rest: Vec::new(),
@@ -225,6 +224,8 @@ struct Reader {
     router: Router,
     sink: Arc<StreamSink>,
     in_flight: Arc<AtomicUsize>,
+    /// Takes the messages of all streaming actions that the peer called.
+    outlets: mpsc::UnboundedSender<(u64, Yielded)>,
     /// A version of the view that did not come in time.
     missed: u64,
 }
@@ -245,6 +246,9 @@ impl Reader {
                 let calls: HashSet<(u64, u64)> =
                     request.cancelled.iter().map(|id| (self.sink.id, *id)).collect();
                 self.router.workers().send_all(|| Message::Cancelled(calls.clone())).await;
+            }
+            for window in request.windows {
+                self.router.workers().read(window.turn_id, window.bytes).await;
             }
             self.take(request.calls, &mut queues).await?;
             for (worker, calls) in queues.iter_mut().enumerate() {
@@ -306,7 +310,9 @@ impl Reader {
         let actor = call.actor.take().unwrap_or_default();
         let route = self.router.route_for(Asks::Node, catalog, actor)?;
         let forwarded = Some((Arc::clone(&route.actor_type), route.shard));
-        let extras = Some(Box::new(StreamExtras { forwarded, ..StreamExtras::default() }));
+        let outlet = || Outlet::new(stream_id, self.outlets.clone(), self.router.readers_cut_off());
+        let outlet = call.reads_messages.then(outlet);
+        let extras = Some(Box::new(StreamExtras { forwarded, outlet, ..StreamExtras::default() }));
         if !route.here {
             let text = "this node does not own the actor's shard; the call was not run. Retry it";
             let error = CallError::new(ErrorKind::NotOwner, text);
@@ -350,6 +356,9 @@ fn breach(message: &str) -> CallError {
 pub struct Ends {
     router: Router,
     answers: mpsc::Receiver<Vec<StreamAnswer>>,
+    messages: Messages,
+    /// Messages that go before the answers that were taken.
+    ahead: VecDeque<(u64, Yielded)>,
     in_flight: Arc<AtomicUsize>,
     taken: Vec<Vec<StreamAnswer>>,
     /// Answers that did not fit into the last message.
@@ -361,72 +370,4 @@ pub struct Ends {
     _open: OpenStream,
     /// Ends the reading task when the peer is gone.
     _reader: tokio_util::task::AbortOnDropHandle<()>,
-}
-
-impl Drop for Ends {
-    /// The peer has gone. It sends its calls again, here or elsewhere.
-    fn drop(&mut self) {
-        self.answers.close();
-        for worker in 0..self.router.workers().count() {
-            // A worker whose inbox is full finds out when it next looks.
-            let _ = self.router.workers().try_send(worker, Message::CallersGone);
-        }
-    }
-}
-
-impl Ends {
-    fn message(&mut self) -> ForwardResponse {
-        let mut replies = Vec::with_capacity(self.taken.iter().map(Vec::len).sum());
-        let mut bytes = 0;
-        let rest = std::mem::take(&mut self.rest);
-        let mut waiting = rest.into_iter().chain(self.taken.drain(..).flatten());
-        for StreamAnswer { stream_id, outcome, extras } in waiting.by_ref() {
-            bytes += 64
-                + match &outcome {
-                    Ok(reply) => reply.payload.data.len(),
-                    Err(error) => error.size(),
-                };
-            let router = &self.router;
-            replies.push(wire::reply(stream_id, outcome, || {
-                let (actor_type, shard) = extras?.forwarded?;
-                Some(wire::redirect(&router.catalog(), &actor_type, shard))
-            }));
-            if bytes >= MESSAGE_SOFT_BYTES {
-                break;
-            }
-        }
-        self.rest = waiting.collect();
-        self.in_flight.fetch_sub(replies.len(), Ordering::AcqRel);
-        ForwardResponse { replies, credits: 0 }
-    }
-}
-
-impl Stream for Ends {
-    type Item = Result<ForwardResponse, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = &mut *self;
-        if !this.welcomed {
-            this.welcomed = true;
-            let credits = u32::try_from(limits::FORWARDS_IN_FLIGHT_MAX).expect("it fits");
-            return Poll::Ready(Some(Ok(ForwardResponse { replies: Vec::new(), credits })));
-        }
-        if let Some(breach) = &mut this.breach
-            && let Poll::Ready(broken) = Pin::new(breach).poll(cx)
-        {
-            this.breach = None;
-            if let Ok(status) = broken {
-                this.answers.close();
-                this.rest.clear();
-                return Poll::Ready(Some(Err(status)));
-            }
-        }
-        if this.rest.is_empty() {
-            let count = ready!(this.answers.poll_recv_many(cx, &mut this.taken, MESSAGE_BATCHES));
-            if count == 0 {
-                return Poll::Ready(None);
-            }
-        }
-        Poll::Ready(Some(Ok(this.message())))
-    }
 }

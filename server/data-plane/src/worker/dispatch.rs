@@ -140,7 +140,7 @@ impl Worker {
                 .unwrap_or_default(),
             revision: turn.revision,
             read_only: turn.read_only,
-            window_bytes: 0,
+            window_bytes: turn.window_bytes,
         }
     }
 
@@ -188,10 +188,14 @@ impl Worker {
         }
     }
 
+    /// The activation at the place that a turn's id names.
+    pub(super) fn slot_of_turn(&self, turn_id: u64) -> Option<Slot> {
+        self.table.at_place(u32::try_from(turn_id >> 8 & 0xff_ffff).expect("24 bits fit"))
+    }
+
     pub(super) fn on_results(&mut self, session: &Arc<SessionLink>, results: Vec<(u64, TurnEnd)>) {
         for (turn_id, mut end) in results {
-            let place = u32::try_from(turn_id >> 8 & 0xff_ffff).expect("24 bits fit");
-            let slot = self.table.at_place(place);
+            let slot = self.slot_of_turn(turn_id);
             if let Some(slot) = slot {
                 self.complete_outputs(slot, &mut end);
             }
@@ -260,8 +264,7 @@ impl Worker {
     /// A host says that turns are alive.
     pub(super) fn on_alive(&mut self, session: SessionId, turns: &[u64]) {
         for turn_id in turns {
-            let place = u32::try_from(turn_id >> 8 & 0xff_ffff).expect("24 bits fit");
-            if let Some(slot) = self.table.at_place(place) {
+            if let Some(slot) = self.slot_of_turn(*turn_id) {
                 self.step_aside(slot, |activation, env, _| {
                     activation.on_alive(env, session, *turn_id);
                 });
@@ -272,14 +275,13 @@ impl Worker {
     // === calls made inside turns ===
 
     pub(super) fn on_session_call(&mut self, session: &Arc<SessionLink>, mut made: SessionCall) {
-        let place = u32::try_from(made.turn_id >> 8 & 0xff_ffff).expect("24 bits fit");
         let to = ReplyTo::Turn {
             session: Arc::clone(session),
             turn_id: made.turn_id,
             call_index: made.call_index,
         };
         let turn_id = made.turn_id;
-        let made = self.table.at_place(place).and_then(|slot| {
+        let made = self.slot_of_turn(turn_id).and_then(|slot| {
             let own = self.actor_id(slot)?;
             let entry = self.table.get(slot)?;
             let parent = entry.activation.running_call(session.id, turn_id)?;

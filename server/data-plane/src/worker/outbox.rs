@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use callboard_proto::host::v1::{CancelTurn, NodeFrame, node_frame::Frame};
+use callboard_proto::host::v1::{CancelTurn, NodeFrame, TurnWindow, node_frame::Frame};
 use callboard_types::{Lease, SessionId, Tick};
 
 use crate::{
@@ -78,6 +78,11 @@ impl Outbox {
 
     pub(super) fn cancel_turn(&mut self, session: SessionId, turn_id: u64) {
         let frame = Frame::Cancel(CancelTurn { turn_id });
+        self.answers.frame_by_id(session, NodeFrame { frame: Some(frame) });
+    }
+
+    pub(super) fn widen_window(&mut self, session: SessionId, turn_id: u64, bytes: u32) {
+        let frame = Frame::Window(TurnWindow { turn_id, bytes });
         self.answers.frame_by_id(session, NodeFrame { frame: Some(frame) });
     }
 

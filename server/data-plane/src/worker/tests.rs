@@ -7,6 +7,7 @@ mod draining;
 mod epochs;
 mod lease;
 mod moves;
+mod streams;
 mod timers;
 mod tools;
 
@@ -417,8 +418,13 @@ impl Stage {
             type_url: String::new(),
             data: state.to_owned().into(),
         };
-        let end =
-            TurnEnd { outcome: Some(Ok(reply)), state: Some(state), tags: None, workflow: None };
+        let end = TurnEnd {
+            outcome: Some(Ok(reply)),
+            state: Some(state),
+            tags: None,
+            workflow: None,
+            metadata: None,
+        };
         let session = Arc::clone(&self.session);
         self.session.release(1);
         Message::Results { session, results: vec![(turn.turn_id, end)] }

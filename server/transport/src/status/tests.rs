@@ -68,6 +68,8 @@ const TABLE: &[(ErrorKind, Code, &str, Retry)] = &[
     (ErrorKind::UnknownAccess, Code::NotFound, "UNKNOWN_ACCESS", Retry::Never),
     (ErrorKind::UnknownQuota, Code::NotFound, "UNKNOWN_QUOTA", Retry::Never),
     (ErrorKind::SystemOverQuota, Code::ResourceExhausted, "SYSTEM_OVER_QUOTA", Retry::Safe),
+    (ErrorKind::StreamInterrupted, Code::Aborted, "STREAM_INTERRUPTED", Retry::SameId),
+    (ErrorKind::MessagesNotKept, Code::FailedPrecondition, "MESSAGES_NOT_KEPT", Retry::Never),
 ];
 
 #[test]

@@ -44,7 +44,7 @@ impl ScriptedPeer {
     }
 
     async fn send(&self, calls: Vec<ForwardedCall>) {
-        let request = ForwardRequest { calls, cancelled: vec![] };
+        let request = ForwardRequest { calls, ..ForwardRequest::default() };
         self.calls.send(request).await.expect("the stream is open");
     }
 

@@ -6,7 +6,9 @@ use callboard_types::{
     limits,
 };
 
-use super::{Activation, Effect, Env, Phase, Queued, Work, accepted, answer_all, operate, tell};
+use super::{
+    Activation, Effect, Env, Phase, Queued, Work, accepted, answer_all, operate, streams, tell,
+};
 use crate::{
     activation::{
         marks::{MARKS_MAX, Mark},
@@ -50,6 +52,9 @@ impl Activation {
             }
             return refuse(call.reply_to, error, fx);
         };
+        if let Err(error) = streams::check_caller(env, &call) {
+            return refuse(call.reply_to, error, fx);
+        }
         let durable = env.definition.durability == Durability::Durable;
         let keeps_outcome = durable && work.changes();
         let (mut hash, mut print, mut ask_for) = (0, 0, None);

@@ -11,12 +11,13 @@ use super::{
     Activation, Deliver, Effect, Env, Phase, Queued, Settled, TurnEnd, Work, accepted,
     admission::stored_print,
     answer_all,
+    extras::attach,
     outputs::{Planned, plan},
     turns::crashed_host,
 };
 use crate::{
     activation::outcome::{StoredEnd, StoredOutcome},
-    call::{Link, Outcome, Payload, Reply, ReplyTo},
+    call::{Link, Outcome, Payload, Reply, ReplyExtras, ReplyTo},
     deliveries::Output,
 };
 
@@ -36,6 +37,11 @@ impl Activation {
         }
         let Some(outcome) = end.outcome else {
             return self.end_cancelled(env, item, fx);
+        };
+        let passes_on = matches!(&end.workflow, Some(Ok(flow)) if flow.next.is_some());
+        let (outcome, extras) = match attach(env, &item.call, outcome, end.metadata, passes_on) {
+            Ok(attached) => attached,
+            Err(error) => return self.discard_turn(env, item, error, fx),
         };
         let Some((item, outcome)) = self.unless_again(env, item, outcome, fx) else { return };
         let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
@@ -72,13 +78,15 @@ impl Activation {
             || (item.call.delivery && planted::is(Bug::DeliveryNotKept));
         if durable && item.timer.is_none() && !forgotten {
             let link = link.as_deref().filter(|_| !planted::is(Bug::LinkNotStored));
-            self.keep_outcome(env, &item, &outcome, link);
+            self.keep_outcome(env, &item, &outcome, link, extras.clone());
         }
         let revision = self.revision;
         let outcome = outcome.map(|payload| match link {
             // The reply is the next actor's argument, and that actor's reply is the caller's.
-            Some(_) => Reply { payload: Payload::default(), revision, durable, next: link },
-            None => Reply { payload, revision, durable, next: None },
+            Some(_) => {
+                Reply { payload: Payload::default(), revision, durable, next: link, extras: None }
+            }
+            None => Reply { payload, revision, durable, next: None, extras },
         });
         let saved = checkpoint && env.definition.durability == Durability::Snapshot;
         self.settle(env, item, outcome, (durable || saved, outputs), fx);
@@ -114,7 +122,7 @@ impl Activation {
         if stored {
             self.revision = self.revision.next();
             self.keep_past(env);
-            self.keep_outcome(env, &item, &Err(error.clone()), None);
+            self.keep_outcome(env, &item, &Err(error.clone()), None, None);
         }
         // Later turns of the run were computed on a state that does not count.
         self.settle(env, item, Err(error), (stored, Vec::new()), fx);
@@ -128,8 +136,9 @@ impl Activation {
         item: &Queued,
         outcome: &Result<Payload, CallError>,
         link: Option<&Link>,
+        extras: Option<Box<ReplyExtras>>,
     ) {
-        let stored = stored_outcome(env, item, self.revision.0, outcome, link);
+        let stored = stored_outcome(env, item, self.revision.0, outcome, link, extras);
         let created_at = stored.created_at;
         let print = stored.fingerprint;
         self.outcomes.record(stored);
@@ -140,6 +149,10 @@ impl Activation {
 
     /// Nothing happened. An accepted call is run again; whoever waits for another one is told.
     fn end_cancelled(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
+        if item.next_reader(env).is_some() {
+            // Its reader went away, and has come again under the same request id.
+            return self.busy_mut().mailbox.push_front(item);
+        }
         if item.call.asynchronous {
             if item.attempts < limits::TURN_ATTEMPTS_MAX {
                 let busy = self.busy.get_or_insert_with(Box::default);
@@ -287,6 +300,7 @@ impl Activation {
     /// state as of now, and tools, which need no initialised actor either.
     pub(super) fn settle_in_memory(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.sort_postponed(env.now);
+        self.review_window(env, fx);
         while self.phase == Phase::Active
             && let Some(busy) = self.busy.as_mut().filter(|busy| busy.run.is_empty())
             && let Some(work) = busy.mailbox.front().map(|item| item.work)
@@ -294,13 +308,14 @@ impl Activation {
             match work {
                 Work::Read if !self.init_due => {}
                 Work::Tool(tool) if self.run_tool(env, tool, fx) => continue,
+                Work::Turn { .. } if self.review_reader(env, fx) => continue,
                 _ => return,
             }
             let Some(busy) = self.busy.as_mut() else { return };
             let item = busy.mailbox.pop_front().expect("there is a front");
             let state = self.state.as_ref().filter(|_| !item.call.activates_only);
             let payload = state.map_or_else(Payload::default, payload_of);
-            let reply = Reply { payload, revision: self.revision, durable: false, next: None };
+            let reply = Reply { payload, revision: self.revision, ..Reply::default() };
             self.last_used = env.now;
             self.settle(env, item, Ok(reply), (false, Vec::new()), fx);
         }
@@ -321,6 +336,7 @@ fn stored_outcome(
     revision: u64,
     outcome: &Result<Payload, CallError>,
     link: Option<&Link>,
+    extras: Option<Box<ReplyExtras>>,
 ) -> StoredOutcome {
     let created_at = item.call.created_at;
     let end = match outcome {
@@ -343,6 +359,7 @@ fn stored_outcome(
         created_at: if created_at.0 == 0 { env.wall } else { created_at },
         revision,
         end,
+        extras,
     }
 }
 
@@ -351,23 +368,29 @@ fn check_sizes(
     state: Option<&StateBlob>,
     tags: Option<&Bytes>,
 ) -> Result<(), CallError> {
-    let check = |kind, what: &str, size: usize, limit: usize| {
-        if size <= limit {
-            return Ok(());
-        }
-        let message = format!(
-            "the action produced {what} of {size} bytes, over the limit of {limit}; the turn was \
-             discarded and nothing was applied"
-        );
-        Err(CallError::new(kind, message).with("limit", limit).with("size", size))
-    };
     let size = match outcome {
         Ok(payload) => payload.data.len(),
         Err(error) => error.size(),
     };
-    check(ErrorKind::PayloadTooLarge, "a reply", size, limits::PAYLOAD_BYTES_MAX)?;
+    check_size(ErrorKind::PayloadTooLarge, "a reply", size, limits::PAYLOAD_BYTES_MAX)?;
     let size = state.map_or(0, |state| state.data.len());
-    check(ErrorKind::StateTooLarge, "a state", size, limits::STATE_BYTES_MAX)?;
+    check_size(ErrorKind::StateTooLarge, "a state", size, limits::STATE_BYTES_MAX)?;
     let size = tags.map_or(0, Bytes::len);
-    check(ErrorKind::StateTooLarge, "tags", size, limits::TAGS_BYTES_MAX)
+    check_size(ErrorKind::StateTooLarge, "tags", size, limits::TAGS_BYTES_MAX)
+}
+
+pub(super) fn check_size(
+    kind: ErrorKind,
+    what: &str,
+    size: usize,
+    limit: usize,
+) -> Result<(), CallError> {
+    if size <= limit {
+        return Ok(());
+    }
+    let message = format!(
+        "the action produced {what} of {size} bytes, over the limit of {limit}; the turn was \
+         discarded and nothing was applied"
+    );
+    Err(CallError::new(kind, message).with("limit", limit).with("size", size))
 }

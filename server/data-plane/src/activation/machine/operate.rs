@@ -83,7 +83,7 @@ impl Activation {
             self.revision = self.revision.next();
             self.become_nothing(env);
             if durability == Durability::Durable {
-                self.keep_outcome(env, &item, &Ok(Payload::default()), None);
+                self.keep_outcome(env, &item, &Ok(Payload::default()), None, None);
             }
         }
         let reply = Reply { revision: self.revision, durable, ..Reply::default() };
@@ -122,7 +122,7 @@ impl Activation {
         self.state = past.state;
         self.tags = past.tags;
         self.revision = self.revision.next();
-        self.keep_outcome(env, &item, &Ok(Payload::default()), None);
+        self.keep_outcome(env, &item, &Ok(Payload::default()), None, None);
         self.keep_past(env);
         let reply = Reply { revision: self.revision, durable: true, ..Reply::default() };
         self.settle(env, item, Ok(reply), (true, Vec::new()), fx);

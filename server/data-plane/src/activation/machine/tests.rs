@@ -212,7 +212,13 @@ fn ok(reply: &str, state: Option<&str>) -> TurnEnd {
         data: reply.to_owned().into(),
         ..Payload::default()
     };
-    TurnEnd { outcome: Some(Ok(payload)), state: state.map(blob), tags: None, workflow: None }
+    TurnEnd {
+        outcome: Some(Ok(payload)),
+        state: state.map(blob),
+        tags: None,
+        workflow: None,
+        metadata: None,
+    }
 }
 
 fn refused(reason: &str) -> TurnEnd {
@@ -222,5 +228,6 @@ fn refused(reason: &str) -> TurnEnd {
         state: Some(blob("must not count")),
         tags: None,
         workflow: None,
+        metadata: None,
     }
 }

@@ -79,9 +79,10 @@ impl Activation {
         !saves && !self.is_dirty()
     }
 
-    /// When the turn that runs has had its time; [`Tick::NEVER`] if none does.
+    /// When the turn that runs has had its time; [`Tick::NEVER`] if none does, or its reader holds it back.
     pub(super) fn turn_ends(&self, env: Env<'_>) -> Tick {
-        let head = self.busy.as_ref().and_then(|busy| Some((busy.head_since, busy.run.front()?)));
+        let busy = self.busy.as_ref().filter(|busy| !busy.is_held_back());
+        let head = busy.and_then(|busy| Some((busy.head_since, busy.run.front()?)));
         head.map_or(Tick::NEVER, |(since, head)| {
             since.plus_millis(env.turn_timeout_ms(&head.item.call.action))
         })

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     activation::workflow::Workflow,
-    call::{Call, Payload, ReplyTo},
+    call::{Call, Metadata, Payload, ReplyTo},
     deliveries::outcome_call,
 };
 
@@ -28,13 +28,15 @@ pub struct TurnEnd {
     pub tags: Option<Bytes>,
     /// What the turn sets going, or the rule that it breaks; `None` for nothing.
     pub workflow: Option<Result<Box<Workflow>, CallError>>,
+    /// What the action attached for its caller; `None` for nothing.
+    pub metadata: Option<Box<Metadata>>,
 }
 
 impl TurnEnd {
     /// A turn that failed.
     #[must_use]
     pub fn failed(error: CallError) -> Self {
-        Self { outcome: Some(Err(error)), state: None, tags: None, workflow: None }
+        Self { outcome: Some(Err(error)), state: None, tags: None, workflow: None, metadata: None }
     }
 }
 
@@ -64,6 +66,8 @@ pub struct TurnView<'a> {
     pub read_only: bool,
     /// When the last of those who wait for it gives up.
     pub deadline: Tick,
+    /// How many bytes of messages it may send ahead at its start; 0 if nobody reads any.
+    pub window_bytes: u32,
 }
 
 impl Activation {
@@ -85,7 +89,7 @@ impl Activation {
             return usize::from(self.wants_init(env));
         }
         let busy = self.busy.as_ref().filter(|busy| busy.paused_until(env.now).is_none());
-        busy.map_or(0, |busy| ready_in(busy))
+        busy.map_or(0, |busy| ready_in(env, busy))
     }
 
     fn wants_init(&self, env: Env<'_>) -> bool {
@@ -134,6 +138,7 @@ impl Activation {
                 });
             }
         }
+        busy.open_window(env);
         let taken = busy.run.len();
         self.arm(self.turn_ends(env), fx);
         taken
@@ -142,13 +147,15 @@ impl Activation {
     /// The turns of the current run in order.
     pub fn run(&self) -> impl Iterator<Item = TurnView<'_>> {
         let run = self.busy.iter().flat_map(|busy| busy.run.iter());
-        run.zip(self.revision.0 + 1..).map(|(running, revision)| TurnView {
+        let is_read = self.busy.as_ref().is_some_and(|busy| busy.window.is_some());
+        run.zip(self.revision.0 + 1..).map(move |(running, revision)| TurnView {
             turn_id: running.turn_id,
             call: &running.item.call,
             attempt: running.item.tried(),
             revision,
             read_only: matches!(running.item.work, Work::Turn { read_only: true, .. }),
             deadline: running.item.latest_deadline(),
+            window_bytes: if is_read { limits::TURN_WINDOW_BYTES } else { 0 },
         })
     }
 
@@ -190,6 +197,7 @@ impl Activation {
             Some(0) => {}
             Some(_) => return Answered::OutOfOrder,
         }
+        busy.close_window(&end);
         let running = busy.run.pop_front().expect("the position is 0");
         busy.head_since = env.now;
         busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
@@ -218,6 +226,7 @@ impl Activation {
         };
         let session = busy.session;
         busy.parked.clear();
+        busy.window = None;
         while let Some(running) = busy.run.pop_back() {
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             if running.item.work != Work::Init {
@@ -340,7 +349,7 @@ impl Activation {
     }
 }
 
-fn ready_in(busy: &Busy) -> usize {
+fn ready_in(env: Env<'_>, busy: &Busy) -> usize {
     let undurable = busy.settled.iter().filter(|settled| settled.undurable).count();
     if undurable >= limits::SPECULATION_DEPTH_MAX {
         return 0;
@@ -353,7 +362,7 @@ fn ready_in(busy: &Busy) -> usize {
         }
         match item.work {
             _ if item.checking || item.stays || item.not_before != Tick::default() => break,
-            Work::Turn { alone: true, .. } => {
+            Work::Turn { alone, .. } if alone || env.streams(&item.call.action) => {
                 // It starts a run of its own, once nothing before it can be discarded.
                 return if ready == 0 { usize::from(undurable == 0) } else { ready };
             }

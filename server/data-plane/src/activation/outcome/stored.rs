@@ -1,5 +1,7 @@
 //! Outcomes as rows and packs hold them.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use callboard_types::{ActorId, CallError, Millis, Revision};
 use serde::{Deserialize, Serialize};
@@ -7,7 +9,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{
     activation::marks::Mark,
-    call::{Link, Outcome, Payload, Reply, drawn_at},
+    call::{Link, Outcome, Payload, Reply, ReplyExtras, drawn_at, size_of_metadata},
 };
 
 /// How a call ended, as it is stored.
@@ -23,7 +25,14 @@ pub struct StoredOutcome {
     pub revision: u64,
     /// How it ended.
     pub end: StoredEnd,
+    /// What few replies have. The encoding of an outcome is frozen, so it is stored as an outcome of its own behind this
+    /// one, under an id that no call can have: earlier releases carry that along, and never find it.
+    #[serde(skip)]
+    pub extras: Option<Box<ReplyExtras>>,
 }
+
+/// Stands before the request id of an outcome in that of its extras.
+const EXTRAS_PREFIX: char = '\0';
 
 /// A reply or what the action's code returned instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +58,7 @@ impl StoredOutcome {
                 revision: Revision(self.revision),
                 durable: true,
                 next: None,
+                extras: self.extras.clone(),
             }),
             StoredEnd::Error(error) => Err(error.as_ref().clone()),
             StoredEnd::Chained(actor, request_id) => {
@@ -64,6 +74,7 @@ impl StoredOutcome {
                     revision: Revision(self.revision),
                     durable: true,
                     next: Some(Box::new(link)),
+                    extras: None,
                 })
             }
         }
@@ -84,6 +95,7 @@ impl StoredOutcome {
             created_at: mark.created_at,
             revision: 0,
             end: StoredEnd::Reply(String::new(), String::new(), Bytes::new()),
+            extras: None,
         }
     }
 
@@ -93,12 +105,26 @@ impl StoredOutcome {
             StoredEnd::Reply(content_type, type_url, data) => {
                 content_type.len() + type_url.len() + data.len()
             }
-            StoredEnd::Error(error) => error.message.len() + 64,
+            StoredEnd::Error(error) => error.size() + 64,
             StoredEnd::Chained(actor, request_id) => {
                 actor.0.len() + actor.1.len() + actor.2.len() + request_id.len()
             }
         };
-        self.request_id.len() + end + 24
+        let head = self.request_id.len() + 24;
+        head + end
+            + self.extras.as_ref().map_or(0, |extras| head + size_of_metadata(&extras.metadata))
+    }
+
+    fn extras_as_outcome(&self) -> Option<Self> {
+        let data = postcard::to_stdvec(self.extras.as_ref()?).expect("plain data always encodes");
+        Some(Self {
+            request_id: format!("{EXTRAS_PREFIX}{}", self.request_id),
+            fingerprint: 0,
+            created_at: self.created_at,
+            revision: 0,
+            end: StoredEnd::Reply(String::new(), String::new(), data.into()),
+            extras: None,
+        })
     }
 }
 
@@ -125,18 +151,45 @@ pub fn id_hash(request_id: &str) -> u64 {
 /// # Errors
 /// The decoder's words.
 pub fn decode(bytes: &[u8]) -> Result<Vec<StoredOutcome>, String> {
+    decode_front(bytes).map(|(outcomes, _)| outcomes)
+}
+
+/// The same, with what stands behind them.
+pub(super) fn decode_front(bytes: &[u8]) -> Result<(Vec<StoredOutcome>, &[u8]), String> {
     if bytes.is_empty() {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), bytes));
     }
-    postcard::from_bytes(bytes).map_err(|error| error.to_string())
+    let (mut outcomes, rest): (Vec<StoredOutcome>, _) =
+        postcard::take_from_bytes(bytes).map_err(|error| error.to_string())?;
+    let apart: Vec<_> =
+        outcomes.extract_if(.., |one| one.request_id.starts_with(EXTRAS_PREFIX)).collect();
+    for StoredOutcome { request_id, end, .. } in apart {
+        let id = &request_id[EXTRAS_PREFIX.len_utf8()..];
+        let StoredEnd::Reply(_, _, data) = end else { continue };
+        for outcome in outcomes.iter_mut().filter(|one| one.request_id == id) {
+            outcome.extras = Some(postcard::from_bytes(&data).map_err(|error| error.to_string())?);
+        }
+    }
+    Ok((outcomes, rest))
 }
 
 pub(super) fn encode<'a>(outcomes: impl ExactSizeIterator<Item = &'a StoredOutcome>) -> Bytes {
     if outcomes.len() == 0 {
         return Bytes::new();
     }
-    let outcomes: Vec<&StoredOutcome> = outcomes.collect();
-    postcard::to_stdvec(&outcomes).expect("plain data always encodes").into()
+    encode_front(outcomes).into()
+}
+
+/// Encodes outcomes so that more can stand behind them.
+pub(super) fn encode_front<'a>(
+    outcomes: impl ExactSizeIterator<Item = &'a StoredOutcome>,
+) -> Vec<u8> {
+    let mut all = Vec::with_capacity(outcomes.len());
+    for outcome in outcomes {
+        all.push(Cow::Borrowed(outcome));
+        all.extend(outcome.extras_as_outcome().map(Cow::Owned));
+    }
+    postcard::to_stdvec(&all).expect("plain data always encodes")
 }
 
 /// What the store has to say about an id.

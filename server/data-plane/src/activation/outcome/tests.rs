@@ -10,6 +10,7 @@ fn outcome(n: i64) -> StoredOutcome {
         created_at: Millis(n),
         revision: 1,
         end: StoredEnd::Reply(String::new(), String::new(), vec![1; 10].into()),
+        extras: None,
     }
 }
 
@@ -133,4 +134,18 @@ fn a_row_that_still_has_confirmed_marks_is_written_before_the_actor_leaves() {
     assert!(!outcomes.save_confirmed(), "asked for once");
     outcomes.row_taken();
     assert!(!outcomes.is_save_due() && !outcomes.save_confirmed());
+}
+
+#[test]
+fn a_row_with_reply_metadata_is_read_and_written_again_by_releases_that_know_none() {
+    let extras = crate::call::ReplyExtras::of([("etag".into(), "7".into())].into(), true);
+    let attached = StoredOutcome { extras, ..outcome(1) };
+    let mut outcomes = Outcomes::default();
+    outcomes.record(attached.clone());
+    outcomes.record(outcome(2));
+    let earlier: Vec<(String, u64, Millis, u64, StoredEnd)> =
+        postcard::from_bytes(&outcomes.encode_row()).expect("the frozen encoding");
+    assert_eq!((earlier[0].0.as_str(), &earlier[0].4), ("request-1", &attached.end));
+    let again = postcard::to_stdvec(&earlier).expect("encoded");
+    assert_eq!(decode(&again), Ok(vec![attached, outcome(2)]));
 }

@@ -195,3 +195,14 @@ async fn a_call_that_waited_for_newer_descriptors_does_not_wait_for_them_again_a
     stream.breaks();
     assert_eq!(stream.peer.back[0].not_before, Tick(0));
 }
+
+#[tokio::test]
+async fn a_reader_is_refused_if_the_peer_has_not_said_that_it_streams() {
+    let mut stream = Stream::open(Durability::Durable).await;
+    let (to, _messages, mut end) = ReplyTo::reader(1, Budget::new(u64::MAX), Default::default());
+    stream.call("add", |parcel| parcel.routed.call.reply_to = to).close();
+    assert_eq!(stream.sent(), []);
+    stream.peer.answers.flush();
+    let outcome = end.try_recv().expect("answered").remove(0).outcome;
+    assert_eq!(outcome.expect_err("refused").kind, ErrorKind::ProtocolVersion);
+}

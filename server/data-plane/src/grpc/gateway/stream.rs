@@ -234,7 +234,7 @@ impl Replies {
         for StreamAnswer { stream_id, outcome, extras } in waiting.by_ref() {
             bytes += 64
                 + match &outcome {
-                    Ok(reply) => reply.payload.data.len(),
+                    Ok(reply) => reply.size(),
                     Err(error) => error.size(),
                 };
             let extras = extras.map(|extras| *extras).unwrap_or_default();

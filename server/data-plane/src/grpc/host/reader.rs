@@ -17,6 +17,7 @@ use tonic::Streaming;
 use super::{Hosts, SessionEntry, protocol, reach::Reach};
 use crate::{
     budget::Part,
+    call::Yielded,
     grpc::convert,
     metrics,
     ports::Hosting,
@@ -43,6 +44,8 @@ pub(super) struct Reader {
 struct Sorted {
     results: Vec<Vec<TurnResult>>,
     calls: Vec<Vec<SessionCall>>,
+    /// Of all workers: most sessions never send any.
+    messages: Vec<Yielded>,
 }
 
 impl Reader {
@@ -140,7 +143,9 @@ impl Reader {
                 Some(FromHost::StateMissing(_)) => {
                     return Err(protocol("no state token was sent, so none can be missing"));
                 }
-                Some(FromHost::Message(_)) => return Err(protocol("the turn has no window")),
+                Some(FromHost::Message(message)) => {
+                    sorted.messages.push(convert::yielded(message, self.hosts.router.budget()));
+                }
                 Some(FromHost::Alive(alive)) => self.alive(&alive.turn_ids).await,
                 // A frame of a later minor version.
                 None => {}
@@ -170,6 +175,14 @@ impl Reader {
     }
 
     async fn flush_results(&self, worker: usize, sorted: &mut Sorted) {
+        // A turn's messages come before its result.
+        let workers = self.hosts.router.workers();
+        let own = sorted.messages.extract_if(.., |one| workers.of_turn(one.turn_id) == worker);
+        let messages: Vec<Yielded> = own.collect();
+        if !messages.is_empty() {
+            let session = Arc::clone(&self.link);
+            workers.send(worker, Message::Yielded { session, messages }).await;
+        }
         let results = std::mem::take(&mut sorted.results[worker]);
         if results.is_empty() {
             return;

@@ -121,6 +121,7 @@ fn a_turn_that_an_upgrade_interrupted_gets_the_answers_that_an_earlier_release_s
         created_at: WALL,
         revision: 1,
         end: crate::activation::outcome::StoredEnd::Reply("text".into(), String::new(), "5".into()),
+        extras: None,
     };
     let outcomes = postcard::to_stdvec(&[&earlier][..]).expect("plain data always encodes").into();
     let mut stage = Stage::durable();
@@ -263,7 +264,13 @@ fn a_cancelled_turn_changes_nothing_and_can_be_called_again() {
     let turn = stage.run()[0];
     stage.result(
         turn,
-        TurnEnd { outcome: None, state: Some(blob("no")), tags: None, workflow: None },
+        TurnEnd {
+            outcome: None,
+            state: Some(blob("no")),
+            tags: None,
+            workflow: None,
+            metadata: None,
+        },
     );
     assert!(stage.commit().is_none());
     assert_eq!(stage.state(), "");
@@ -367,6 +374,7 @@ fn a_call_as_old_as_spilled_outcomes_is_looked_up_before_it_runs() {
         created_at: spilled_until,
         revision: 4,
         end: crate::activation::outcome::StoredEnd::Reply("text".into(), String::new(), "4".into()),
+        extras: None,
     };
     stage.with(|a, env, fx| a.on_looked_up(env, "k", Ok(looked(Some(found))), fx));
     stage.with(|a, env, fx| a.on_looked_up(env, "n", Ok(looked(None)), fx));

@@ -1,0 +1,51 @@
+//! What an action attaches for its caller.
+
+use callboard_transport::status;
+
+use super::*;
+
+#[tokio::test]
+async fn metadata_comes_with_replies_and_with_errors_but_not_among_their_facts() {
+    for gateway in GATEWAYS {
+        let scene = Scene::served(gateway).await;
+        let reply = scene.caller.invoke(scene.call("tag", 1)).await.expect("answered");
+        assert_eq!(reply.metadata["etag"], "x");
+        let mut stream = scene.caller.stream().await;
+        stream.send(vec![(1, scene.call("tag", 2)), (2, scene.call("fail", 3))]).await;
+        assert_eq!(stream.reply().await.1.expect("answered").metadata["etag"], "xx");
+        let error = status::to_proto(&stream.reply().await.1.expect_err("failed"));
+        assert_eq!((error.reply_metadata["etag"].as_str(), error.metadata.len()), ("xxx", 0));
+        let error = scene.caller.invoke(scene.call("fail", 1)).await.expect_err("failed");
+        assert!(error.metadata.is_empty(), "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn too_much_metadata_discards_the_turn() {
+    let scene = Scene::served(OWNER).await;
+    for action in ["tag", "fail", "rows"] {
+        let reading = scene.read(&scene.call(action, limits::METADATA_BYTES_MAX)).await;
+        assert_eq!(error_of(reading).await, ErrorKind::MetadataTooLarge);
+    }
+    assert_eq!(scene.caller.invoke(scene.call("tag", 1)).await.expect("answered").revision, 1);
+}
+
+#[tokio::test]
+async fn the_store_knows_the_metadata_of_a_repeated_call_and_that_it_streamed() {
+    let mut node = LocalNode::start().await;
+    serve(node.host(report()).await);
+    let caller = node.caller().await;
+    // One outcome stays in the actor's row, the other is too large for it.
+    let tags = [1, 4_000].map(|bytes| (bytes, call("Report", "r", "tag", &bytes.to_string())));
+    for (_, tag) in &tags {
+        caller.invoke(tag.clone()).await.expect("answered");
+    }
+    let rows = call("Report", "r", "rows", "2");
+    caller.read(rows.clone()).await.expect("taken").rest().await.1.expect("committed");
+    node.restart().await;
+    let caller = node.caller().await;
+    for (bytes, tag) in tags {
+        assert_eq!(caller.invoke(tag).await.expect("stored").metadata["etag"].len(), bytes);
+    }
+    assert_eq!(error_of(caller.read(rows).await.expect("taken")).await, ErrorKind::MessagesNotKept);
+}
