@@ -1,3 +1,6 @@
 //! What users' protos say, read from their descriptors. Pure: nothing here knows a node.
 
+pub mod compat;
+pub mod descriptors;
 pub mod editions;
+pub mod registration;

@@ -26,6 +26,30 @@ pub const ACTIONS_MAX: usize = 256;
 pub const REGISTER_TYPES_MAX: usize = 256;
 /// Largest descriptor set of a type, in bytes.
 pub const DESCRIPTOR_SET_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Most files, imports, messages, fields and other declarations of a descriptor set. Each takes far more memory than bytes.
+pub const PROTO_DECLARATIONS_MAX: usize = 100_000;
+/// Longest full name or file name in a descriptor set, in bytes. Each member repeats the name of its scope in memory.
+pub const PROTO_NAME_BYTES_MAX: usize = 512;
+/// How deep declarations may stand inside each other. Above what protoc takes.
+pub const PROTO_NESTING_MAX: usize = 40;
+/// Longest chain of imports. They are followed by recursion.
+pub const PROTO_IMPORT_DEPTH_MAX: usize = 100;
+/// Most steps to resolve the imports of a descriptor set. Public imports multiply them.
+pub const PROTO_STEPS_MAX: usize = 10_000_000;
+/// Most reserved and extension ranges of a message or enum. Each is compared with each field.
+pub const PROTO_RANGES_MAX: usize = 1_000;
+/// Schemas of a type that are known again, so that their hosts are admitted without a check.
+pub const SCHEMAS_MAX: usize = 64;
+/// Removed fields, enum values and actions of a type that are remembered as such.
+pub const SCHEMA_REMOVED_MAX: usize = 1_024;
+/// Registrations whose descriptors a node works on at a time, each on a thread.
+pub const REGISTERING_MAX: usize = 2;
+/// Versions with a weight in a rollout. Part of a command's meaning.
+pub const ROLLOUT_VERSIONS_MAX: usize = 16;
+/// Pins of a rollout; they are tried one by one for each run. Part of a command's meaning.
+pub const ROLLOUT_PINS_MAX: usize = 256;
+/// How long a call waits for busy hosts of the version that the weights want, in milliseconds, before any host may run it.
+pub const ROLLOUT_WAIT_MS: u64 = 1_000;
 /// API keys of a cluster. Every node keeps all of them in memory.
 pub const API_KEYS_MAX: usize = 10_000;
 /// Rules of a cluster about who may do what.

@@ -9,6 +9,7 @@ use crate::{
     access::Access,
     actor_id::ActorId,
     definition::{Kind, TypeDefinition},
+    evolution::Evolutions,
     number::{Epoch, NodeId},
     quota::Quotas,
     shard::{ShardId, shard_of},
@@ -39,6 +40,10 @@ pub struct ClusterView {
     pub access: Arc<Access>,
     /// How much systems may use.
     pub quotas: Arc<Quotas>,
+    /// Schemas, compatibility policies and rollouts of the types.
+    pub evolutions: Arc<Evolutions>,
+    /// False while a node is a member that knows no histories of schemas.
+    pub keeps_schemas: bool,
     /// True while a node is a member that knows a turn's calls again by their whole arguments only, as that of 26fb2f1 does.
     pub prints_whole: bool,
 }

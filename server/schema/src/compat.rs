@@ -1,0 +1,342 @@
+//! What a new schema of a type breaks: for the states that are stored, and for callers and hosts of the old one.
+//!
+//! Only what the type reaches is compared, and by structure: a message may get another name.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    fmt,
+};
+
+use callboard_types::{
+    evolution::{Interface, Policy, Signature},
+    limits,
+};
+use prost_reflect::{
+    Cardinality, DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor,
+};
+
+/// What a change breaks, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// Encoded messages are misread, or calls reach another actor.
+    Wire,
+    /// Encoded messages are read as before; a name or the JSON form is another one.
+    Json,
+    /// Something is gone.
+    Removal,
+}
+
+/// One breaking change.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Break {
+    /// What it breaks.
+    pub level: Level,
+    /// An action, or the full name of a declaration.
+    pub subject: String,
+    /// What happened to it.
+    pub change: String,
+}
+
+/// How two schemas differ.
+#[derive(Clone, Debug, Default)]
+pub struct Diff {
+    /// Worst first. Without what the old one had lost already.
+    pub breaks: BTreeSet<Break>,
+    /// All that the new one lacks.
+    pub removed: BTreeSet<String>,
+}
+
+/// A type with its descriptors.
+pub type Side<'a> = (&'a Interface, &'a DescriptorPool);
+
+impl Level {
+    /// True if the policy refuses it.
+    #[must_use]
+    pub fn is_refused_by(self, policy: Policy) -> bool {
+        match self {
+            Self::Wire => policy >= Policy::Wire,
+            Self::Json => policy >= Policy::Json,
+            Self::Removal => policy >= Policy::Strict,
+        }
+    }
+
+    /// As the command line writes it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Wire => "wire",
+            Self::Json => "json",
+            Self::Removal => "removal",
+        }
+    }
+}
+
+impl fmt::Display for Break {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} ({})", self.subject, self.change, self.level.name())
+    }
+}
+
+/// Adds what the type's service says: which actions stream, and those that the interface does not list.
+pub fn add_methods(interface: &mut Interface, pool: &DescriptorPool) {
+    let Some(service) = pool.get_service_by_name(&interface.service) else { return };
+    for method in service.methods() {
+        let action = interface.actions.entry(method.name().to_owned());
+        let action = action.or_insert_with(|| Signature {
+            input_type: method.input().full_name().to_owned(),
+            output_type: method.output().full_name().to_owned(),
+            streaming: false,
+        });
+        action.streaming |= method.is_server_streaming();
+    }
+}
+
+/// Compares two schemas. States of different versions are not compared: hosts migrate them.
+#[must_use]
+pub fn diff((old, old_pool): Side<'_>, (new, new_pool): Side<'_>) -> Diff {
+    let mut walk = Walk {
+        removed_before: &old.removed,
+        pools: (old_pool, new_pool),
+        seen: HashSet::new(),
+        waiting: Vec::new(),
+        steps: 0,
+        diff: Diff::default(),
+    };
+    if !old.service.is_empty() && old.service != new.service {
+        walk.note(Level::Json, &old.service, format!("is replaced by {:?}", new.service));
+    }
+    if old.state_version == new.state_version {
+        let fixed =
+            old.state_version == 0 || old.state_type.is_empty() || new.state_type.is_empty();
+        let level = if fixed { Level::Wire } else { Level::Json };
+        walk.root(level, "the state", &old.state_type, &new.state_type);
+    }
+    for (name, was) in &old.actions {
+        match new.actions.get(name) {
+            Some(now) => walk.action(name, was, now),
+            None => walk.removed(name),
+        }
+    }
+    // A list, not recursion: messages may refer to each other in chains of any length.
+    while let Some(pair) = walk.waiting.pop() {
+        match pair {
+            (Kind::Message(old), Kind::Message(new)) => walk.message(&old, &new),
+            (Kind::Enum(old), Kind::Enum(new)) => walk.enumeration(&old, &new),
+            _ => {}
+        }
+        if walk.steps > 2 * limits::PROTO_DECLARATIONS_MAX {
+            walk.note(Level::Wire, "the schema", "differs too much to be compared".into());
+            break;
+        }
+    }
+    walk.diff
+}
+
+struct Walk<'a> {
+    removed_before: &'a BTreeSet<String>,
+    pools: (&'a DescriptorPool, &'a DescriptorPool),
+    seen: HashSet<(String, String)>,
+    waiting: Vec<(Kind, Kind)>,
+    steps: usize,
+    diff: Diff,
+}
+
+impl Walk<'_> {
+    fn note(&mut self, level: Level, subject: &str, change: String) {
+        self.diff.breaks.insert(Break { level, subject: subject.to_owned(), change });
+    }
+
+    fn removed(&mut self, subject: &str) {
+        self.diff.removed.insert(subject.to_owned());
+        if !self.removed_before.contains(subject) {
+            self.note(Level::Removal, subject, "is removed".into());
+        }
+    }
+
+    /// A number has another name now.
+    fn renamed(&mut self, subject: &str, number: i64, name: &str) {
+        if self.removed_before.contains(subject) {
+            let change = format!("was removed, and {name} reuses its number {number}");
+            self.note(Level::Wire, subject, change);
+        } else {
+            self.note(Level::Json, subject, format!("is renamed to {name}"));
+        }
+    }
+
+    fn visit(&mut self, old: Kind, new: Kind) {
+        if self.seen.insert((type_name(&old), type_name(&new))) {
+            self.waiting.push((old, new));
+        }
+    }
+
+    /// A state, a request or a reply. Payloads carry the name of their message, so it counts here.
+    fn root(
+        &mut self,
+        level: Level,
+        subject: &str,
+        old: &str,
+        new: &str,
+    ) -> Option<[MessageDescriptor; 2]> {
+        if old != new {
+            let [old, new] = [old, new].map(|name| if name.is_empty() { "JSON" } else { name });
+            self.note(level, subject, format!("changes from {old} to {new}"));
+        }
+        let old = self.pools.0.get_message_by_name(old)?;
+        let new = self.pools.1.get_message_by_name(new)?;
+        self.visit(Kind::Message(old.clone()), Kind::Message(new.clone()));
+        Some([old, new])
+    }
+
+    fn action(&mut self, name: &str, old: &Signature, new: &Signature) {
+        if old.streaming != new.streaming {
+            let now = if new.streaming { "streaming" } else { "unary" };
+            self.note(Level::Wire, name, format!("becomes {now}"));
+        }
+        self.root(Level::Json, &format!("the reply of {name}"), &old.output_type, &new.output_type);
+        let subject = format!("the request of {name}");
+        let requests = self.root(Level::Json, &subject, &old.input_type, &new.input_type);
+        if let Some([Some(was), now]) = requests.map(|both| both.map(|it| it.fields().find(is_key)))
+            && now.as_ref().is_none_or(|now| now.number() != was.number())
+        {
+            self.note(Level::Wire, was.full_name(), "is no longer the actor_id".into());
+        }
+    }
+
+    fn message(&mut self, old: &MessageDescriptor, new: &MessageDescriptor) {
+        self.steps += old.fields().len() + new.fields().len();
+        for was in old.fields() {
+            let (subject, number) = (was.full_name(), was.number());
+            let moved = new.get_field_by_name(was.name()).filter(|now| now.number() != number);
+            let is_gone = self.removed_before.contains(subject);
+            match (new.get_field(number), moved) {
+                // The name of a removed field is free on the wire.
+                (None, Some(now)) if is_gone => {
+                    self.note(
+                        Level::Json,
+                        subject,
+                        format!("comes back as number {}", now.number()),
+                    );
+                }
+                (None, Some(now)) => self.renumbered(subject, number.into(), now.number().into()),
+                // Unless `x` became `old_x` to make room for a new field, two have swapped their numbers.
+                (Some(_), Some(now)) if old.get_field(now.number()).is_some() => {
+                    self.renumbered(subject, number.into(), now.number().into());
+                }
+                (Some(now), _) => self.field(&was, &now),
+                (None, None) if is_required(&was) => {
+                    self.note(Level::Wire, subject, "is required, and removed".into());
+                }
+                (None, None) => self.removed(subject),
+            }
+        }
+        for now in new.fields().filter(is_required) {
+            if !old.get_field(now.number()).is_some_and(|was| is_required(&was)) {
+                self.note(Level::Wire, now.full_name(), "becomes required".into());
+            }
+        }
+        for oneof in new.oneofs() {
+            let were = oneof.fields().filter_map(|now| old.get_field(now.number()));
+            let mut groups = were.map(|was| was.containing_oneof());
+            if let Some(first) = groups.next()
+                && groups.any(|group| group.is_none() || group != first)
+            {
+                let change = "joins fields that could be set together".into();
+                self.note(Level::Wire, oneof.full_name(), change);
+            }
+        }
+    }
+
+    fn renumbered(&mut self, subject: &str, old: i64, new: i64) {
+        self.note(Level::Wire, subject, format!("changes its number from {old} to {new}"));
+    }
+
+    fn field(&mut self, old: &FieldDescriptor, new: &FieldDescriptor) {
+        let subject = old.full_name();
+        if old.name() != new.name() {
+            self.renamed(subject, old.number().into(), new.name());
+        } else if old.json_name() != new.json_name() {
+            self.note(Level::Json, subject, format!("gets the JSON name {}", new.json_name()));
+        }
+        let (was, now) = (old.kind(), new.kind());
+        if shape(old) != shape(new) {
+            // Lists of numbers are packed, and a single field keeps only the last item of a list.
+            let delimited = matches!(was, Kind::String | Kind::Bytes | Kind::Message(_));
+            let readable = delimited && new.cardinality() == Cardinality::Repeated;
+            let level = if readable { Level::Json } else { Level::Wire };
+            self.note(level, subject, format!("changes from {} to {}", shape(old), shape(new)));
+        }
+        if old.is_group() != new.is_group() {
+            self.note(Level::Wire, subject, "changes between group and message".into());
+        }
+        if let Some(level) = type_change(&was, &now) {
+            let change =
+                format!("changes its type from {} to {}", type_name(&was), type_name(&now));
+            self.note(level, subject, change);
+        }
+        self.visit(was, now);
+    }
+
+    fn enumeration(&mut self, old: &EnumDescriptor, new: &EnumDescriptor) {
+        self.steps += old.values().len();
+        for was in old.values() {
+            let (subject, number) = (&format!("{}.{}", old.full_name(), was.name()), was.number());
+            match (new.get_value_by_name(was.name()), new.get_value(number)) {
+                (Some(now), _) if now.number() == number => {}
+                (Some(now), _) => self.renumbered(subject, number.into(), now.number().into()),
+                (None, Some(now)) => self.renamed(subject, number.into(), now.name()),
+                (None, None) => self.removed(subject),
+            }
+        }
+    }
+}
+
+fn type_change(old: &Kind, new: &Kind) -> Option<Level> {
+    use Kind::{
+        Bool, Bytes, Enum, Fixed32, Fixed64, Int32, Int64, Message, Sfixed32, Sfixed64, Sint32,
+        Sint64, String, Uint32, Uint64,
+    };
+    let is_varint = |kind: &Kind| matches!(kind, Int32 | Int64 | Uint32 | Uint64 | Bool | Enum(_));
+    match (old, new) {
+        (Message(_), Message(_)) | (Enum(_), Enum(_)) => {
+            // Well-known types have JSON forms of their own.
+            let names = [old, new].map(type_name);
+            let special = names.iter().any(|name| name.starts_with("google.protobuf."));
+            (special && names[0] != names[1]).then_some(Level::Json)
+        }
+        _ if old == new => None,
+        _ if is_varint(old) && is_varint(new) => Some(Level::Json),
+        (Sint32 | Sint64, Sint32 | Sint64)
+        | (Fixed32 | Sfixed32, Fixed32 | Sfixed32)
+        | (Fixed64 | Sfixed64, Fixed64 | Sfixed64)
+        | (String | Message(_), Bytes)
+        | (Bytes, String | Message(_)) => Some(Level::Json),
+        _ => Some(Level::Wire),
+    }
+}
+
+/// As a proto file writes it.
+fn type_name(kind: &Kind) -> String {
+    format!("{kind:?}")
+}
+
+fn shape(field: &FieldDescriptor) -> &'static str {
+    match (field.is_map(), field.is_list()) {
+        (true, _) => "map",
+        (_, true) => "repeated",
+        _ => "singular",
+    }
+}
+
+fn is_required(field: &FieldDescriptor) -> bool {
+    field.cardinality() == Cardinality::Required
+}
+
+fn is_key(field: &FieldDescriptor) -> bool {
+    field.options().extensions().any(|(option, value)| {
+        matches!(option.full_name(), "callboard.options.v1.actor_id" | "spawn.actors.actor_id")
+            && value.as_bool() == Some(true)
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,39 @@
+//! Writes out what some compilers and runtimes leave implied: JSON names, and the full names of types.
+//!
+//! The pool's own encoding has them too, but it writes maps inside options in another order each time.
+
+use prost_reflect::DescriptorPool;
+use prost_types::{DescriptorProto, FieldDescriptorProto};
+
+use super::raw::{Field, Message, Set};
+
+/// `pool` was built from `set`.
+pub(super) fn resolved(mut set: Set, pool: &DescriptorPool) -> Set {
+    for (file, known) in set.file.iter_mut().zip(pool.file_descriptor_protos()) {
+        messages(&mut file.message_type, &known.message_type);
+        fields(&mut file.extension, &known.extension);
+        let methods = file.service.iter_mut().flat_map(|service| &mut service.method);
+        for (method, known) in methods.zip(known.service.iter().flat_map(|it| &it.method)) {
+            method.input_type.clone_from(&known.input_type);
+            method.output_type.clone_from(&known.output_type);
+        }
+    }
+    set
+}
+
+fn messages(list: &mut [Message], known: &[DescriptorProto]) {
+    for (message, known) in list.iter_mut().zip(known) {
+        fields(&mut message.field, &known.field);
+        fields(&mut message.extension, &known.extension);
+        messages(&mut message.nested_type, &known.nested_type);
+    }
+}
+
+fn fields(list: &mut [Field], known: &[FieldDescriptorProto]) {
+    for (field, known) in list.iter_mut().zip(known) {
+        (field.kind, field.label) = (known.r#type, Some(known.label().into()));
+        field.type_name.clone_from(&known.type_name);
+        field.extendee.clone_from(&known.extendee);
+        field.json_name.clone_from(&known.json_name);
+    }
+}

@@ -1,0 +1,205 @@
+//! Which version of a type's hosts runs which of its actors.
+//!
+//! Keys fall into a hundred buckets, and a version holds one for each percent of its weight. The replicated machine runs
+//! the changes here, so what they do is frozen like their encoding.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    actor_id::check_key,
+    error::{CallError, ErrorKind},
+    limits,
+    shard::key_hash,
+};
+
+const BUCKETS: u8 = 100;
+
+/// The weights and pins of a type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    /// By version, in the order in which it got them: it gives the last ones back first.
+    buckets: BTreeMap<String, Vec<u8>>,
+    /// With their versions. Whole keys first, then prefixes from the longest.
+    pins: Vec<(Keys, String)>,
+}
+
+/// The actors of a pin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keys {
+    /// The key, or how the keys begin.
+    pub key: String,
+    /// True if it is a prefix.
+    pub prefix: bool,
+}
+
+/// Where an actor is to run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Assignment<'a> {
+    /// On this version, by a pin.
+    Pinned(&'a str),
+    /// On this version, by its weight.
+    Weighted(&'a str),
+    /// On any version that has no weight.
+    Rest,
+}
+
+impl Rollout {
+    /// True if any host may run any actor.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.buckets.is_empty() && self.pins.is_empty()
+    }
+
+    /// Percent by version.
+    pub fn weights(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.buckets.iter().map(|(version, held)| (version.as_str(), held.len() as u32))
+    }
+
+    /// The pins with their versions, in the order in which they are tried.
+    #[must_use]
+    pub fn pins(&self) -> &[(Keys, String)] {
+        &self.pins
+    }
+
+    /// Where the actor with this key is to run.
+    #[must_use]
+    pub fn assignment(&self, key: &str) -> Assignment<'_> {
+        let covers =
+            |keys: &Keys| if keys.prefix { key.starts_with(&keys.key) } else { key == keys.key };
+        if let Some((_, version)) = self.pins.iter().find(|(keys, _)| covers(keys)) {
+            return Assignment::Pinned(version);
+        }
+        // The low bits choose the shard, and each shard is to have its part of each version.
+        let bucket = ((key_hash(key) >> 32) % u64::from(BUCKETS)) as u8;
+        let holder = self.buckets.iter().find(|(_, held)| held.contains(&bucket));
+        holder.map_or(Assignment::Rest, |(version, _)| Assignment::Weighted(version))
+    }
+
+    /// True if a host of this version is what the assignment asks for.
+    #[must_use]
+    pub fn fits(&self, assignment: Assignment<'_>, version: &str) -> bool {
+        match assignment {
+            Assignment::Pinned(wanted) | Assignment::Weighted(wanted) => wanted == version,
+            Assignment::Rest => !self.buckets.contains_key(version),
+        }
+    }
+
+    /// Replaces the weights. Actors leave a version only if its weight falls.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for more than 100 percent, too many versions or a bad one.
+    pub fn set_weights(&mut self, percents: &BTreeMap<String, u32>) -> Result<(), CallError> {
+        if percents.len() > limits::ROLLOUT_VERSIONS_MAX {
+            return Err(too_many("versions", limits::ROLLOUT_VERSIONS_MAX));
+        }
+        percents.keys().try_for_each(|version| check_version(version))?;
+        let sum: u64 = percents.values().copied().map(u64::from).sum();
+        if sum > u64::from(BUCKETS) {
+            let text = format!("the weights are {sum} percent together; give at most 100");
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        self.buckets.retain(|version, _| percents.contains_key(version));
+        let mut free: Vec<u8> = (0..BUCKETS).collect();
+        for (version, percent) in percents {
+            let held = self.buckets.entry(version.clone()).or_default();
+            held.truncate(*percent as usize);
+            free.retain(|bucket| !held.contains(bucket));
+        }
+        for (held, percent) in self.buckets.values_mut().zip(percents.values()) {
+            let missing = *percent as usize - held.len();
+            held.extend(free.drain(..missing));
+        }
+        Ok(())
+    }
+
+    /// Adds a pin, or gives it another version.
+    ///
+    /// # Errors
+    /// A bad key or version, or too many pins.
+    pub fn pin(&mut self, keys: Keys, version: String) -> Result<(), CallError> {
+        check_key(&keys.key)?;
+        check_version(&version)?;
+        if let Some((_, known)) = self.pins.iter_mut().find(|(known, _)| *known == keys) {
+            *known = version;
+            return Ok(());
+        }
+        if self.pins.len() >= limits::ROLLOUT_PINS_MAX {
+            return Err(too_many("pins", limits::ROLLOUT_PINS_MAX));
+        }
+        self.pins.push((keys, version));
+        self.pins.sort_by_key(|(keys, _)| (keys.prefix, Reverse(keys.key.len())));
+        Ok(())
+    }
+
+    /// Takes a pin away, if it is there.
+    pub fn unpin(&mut self, keys: &Keys) {
+        self.pins.retain(|(known, _)| known != keys);
+    }
+}
+
+fn check_version(version: &str) -> Result<(), CallError> {
+    let most = limits::NAME_BYTES_MAX;
+    if (1..=most).contains(&version.len()) && !version.chars().any(char::is_control) {
+        return Ok(());
+    }
+    let text = format!("a host version has 1 to {most} bytes and no control characters");
+    Err(CallError::new(ErrorKind::InvalidArgument, text))
+}
+
+fn too_many(what: &str, most: usize) -> CallError {
+    let text = format!("a rollout has at most {most} {what}; take some away first");
+    CallError::new(ErrorKind::InvalidArgument, text).with("limit", most)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn set(rollout: &mut Rollout, weights: &[(&str, u32)]) -> Result<(), CallError> {
+        rollout.set_weights(&weights.iter().map(|(name, n)| ((*name).to_owned(), *n)).collect())
+    }
+
+    #[test]
+    fn actors_leave_a_version_only_when_its_weight_falls() {
+        let mut rollout = Rollout::default();
+        let mut on_v2 = |weights: &[(&str, u32)]| -> BTreeSet<u32> {
+            set(&mut rollout, weights).expect("set");
+            (0..2_000).filter(|n| rollout.fits(rollout.assignment(&n.to_string()), "v2")).collect()
+        };
+        let tenth = on_v2(&[("v2", 10)]);
+        assert!((150..250).contains(&tenth.len()), "{}", tenth.len());
+        let half = on_v2(&[("v1", 50), ("v2", 50)]);
+        assert!(half.is_superset(&tenth) && (900..1_100).contains(&half.len()));
+        assert_eq!(on_v2(&[("a", 20), ("v1", 30), ("v2", 50)]), half);
+        assert_eq!(on_v2(&[("v2", 100)]).len(), 2_000);
+        assert_eq!(on_v2(&[("v1", 90), ("v2", 10)]), tenth);
+        assert!(on_v2(&[("v2", 0)]).is_empty());
+    }
+
+    #[test]
+    fn the_most_specific_pin_counts() {
+        let mut rollout = Rollout::default();
+        for (key, prefix, version) in [("a", true, "1"), ("ab", true, "2"), ("ab", false, "3")] {
+            rollout.pin(Keys { key: key.into(), prefix }, version.into()).expect("pinned");
+        }
+        let found = ["ax", "abx", "ab"].map(|key| rollout.assignment(key));
+        assert_eq!(found, ["1", "2", "3"].map(Assignment::Pinned));
+        assert_eq!(rollout.assignment("b"), Assignment::Rest);
+    }
+
+    #[test]
+    fn what_is_beyond_the_limits_is_refused() {
+        let mut rollout = Rollout::default();
+        for wrong in [&[("a", 60), ("b", 41)][..], &[("a", u32::MAX), ("b", 1)], &[("", 1)]] {
+            set(&mut rollout, wrong).expect_err("refused");
+        }
+        assert!(rollout.is_empty());
+        let pins = (0..=limits::ROLLOUT_PINS_MAX)
+            .map(|n| rollout.pin(Keys { key: n.to_string(), prefix: false }, "v".into()));
+        assert_eq!(pins.filter(Result::is_err).count(), 1);
+    }
+}
