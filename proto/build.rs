@@ -9,6 +9,7 @@ const FILES: &[&str] = &[
     "callboard/control/v1/access.proto",
     "callboard/control/v1/control.proto",
     "callboard/control/v1/dead_letters.proto",
+    "callboard/control/v1/evolution.proto",
     "callboard/control/v1/node.proto",
     "callboard/control/v1/quotas.proto",
     "callboard/control/v1/schedules.proto",

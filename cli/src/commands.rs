@@ -19,6 +19,7 @@ mod node;
 mod publish;
 mod quotas;
 mod restore;
+mod rollout;
 mod schedule;
 mod serve;
 mod state;
@@ -65,6 +66,9 @@ pub(crate) enum Command {
     /// Look at the actor types that hosts registered
     #[command(subcommand)]
     Types(types::TypesCommand),
+    /// Move actors from one version of their hosts to another
+    #[command(subcommand)]
+    Rollout(rollout::RolloutCommand),
     /// Look at systems, the groups that actors belong to
     #[command(subcommand)]
     Systems(systems::SystemsCommand),
@@ -139,6 +143,7 @@ impl Command {
             Self::DeadLetters(command) => client(command.run(global)),
             Self::State(command) => client(command.run(global)),
             Self::Types(command) => client(command.run(global)),
+            Self::Rollout(command) => client(command.run(global)),
             Self::Systems(command) => client(command.run(global)),
             Self::Hosts(command) => client(command.run(global)),
             Self::Keys(command) => client(command.run(global)),

@@ -10,8 +10,8 @@ use callboard_proto::{
         actor_types_service_client::ActorTypesServiceClient,
         actors_service_client::ActorsServiceClient, cluster_service_client::ClusterServiceClient,
         dead_letters_service_client::DeadLettersServiceClient,
-        hosts_service_client::HostsServiceClient, node_service_client::NodeServiceClient,
-        quotas_service_client::QuotasServiceClient,
+        evolution_service_client::EvolutionServiceClient, hosts_service_client::HostsServiceClient,
+        node_service_client::NodeServiceClient, quotas_service_client::QuotasServiceClient,
         schedules_service_client::SchedulesServiceClient,
         systems_service_client::SystemsServiceClient,
     },
@@ -141,6 +141,11 @@ impl Connection {
     /// How much systems may use.
     pub(crate) fn quotas(&self) -> QuotasServiceClient<Line> {
         QuotasServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Compatibility policies and rollouts.
+    pub(crate) fn evolution(&self) -> EvolutionServiceClient<Line> {
+        EvolutionServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Connected host processes.

@@ -8,13 +8,22 @@ use callboard_control_plane::Handle;
 use callboard_data_plane::ports::{Directory, Hosting, Schedules};
 use callboard_types::{
     CallError, ClusterView, DueCursor, Epoch, Lease, Millis, Occurrence, OccurrenceEnd, ShardId,
-    TypeDefinition,
+    TypeDefinition, evolution::TypeGroup,
 };
 use tokio::sync::watch;
 
 /// The control plane as the data plane's directory.
 #[derive(Debug)]
 pub(crate) struct ControlDirectory(pub(crate) Handle);
+
+impl ControlDirectory {
+    async fn ensure_system(&self, system: &str) -> Result<(), CallError> {
+        if !self.0.view().borrow().has_system(system) {
+            self.0.create_system(system).await?;
+        }
+        Ok(())
+    }
+}
 
 #[async_trait]
 impl Directory for ControlDirectory {
@@ -40,10 +49,13 @@ impl Directory for ControlDirectory {
         types: Vec<TypeDefinition>,
         descriptor_set: Bytes,
     ) -> Result<u64, CallError> {
-        if !self.0.view().borrow().has_system(system) {
-            self.0.create_system(system).await?;
-        }
+        self.ensure_system(system).await?;
         self.0.register_types(system, types, descriptor_set).await
+    }
+
+    async fn evolve_types(&self, system: &str, groups: Vec<TypeGroup>) -> Result<u64, CallError> {
+        self.ensure_system(system).await?;
+        self.0.evolve_types(system, groups).await
     }
 
     fn schedules(&self) -> Arc<dyn Schedules> {

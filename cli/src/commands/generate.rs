@@ -57,7 +57,8 @@ pub(super) fn run(args: &GenArgs, global: &Global) -> Result<(), Failure> {
     Ok(global.printer().one(&Generation { written, unchanged, removed })?)
 }
 
-fn refused(error: &Error) -> Failure {
+/// What is wrong with protos or descriptor sets.
+pub(super) fn refused(error: &Error) -> Failure {
     let message = error.to_string();
     match error {
         Error::Usage(_) => Failure::usage(message),

@@ -3,6 +3,8 @@
 mod actor_type;
 mod check;
 mod describe;
+mod diff;
+pub(super) mod evolution;
 mod list;
 mod remove;
 
@@ -20,6 +22,12 @@ pub(crate) enum TypesCommand {
     Describe(describe::DescribeArgs),
     /// Let a new version of a host read what is stored, before it is deployed
     Check(check::CheckArgs),
+    /// List the breaking changes between two versions of protos
+    Diff(diff::DiffArgs),
+    /// Show or set which breaking changes of a type are refused
+    Policy(evolution::PolicyArgs),
+    /// Forget the fields and actions of a type that no connected host has any more
+    Prune(evolution::PruneArgs),
     /// Remove a type that is not used any more; its name is free for any other
     Remove(remove::RemoveArgs),
 }
@@ -33,6 +41,9 @@ impl TypesCommand {
             Self::List(args) => args.run(global).await,
             Self::Describe(args) => args.run(global).await,
             Self::Check(args) => args.run(global).await,
+            Self::Diff(args) => args.run(global).await,
+            Self::Policy(args) => args.run(global).await,
+            Self::Prune(args) => args.run(global).await,
             Self::Remove(args) => args.run(global).await,
         }
     }

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod actor_types;
 pub mod cluster;
+pub mod evolution;
 pub mod membership;
 pub mod peer;
 pub mod quotas;

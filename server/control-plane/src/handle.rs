@@ -1,6 +1,7 @@
 //! What the rest of the node sees of its control plane.
 
 mod access;
+mod evolution;
 mod operate;
 mod quotas;
 
@@ -90,18 +91,21 @@ impl Handle {
         types: Vec<TypeDefinition>,
         descriptor_set: bytes::Bytes,
     ) -> Result<u64, CallError> {
-        let descriptor_set = (!descriptor_set.is_empty()).then(|| DescriptorSet {
-            hash: format!("{:032x}", xxh3_128(&descriptor_set)),
-            bytes: descriptor_set.to_vec(),
-        });
-        let system = system.to_owned();
-        let command = RegisterTypes { system, node: self.node, types, descriptor_set };
+        let command = self.registration(system, types, &descriptor_set);
         let command = if TypesOfferedWith::is_needed(&command.types) {
             Command::TypesOfferedWith(TypesOfferedWith::new(command))
         } else {
             Command::TypesOffered(TypesOffered(command))
         };
         self.propose_unless_so(command).await
+    }
+
+    fn registration(&self, system: &str, types: Vec<TypeDefinition>, set: &[u8]) -> RegisterTypes {
+        let descriptor_set = (!set.is_empty()).then(|| DescriptorSet {
+            hash: format!("{:032x}", xxh3_128(set)),
+            bytes: set.to_vec(),
+        });
+        RegisterTypes { system: system.to_owned(), node: self.node, types, descriptor_set }
     }
 
     /// Makes a system unless it exists. Returns a version of the view that contains it.

@@ -17,7 +17,9 @@ use std::{
     sync::Arc,
 };
 
-use callboard_types::{Access, CallError, ErrorKind, NodeId, Quotas, TypeView};
+use callboard_types::{
+    Access, CallError, ErrorKind, NodeId, Quotas, TypeView, evolution::Evolutions,
+};
 pub use command::Command;
 pub use member::Member;
 
@@ -26,7 +28,7 @@ use schedules::{ChangeResult, Schedules};
 
 /// The command versions that this version of callboard can apply, from lowest to highest: see
 /// [`Command::needs_version`].
-pub const COMMAND_VERSIONS: (u32, u32) = (1, 10);
+pub const COMMAND_VERSIONS: (u32, u32) = (1, 11);
 
 /// Nodes of a cluster. Every node keeps all of them in memory and a connection to each.
 pub const NODES_MAX: usize = 1_000;
@@ -39,6 +41,8 @@ pub const DEFINITION_BYTES_MAX: usize = 256 * 1024;
 /// Bytes of all definitions, shard tables and descriptor sets. Every node holds them in memory, and a snapshot of them
 /// must fit what a node takes from a peer.
 pub const REGISTERED_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Bytes of all schema histories and rollouts, for the same reasons.
+pub const EVOLUTIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The system that exists from the start.
 pub const DEFAULT_SYSTEM: &str = "default";
 
@@ -71,6 +75,8 @@ pub struct Machine {
     access: Arc<Access>,
     /// How much systems may use, also those that are not there yet. Shared like the above.
     quotas: Arc<Quotas>,
+    /// Schemas, compatibility policies and rollouts of the types. Shared like the above.
+    evolutions: Arc<Evolutions>,
 }
 
 /// One registered type.
@@ -220,6 +226,12 @@ impl Machine {
     #[must_use]
     pub fn quotas(&self) -> &Arc<Quotas> {
         &self.quotas
+    }
+
+    /// Schemas, compatibility policies and rollouts of the types.
+    #[must_use]
+    pub fn evolutions(&self) -> &Arc<Evolutions> {
+        &self.evolutions
     }
 }
 

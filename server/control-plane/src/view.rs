@@ -11,7 +11,7 @@ use std::sync::{
 use callboard_types::{ClusterView, NodeId, NodeView};
 use tokio::sync::watch;
 
-use crate::{Tolerance, metrics, raft::state_machine::State};
+use crate::{Tolerance, machine::command::EVOLUTION_VERSION, metrics, raft::state_machine::State};
 
 /// Publishes views. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -117,6 +117,8 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
         systems: state.machine.systems().cloned().collect(),
         access: Arc::clone(state.machine.access()),
         quotas: Arc::clone(state.machine.quotas()),
+        evolutions: Arc::clone(state.machine.evolutions()),
+        keeps_schemas: state.machine.admits_version(EVOLUTION_VERSION),
         prints_whole: !state.machine.admits_version(PRINTS_ACTIONS),
         ..ClusterView::default()
     };

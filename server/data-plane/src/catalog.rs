@@ -2,14 +2,18 @@
 
 mod seats;
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use arc_swap::ArcSwap;
 use callboard_types::{
     CallError, ClusterView, ErrorKind, Kind, TypeDefinition, TypeView, actor_id::check_name,
+    evolution::Evolution,
 };
 use prost_reflect::DescriptorPool;
 use tokio::sync::watch;
@@ -22,6 +26,9 @@ use crate::{
 /// A shard, as (type id, number).
 pub type Place = (u32, u32);
 
+/// Descriptors that are decoded once for all types that share them.
+type LazyPool = Arc<OnceLock<Result<DescriptorPool, String>>>;
+
 /// A registered type with what is derived from it once.
 #[derive(Debug)]
 pub struct TypeRuntime {
@@ -29,7 +36,9 @@ pub struct TypeRuntime {
     pub view: Arc<TypeView>,
     /// The definition alone, shared with sessions that offer exactly it.
     pub definition: Arc<TypeDefinition>,
-    descriptors: OnceLock<Result<DescriptorPool, String>>,
+    /// Its schemas and its rollout.
+    pub evolution: Arc<Evolution>,
+    descriptors: LazyPool,
     /// Activations on this node; every version of the type shares the count.
     active: Arc<AtomicU64>,
     /// The type's instances, if it is a pool.
@@ -51,13 +60,30 @@ impl TypeRuntime {
         Err(CallError::new(ErrorKind::InvalidActorKey, text))
     }
 
-    fn new(view: Arc<TypeView>, known: Option<&Self>, usage: Arc<Usage>) -> Arc<Self> {
+    fn new(
+        view: Arc<TypeView>,
+        known: Option<&Self>,
+        usage: Arc<Usage>,
+        evolution: Arc<Evolution>,
+        descriptors: LazyPool,
+    ) -> Arc<Self> {
         let definition = Arc::new(view.definition.clone());
         let active = known.map_or_else(Arc::default, |known| Arc::clone(&known.active));
         let seats = known.and_then(|known| known.seats.clone());
         let pooled = definition.kind == Kind::Pooled;
         let seats = seats.or_else(|| pooled.then(|| Pool::new(view.shards.len())));
-        Arc::new(Self { view, definition, descriptors: OnceLock::new(), active, seats, usage })
+        Arc::new(Self { view, definition, evolution, descriptors, active, seats, usage })
+    }
+
+    /// The request message of an action, also of one that only other versions of the type have; `None` if it takes JSON, or
+    /// no version has it.
+    #[must_use]
+    pub fn input_type(&self, action: &str) -> Option<&str> {
+        let input = match self.definition.actions.get(action) {
+            Some(action) => &action.input_type,
+            None => &self.evolution.history.interface.actions.get(action)?.input_type,
+        };
+        (!input.is_empty()).then_some(input.as_str())
     }
 
     /// The type's instances; `None` if it is no pool.
@@ -121,25 +147,41 @@ impl Catalog {
     #[must_use]
     pub fn next(previous: &Self, view: &Arc<ClusterView>) -> Self {
         let systems = Systems::next(&previous.systems, view);
+        let (unset, mut pools) = (Arc::<Evolution>::default(), None);
         let types = view.types.iter().enumerate().map(|(at, next)| {
+            let evolution = view.evolutions.get(&next.id).unwrap_or(&unset);
             // Most types stand where they stood, and there may be very many.
-            if let Some(same) = previous.types.get(at).filter(|of| Arc::ptr_eq(&of.view, next)) {
+            if let Some(same) = previous.types.get(at).filter(|of| Arc::ptr_eq(&of.view, next))
+                && same.evolution == *evolution
+            {
                 return Arc::clone(same);
             }
             // One that was removed and made anew is another type.
             let known = previous.type_of(&next.system, &next.name);
             let known = known.filter(|known| known.view.id == next.id);
             match known {
-                Some(known) if Arc::ptr_eq(&known.view, next) || known.view == *next => {
+                Some(known)
+                    if (Arc::ptr_eq(&known.view, next) || known.view == *next)
+                        && known.evolution == *evolution =>
+                {
                     Arc::clone(known)
                 }
                 known => {
                     let usage = systems.require(&next.system);
-                    TypeRuntime::new(Arc::clone(next), known.map(AsRef::as_ref), usage)
+                    let pools = pools.get_or_insert_with(|| previous.pools());
+                    let pool = Arc::clone(pools.entry(next.descriptor_set.as_ptr()).or_default());
+                    let (known, evolution) = (known.map(AsRef::as_ref), Arc::clone(evolution));
+                    TypeRuntime::new(Arc::clone(next), known, usage, evolution, pool)
                 }
             }
         });
         Self { types: types.collect(), view: Arc::clone(view), systems }
+    }
+
+    /// By the address of their bytes, which views share.
+    fn pools(&self) -> HashMap<*const u8, LazyPool> {
+        let types = self.types.iter();
+        types.map(|of| (of.view.descriptor_set.as_ptr(), Arc::clone(&of.descriptors))).collect()
     }
 
     /// Finds a type.

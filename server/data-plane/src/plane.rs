@@ -10,7 +10,7 @@ use callboard_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use callboard_statestore::StateStore;
 use callboard_transport::peer::PeerDialer;
 use callboard_types::{Amounts, NodeId, limits};
-use futures::{FutureExt as _, future::join3};
+use futures::{FutureExt as _, future::join4};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
@@ -147,6 +147,7 @@ impl DataPlane {
             Scheduler::new(router.clone(), lease, Arc::clone(&schedules), Arc::clone(&store));
         let told = (options.host_ping, options.version);
         let hosts = Hosts::new(router.clone(), directory, sessions.clone(), told);
+        let review = hosts.clone().review_schemas();
         Self {
             workers: built,
             store_tasks: vec![
@@ -157,7 +158,7 @@ impl DataPlane {
                 Box::pin(fan_out.run()),
                 Box::pin(scheduler.run()),
             ],
-            catalog: Box::pin(join3(follow, announce, watch).map(drop)),
+            catalog: Box::pin(join4(follow, announce, watch, review).map(drop)),
             handle: Handle {
                 gateway: Gateway::new(
                     router.clone(),

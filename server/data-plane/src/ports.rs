@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_types::{
     CallError, ClusterView, DueCursor, Epoch, Lease, Millis, Occurrence, OccurrenceEnd, ShardId,
-    TypeDefinition,
+    TypeDefinition, evolution::TypeGroup,
 };
 use tokio::sync::watch;
 
@@ -39,6 +39,15 @@ pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
         types: Vec<TypeDefinition>,
         descriptor_set: Bytes,
     ) -> Result<u64, CallError>;
+
+    /// The same with the history of each type's schemas. Asked only if the view says that it
+    /// [keeps them](ClusterView::keeps_schemas).
+    ///
+    /// # Errors
+    /// As above; `DescriptorChanged` if a history was made from a view that is no longer the newest.
+    async fn evolve_types(&self, _system: &str, _groups: Vec<TypeGroup>) -> Result<u64, CallError> {
+        Err(CallError::new(callboard_types::ErrorKind::Internal, "this node keeps no schemas"))
+    }
 
     /// Says what hosts this node has for the types, given as (system, type).
     async fn set_hosted(&self, types: Vec<(String, String)>, hosting: Hosting);

@@ -12,7 +12,7 @@ use callboard_proto::host::v1::NodeFrame;
 use callboard_types::{Millis, SessionId};
 use tokio::sync::mpsc;
 
-/// What a host said about itself. For people.
+/// What a host said about itself.
 #[derive(Clone, Debug, Default)]
 pub struct HostInfo {
     /// The host process.
@@ -21,6 +21,8 @@ pub struct HostInfo {
     pub sdk: String,
     /// What it runs on.
     pub runtime: String,
+    /// The version of its code, which rollouts go by; empty if it names none.
+    pub version: String,
     /// Its address.
     pub remote_address: String,
     /// When the session began.

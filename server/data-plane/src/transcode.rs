@@ -29,7 +29,7 @@ pub fn is(content_type: &str, kind: &str) -> bool {
 /// `InvalidArgument` says where the JSON does not fit the action's request message.
 pub fn argument(actor_type: &TypeRuntime, action: &str, json: Value) -> Result<Payload, CallError> {
     let json = Json::from_value(json).map_err(invalid)?;
-    match input_type(actor_type, action) {
+    match actor_type.input_type(action) {
         None => Ok(text_payload(json.to_string())),
         Some(input) => message_from_json(actor_type, input, json),
     }
@@ -44,15 +44,10 @@ pub fn argument_text(
     action: &str,
     text: String,
 ) -> Result<Payload, CallError> {
-    match input_type(actor_type, action) {
+    match actor_type.input_type(action) {
         None => checked_text(text),
         Some(input) => message_from_json(actor_type, input, parsed(&text)?),
     }
-}
-
-fn input_type<'a>(actor_type: &'a TypeRuntime, action: &str) -> Option<&'a str> {
-    let action = actor_type.definition.actions.get(action)?;
-    Some(action.input_type.as_str()).filter(|input| !input.is_empty())
 }
 
 fn parsed(text: &str) -> Result<Json, CallError> {
@@ -149,7 +144,7 @@ fn read(payload: &Payload) -> Option<(&str, Json)> {
 /// # Errors
 /// `InvalidArgument` if it does not fit the action.
 pub fn heard(actor_type: &TypeRuntime, action: &str, said: &Payload) -> Result<Payload, CallError> {
-    match input_type(actor_type, action) {
+    match actor_type.input_type(action) {
         Some(input) if is(&said.content_type, JSON) => {
             let text =
                 std::str::from_utf8(&said.data).map_err(|error| invalid(error.to_string()))?;
@@ -183,7 +178,7 @@ fn unreadable(error: &impl std::fmt::Display) -> CallError {
 /// # Errors
 /// `InvalidArgument` if a protobuf action gets another message or another encoding.
 pub fn check(actor_type: &TypeRuntime, action: &str, payload: &Payload) -> Result<(), CallError> {
-    let Some(input) = input_type(actor_type, action).filter(|_| !payload.content_type.is_empty())
+    let Some(input) = actor_type.input_type(action).filter(|_| !payload.content_type.is_empty())
     else {
         return Ok(());
     };

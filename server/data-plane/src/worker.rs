@@ -5,6 +5,7 @@
 //! anything but its inbox and the clock.
 
 mod backlog;
+mod choice;
 mod claims;
 mod deliveries;
 mod dispatch;

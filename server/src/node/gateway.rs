@@ -8,6 +8,7 @@ use callboard_control_plane::{
         access::AccessControl,
         actor_types::{Activity, ActorTypes},
         cluster::Cluster,
+        evolution::Evolutions,
         quotas::Quotas,
         schedules::Schedules,
         systems::Systems,
@@ -21,8 +22,8 @@ use callboard_proto::{
         actor_types_service_server::ActorTypesServiceServer,
         actors_service_server::ActorsServiceServer, cluster_service_server::ClusterServiceServer,
         dead_letters_service_server::DeadLettersServiceServer,
-        hosts_service_server::HostsServiceServer, node_service_server::NodeServiceServer,
-        quotas_service_server::QuotasServiceServer,
+        evolution_service_server::EvolutionServiceServer, hosts_service_server::HostsServiceServer,
+        node_service_server::NodeServiceServer, quotas_service_server::QuotasServiceServer,
         schedules_service_server::SchedulesServiceServer,
         systems_service_server::SystemsServiceServer,
     },
@@ -157,6 +158,8 @@ pub(super) async fn routes(
             Box::pin(async move { data.usage().await }) as BoxFuture<'static, _>
         }
     };
+    let hosts = data.hosts.clone();
+    let prune = Arc::new(move |system, name| hosts.clone().prune(system, name));
     let most = limits::MESSAGE_BYTES_MAX;
     let routes = Routes::new(health)
         .add_service(v1)
@@ -176,6 +179,7 @@ pub(super) async fn routes(
         )))
         .add_service(AccessServiceServer::new(AccessControl::new(control.clone())))
         .add_service(QuotasServiceServer::new(Quotas::new(control.clone(), Arc::new(usage))))
+        .add_service(EvolutionServiceServer::new(Evolutions::new(control.clone(), prune)))
         .add_service(SchedulesServiceServer::new(Schedules::new(control.clone())))
         .add_service(ClusterServiceServer::new(Cluster::new(control.clone())))
         .add_service(NodeServiceServer::new(process));

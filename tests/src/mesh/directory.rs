@@ -156,17 +156,20 @@ impl Agreed {
         let nodes = self.nodes.len() as u64;
         let deal = |shard: u32| ShardOwner::new(NodeId(u64::from(shard) % nodes + 1), Epoch(1));
         let shards: Vec<ShardOwner> = (0..definition.shards).map(deal).collect();
-        let mut hash = DefaultHasher::new();
-        set.hash(&mut hash);
         let name = definition.name.clone();
         let known = self.types.get(&name);
+        // Without descriptors, those that are registered stay.
+        let set: &[u8] =
+            known.filter(|_| set.is_empty()).map_or(&set[..], |known| &known.descriptor_set[..]);
+        let mut hash = DefaultHasher::new();
+        set.hash(&mut hash);
         let view = TypeView {
             id: known.map_or(id, |known| known.id),
             system: "default".into(),
             name: name.as_str().into(),
             definition,
             descriptor_hash: format!("{:x}", hash.finish()).into(),
-            descriptor_set: set.as_ref().into(),
+            descriptor_set: set.into(),
             shards: known.map_or_else(|| shards.into(), |known| Arc::clone(&known.shards)),
         };
         if known != Some(&view) {

@@ -13,6 +13,7 @@ mod cli_values;
 mod cluster;
 mod dead_letters;
 mod encryption;
+mod evolution;
 mod firing;
 mod forward;
 mod guards;

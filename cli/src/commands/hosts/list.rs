@@ -22,6 +22,7 @@ struct Host {
     draining: bool,
     connected_at_ms: i64,
     remote_address: String,
+    version: String,
 }
 
 impl From<control::Host> for Host {
@@ -37,14 +38,24 @@ impl From<control::Host> for Host {
             draining: host.draining,
             connected_at_ms: host.connected_at_ms,
             remote_address: host.remote_address,
+            version: host.version,
         }
     }
 }
 
 impl Noun for Host {
     const KIND: &'static str = "Host";
-    const COLUMNS: &'static [&'static str] =
-        &["SESSION", "SDK", "RUNTIME", "TYPES", "IN FLIGHT", "STATUS", "CONNECTED", "ADDRESS"];
+    const COLUMNS: &'static [&'static str] = &[
+        "SESSION",
+        "SDK",
+        "RUNTIME",
+        "TYPES",
+        "IN FLIGHT",
+        "STATUS",
+        "CONNECTED",
+        "ADDRESS",
+        "VERSION",
+    ];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -56,6 +67,7 @@ impl Noun for Host {
             if self.draining { "draining" } else { "ready" }.into(),
             output::time(self.connected_at_ms),
             self.remote_address.clone(),
+            self.version.clone(),
         ]
     }
 
@@ -94,6 +106,7 @@ mod tests {
             draining: false,
             connected_at_ms: 1_763_632_800_000,
             remote_address: "127.0.0.1:50123".into(),
+            version: "v2".into(),
         });
         let mut out = Vec::new();
         Printer::new(format, &mut out).list(&[host], false).expect("a vector takes everything");
@@ -119,7 +132,8 @@ mod tests {
               "credits": 256,
               "draining": false,
               "connectedAtMs": 1763632800000,
-              "remoteAddress": "127.0.0.1:50123"
+              "remoteAddress": "127.0.0.1:50123",
+              "version": "v2"
             }
           ],
           "truncated": false
@@ -130,8 +144,8 @@ mod tests {
     #[test]
     fn hosts_are_listed_in_columns_for_people() {
         insta::assert_snapshot!(printed(Format::Table), @"
-        SESSION  SDK           RUNTIME       TYPES                IN FLIGHT  STATUS  CONNECTED             ADDRESS
-        3        python/0.1.0  CPython 3.11  default/Incrementor  2/256      ready   2025-11-20T10:00:00Z  127.0.0.1:50123
+        SESSION  SDK           RUNTIME       TYPES                IN FLIGHT  STATUS  CONNECTED             ADDRESS          VERSION
+        3        python/0.1.0  CPython 3.11  default/Incrementor  2/256      ready   2025-11-20T10:00:00Z  127.0.0.1:50123  v2
         ");
     }
 }

@@ -92,16 +92,7 @@ impl ActorTypes {
             system => system,
         };
         visitor.check(&view.access, &Target::of_type(system, &request.r#type))?;
-        if !view.has_system(system) {
-            return Err(unknown_system(system));
-        }
-        let view = view.type_of(system, &request.r#type).ok_or_else(|| {
-            let text = format!(
-                "no host ever registered type \"{}\" in system {system}; start a host that offers it",
-                request.r#type.escape_debug()
-            );
-            CallError::new(ErrorKind::UnknownType, text)
-        })?;
+        let view = require_type(view, system, &request.r#type)?;
         let shards = (0_u32..).zip(view.shards.iter()).map(|(shard, owner)| ShardOwner {
             shard,
             node_id: owner.node.0,
@@ -193,6 +184,24 @@ fn encode_subscription(subscription: &Subscription) -> pb::ChannelSubscription {
         action: subscription.action.clone(),
         deliver: deliver.into(),
     }
+}
+
+/// Finds a type, or says which part of its name is unknown.
+pub(super) fn require_type<'a>(
+    view: &'a ClusterView,
+    system: &str,
+    name: &str,
+) -> Result<&'a Arc<TypeView>, CallError> {
+    if !view.has_system(system) {
+        return Err(unknown_system(system));
+    }
+    view.type_of(system, name).ok_or_else(|| {
+        let text = format!(
+            "no host ever registered type \"{}\" in system {system}; start a host that offers it",
+            name.escape_debug()
+        );
+        CallError::new(ErrorKind::UnknownType, text)
+    })
 }
 
 fn unknown_system(system: &str) -> CallError {

@@ -9,6 +9,7 @@
 mod allocate_node;
 mod bootstrap_cluster;
 mod change_access;
+mod change_evolution;
 mod change_quota;
 mod change_schedules;
 mod create_system;
@@ -24,6 +25,7 @@ mod remove_node;
 mod remove_type;
 mod set_cluster_version;
 mod set_node_state;
+mod types_evolved;
 mod types_offered;
 mod types_offered_with;
 
@@ -33,6 +35,7 @@ use serde::{Deserialize, Serialize};
 pub use allocate_node::AllocateNode;
 pub use bootstrap_cluster::BootstrapCluster;
 pub use change_access::{AccessChange, ChangeAccess};
+pub use change_evolution::{ChangeEvolution, EvolutionChange};
 pub use change_quota::ChangeQuota;
 pub use change_schedules::ChangeSchedules;
 pub(super) use change_schedules::no_system;
@@ -49,6 +52,7 @@ pub use remove_node::RemoveNode;
 pub use remove_type::RemoveType;
 pub use set_cluster_version::SetClusterVersion;
 pub use set_node_state::SetNodeState;
+pub use types_evolved::TypesEvolved;
 pub use types_offered::TypesOffered;
 pub use types_offered_with::TypesOfferedWith;
 
@@ -62,6 +66,8 @@ pub enum Retired {}
 pub(super) const ACCESS_VERSION: u32 = 9;
 /// The command version from which on quotas are known.
 pub(super) const QUOTAS_VERSION: u32 = 10;
+/// The command version from which on schema histories, compatibility policies and rollouts are known.
+pub(crate) const EVOLUTION_VERSION: u32 = 11;
 
 /// One change of what the cluster agrees on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,6 +130,12 @@ pub enum Command {
     // From here on: command version 10.
     /// Changes how much a system may use.
     ChangeQuota(ChangeQuota),
+
+    // From here on: command version 11.
+    /// Registers what a host offers, with the history of each type's schemas.
+    TypesEvolved(TypesEvolved),
+    /// Changes the compatibility policy or the rollout of a type.
+    ChangeEvolution(ChangeEvolution),
 }
 
 impl Command {
@@ -150,6 +162,8 @@ impl Command {
             Self::RemoveType(command) => command.run(machine),
             Self::ChangeAccess(command) => command.run(machine),
             Self::ChangeQuota(command) => command.run(machine),
+            Self::TypesEvolved(command) => command.run(machine),
+            Self::ChangeEvolution(command) => command.run(machine),
         }
     }
 
@@ -181,6 +195,7 @@ impl Command {
             Self::RemoveType(_) => 5,
             Self::ChangeAccess(_) => ACCESS_VERSION,
             Self::ChangeQuota(_) => QUOTAS_VERSION,
+            Self::TypesEvolved(_) | Self::ChangeEvolution(_) => EVOLUTION_VERSION,
         }
     }
 
@@ -212,6 +227,8 @@ impl Command {
             Self::RemoveType(_) => "remove_type",
             Self::ChangeAccess(_) => "change_access",
             Self::ChangeQuota(_) => "change_quota",
+            Self::TypesEvolved(_) => "types_evolved",
+            Self::ChangeEvolution(_) => "change_evolution",
         }
     }
 }

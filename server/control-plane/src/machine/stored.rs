@@ -5,19 +5,28 @@ use std::{collections::BTreeMap, sync::Arc};
 use callboard_types::{
     Access, Amounts, Millis, NodeId, ShardOwner, TypeDefinition, TypeSettings, TypeView,
     access::{ApiKey, Rule},
+    evolution::Evolutions,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     Machine, Member, TypeRecord,
-    command::{ACCESS_VERSION, QUOTAS_VERSION},
+    command::{ACCESS_VERSION, EVOLUTION_VERSION, QUOTAS_VERSION},
     schedules::{Schedules, stored::StoredSchedules},
 };
 
-/// A machine to be written down, in format 6. Changing a field, here or in a part, needs a new format; the ones before
+/// A machine to be written down, in format 7. Changing a field, here or in a part, needs a new format; the ones before
 /// stay readable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stored {
+    limited: StoredLimited,
+    evolutions: Evolutions,
+}
+
+/// What format 6 holds: a machine in which nothing needs the eleventh command version. Still written as long as nodes that
+/// read nothing newer may be members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredLimited {
     guarded: StoredGuarded,
     quotas: Vec<(String, Amounts)>,
 }
@@ -101,10 +110,9 @@ impl From<&Machine> for Stored {
             rules: machine.access.rules().map(|rule| Rule::clone(rule)).collect(),
         };
         let quotas = machine.quotas.iter();
-        Self {
-            guarded,
-            quotas: quotas.map(|(system, limits)| (system.to_string(), *limits)).collect(),
-        }
+        let quotas = quotas.map(|(system, limits)| (system.to_string(), *limits)).collect();
+        let evolutions = Evolutions::clone(&machine.evolutions);
+        Self { limited: StoredLimited { guarded, quotas }, evolutions }
     }
 }
 
@@ -152,15 +160,30 @@ impl Stored {
     /// The machine in format 5, on the same terms.
     #[must_use]
     pub fn as_guarded(&self) -> Option<&StoredGuarded> {
-        let plain = &self.guarded.requested.known.plain;
-        let fits = plain.cluster_version < QUOTAS_VERSION && self.quotas.is_empty();
-        fits.then_some(&self.guarded)
+        let StoredLimited { guarded, quotas } = self.as_limited()?;
+        let fits =
+            guarded.requested.known.plain.cluster_version < QUOTAS_VERSION && quotas.is_empty();
+        fits.then_some(guarded)
+    }
+
+    /// The machine in format 6, on the same terms.
+    #[must_use]
+    pub fn as_limited(&self) -> Option<&StoredLimited> {
+        let plain = &self.limited.guarded.requested.known.plain;
+        let fits = plain.cluster_version < EVOLUTION_VERSION && self.evolutions.is_empty();
+        fits.then_some(&self.limited)
+    }
+}
+
+impl From<StoredLimited> for Stored {
+    fn from(limited: StoredLimited) -> Self {
+        Self { limited, evolutions: Evolutions::new() }
     }
 }
 
 impl From<StoredGuarded> for Stored {
     fn from(guarded: StoredGuarded) -> Self {
-        Self { guarded, quotas: Vec::new() }
+        StoredLimited { guarded, quotas: Vec::new() }.into()
     }
 }
 
@@ -246,7 +269,7 @@ impl From<&TypeRecord> for StoredType {
 
 impl From<Stored> for Machine {
     fn from(stored: Stored) -> Self {
-        let Stored { guarded, quotas } = stored;
+        let Stored { limited: StoredLimited { guarded, quotas }, evolutions } = stored;
         let StoredGuarded { requested, keys, rules } = guarded;
         let StoredRequested { known: stored, requests } = requested;
         let mut settings: BTreeMap<u32, TypeSettings> = stored.settings.into_iter().collect();
@@ -277,6 +300,7 @@ impl From<Stored> for Machine {
             descriptors,
             next_type_id: stored.next_type_id,
             schedules,
+            evolutions: Arc::new(evolutions),
             access: Arc::new(Access::new(keys, rules)),
             quotas: Arc::new(
                 quotas.into_iter().map(|(name, limits)| (name.into(), limits)).collect(),

@@ -11,7 +11,7 @@ use openraft::{
     storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
 };
 use parking_lot::RwLock;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     cadence::Cadence,
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     machine::{
         Applied, Command, Machine,
-        stored::{Stored, StoredGuarded, StoredKnown, StoredPlain, StoredRequested},
+        stored::{Stored, StoredGuarded, StoredKnown, StoredLimited, StoredPlain, StoredRequested},
     },
     metrics,
     view::Publisher,
@@ -51,9 +51,11 @@ pub(crate) struct StateMachine {
     cadence: Cadence,
 }
 
-/// The format of a [`StoredState`], which has quotas. Format 5 holds a [`StoredGuarded`] in the machine's place, format 4 a
-/// [`StoredRequested`], and format 3 a [`StoredKnown`]; format 2 has no version of schedules, and holds a [`StoredPlain`].
-const SNAPSHOT_FORMAT: u8 = 6;
+/// The format of a [`StoredState`]. Format 6 holds a [`StoredLimited`] in the machine's place, format 5 a [`StoredGuarded`],
+/// format 4 a [`StoredRequested`], and format 3 a [`StoredKnown`]; format 2 has no version of schedules, and holds a
+/// [`StoredPlain`].
+const SNAPSHOT_FORMAT: u8 = 7;
+const LIMITED_FORMAT: u8 = 6;
 const GUARDED_FORMAT: u8 = 5;
 const REQUESTED_FORMAT: u8 = 4;
 const KNOWN_FORMAT: u8 = 3;
@@ -110,6 +112,9 @@ impl State {
         if let Some(guarded) = machine.as_guarded() {
             let state = (version, schedules_version, guarded);
             return codec::seal_format(GUARDED_FORMAT, &state);
+        }
+        if let Some(limited) = machine.as_limited() {
+            return codec::seal_format(LIMITED_FORMAT, &(version, schedules_version, limited));
         }
         let stored = StoredState { version, schedules_version, machine };
         codec::seal_format(SNAPSHOT_FORMAT, &stored)
@@ -290,27 +295,23 @@ pub(crate) fn from_sealed(snapshot: &[u8]) -> Result<(Machine, u64), CodecError>
 fn read(snapshot: &[u8]) -> Result<StoredState, CodecError> {
     match codec::unseal_format(snapshot)? {
         (SNAPSHOT_FORMAT, body) => codec::decode_body(body),
-        (GUARDED_FORMAT, body) => {
-            let (version, schedules_version, machine): (u64, u64, StoredGuarded) =
-                codec::decode_body(body)?;
-            Ok(StoredState { version, schedules_version, machine: machine.into() })
-        }
-        (REQUESTED_FORMAT, body) => {
-            let (version, schedules_version, machine): (u64, u64, StoredRequested) =
-                codec::decode_body(body)?;
-            Ok(StoredState { version, schedules_version, machine: machine.into() })
-        }
-        (KNOWN_FORMAT, body) => {
-            let (version, schedules_version, machine): (u64, u64, StoredKnown) =
-                codec::decode_body(body)?;
-            Ok(StoredState { version, schedules_version, machine: machine.into() })
-        }
+        (LIMITED_FORMAT, body) => read_earlier::<StoredLimited>(body),
+        (GUARDED_FORMAT, body) => read_earlier::<StoredGuarded>(body),
+        (REQUESTED_FORMAT, body) => read_earlier::<StoredRequested>(body),
+        (KNOWN_FORMAT, body) => read_earlier::<StoredKnown>(body),
         (PLAIN_FORMAT, body) => {
             let (version, machine): (u64, StoredPlain) = codec::decode_body(body)?;
             Ok(StoredState { version, schedules_version: 0, machine: machine.into() })
         }
         (format, _) => Err(CodecError::UnknownFormat(format)),
     }
+}
+
+fn read_earlier<T: DeserializeOwned + Into<Stored>>(
+    body: &[u8],
+) -> Result<StoredState, CodecError> {
+    let (version, schedules_version, machine): (u64, u64, T) = codec::decode_body(body)?;
+    Ok(StoredState { version, schedules_version, machine: machine.into() })
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 mod access;
 mod cluster;
 mod copies;
+mod evolution;
 mod fixture;
 mod leases;
 mod membership;

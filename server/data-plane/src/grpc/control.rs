@@ -289,6 +289,7 @@ fn host(entry: &SessionEntry) -> Host {
         credits: link.credits(),
         draining: link.is_draining(),
         connected_at_ms: link.info.connected_at.0,
+        version: link.info.version.clone(),
         remote_address: link.info.remote_address.clone(),
     }
 }

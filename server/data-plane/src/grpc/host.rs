@@ -5,6 +5,8 @@
 
 mod reach;
 mod reader;
+mod register;
+mod schemas;
 
 use std::{
     collections::HashMap,
@@ -31,7 +33,7 @@ use callboard_transport::{door::Visitor, status::to_status};
 use callboard_types::{CallError, ClusterView, ErrorKind, Millis, NodeState, SessionId, limits};
 use futures::{Future, Stream};
 use prost::Message as _;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
@@ -58,6 +60,8 @@ pub struct SessionEntry {
     pub link: Arc<SessionLink>,
     /// What it offers, as (system, type).
     pub types: Vec<(String, String)>,
+    /// The schema of each, by type id.
+    schemas: Arc<HashMap<u32, Arc<schemas::HostSchema>>>,
 }
 
 /// The sessions of a node. Read without locks; changed when a host comes, registers or goes.
@@ -130,6 +134,8 @@ pub struct Hosts {
     directory: Arc<dyn Directory>,
     sessions: Sessions,
     ids: Arc<AtomicU64>,
+    /// Places for work on descriptors.
+    registering: Arc<Semaphore>,
     /// How often a host is asked for a sign of life.
     ping: Duration,
     /// How this node names itself to hosts.
@@ -151,7 +157,9 @@ impl Hosts {
         sessions: Sessions,
         (ping, version): (Duration, &'static str),
     ) -> Self {
-        Self { router, directory, sessions, ids: Arc::new(AtomicU64::new(1)), ping, version }
+        let ids = Arc::new(AtomicU64::new(1));
+        let registering = Arc::new(Semaphore::new(limits::REGISTERING_MAX));
+        Self { router, directory, sessions, ids, registering, ping, version }
     }
 
     async fn hello(
@@ -263,6 +271,7 @@ fn host_info(hello: &Hello, remote: Option<SocketAddr>) -> HostInfo {
         instance_id: short(&hello.instance_id),
         sdk: format!("{} {}", short(&hello.sdk_name), short(&hello.sdk_version)),
         runtime: short(&hello.runtime),
+        version: hello.labels.get("version").map(|version| short(version)).unwrap_or_default(),
         remote_address: remote.map(|address| address.to_string()).unwrap_or_default(),
         connected_at: Millis::now(),
     }

@@ -12,8 +12,10 @@ use callboard_types::{
 };
 
 use super::{
-    Worker, targets,
-    types::{Offer, Reserved, Standing, TypeSlot, Wanted},
+    Worker,
+    choice::{Reserved, Unserved, Wanted},
+    targets,
+    types::{Offer, Standing, TypeSlot},
 };
 use crate::{
     activation::machine::{Answered, Env, TurnCall, TurnEnd, TurnView},
@@ -46,19 +48,20 @@ impl Worker {
         let by_size = (limits::PAYLOAD_BYTES_MAX / state_bytes.max(1)).max(1);
         let init = slot_type.runtime.definition.init_action();
         let wanted = Wanted {
+            key: &entry.key,
             action: entry.activation.next_action().or(init).unwrap_or_default(),
             state_version: state_version(entry.activation.state().0),
             avoided: entry.activation.avoided(),
             turns: to_u32(ready.min(by_size)),
         };
-        let found = match slot_type.reserve(wanted) {
+        let found = match slot_type.reserve(wanted, || entry.activation.is_overdue(self.now)) {
             Ok(found) => found,
-            Err(full) => {
-                if !full {
+            Err(why) => {
+                if why == Unserved::NoHost {
                     self.step_aside(slot, |activation, env, _| activation.on_unserved(env));
                 }
                 self.queue(slot);
-                return !full;
+                return why != Unserved::Full;
             }
         };
         let Reserved { link, credits, only } = found;

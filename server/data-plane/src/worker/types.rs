@@ -52,28 +52,6 @@ pub(super) struct Offer {
     pub(super) differs: bool,
 }
 
-/// What a session must be able to do to get a run.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted<'a> {
-    /// The action of the first turn.
-    pub(super) action: &'a str,
-    /// The version of the state; 0 for none.
-    pub(super) state_version: u32,
-    /// The session whose host did not understand a call of this actor.
-    pub(super) avoided: SessionId,
-    /// How many turns there are.
-    pub(super) turns: u32,
-}
-
-/// Credits of a session.
-#[derive(Debug)]
-pub(super) struct Reserved {
-    pub(super) link: Arc<SessionLink>,
-    pub(super) credits: u32,
-    /// Set if the host has only some of the type's actions: these.
-    pub(super) only: Option<Arc<TypeDefinition>>,
-}
-
 /// A shard at a worker.
 #[derive(Debug, Default)]
 pub(super) struct ShardSlot {
@@ -197,31 +175,6 @@ impl TypeSlot {
         self.retry = !self.waiting.is_empty();
     }
 
-    /// Takes credits of the session with the fewest turns in flight that can run the action, if possible one that knows the
-    /// state's version, and not the one that did not understand a call of the actor.
-    ///
-    /// # Errors
-    /// True if sessions could run it but have no credit; false if none can.
-    pub(super) fn reserve(&self, wanted: Wanted<'_>) -> Result<Reserved, bool> {
-        let able = self
-            .offers
-            .iter()
-            .filter(|offer| !offer.differs || offer.definition.actions.contains_key(wanted.action));
-        let mut offers: Vec<&Offer> = able.collect();
-        if offers.len() > 1 {
-            prefer(&mut offers, |offer| offer.settings.state_version >= wanted.state_version);
-            prefer(&mut offers, |offer| offer.link.id != wanted.avoided);
-            offers.sort_by_key(|offer| offer.link.in_flight());
-        }
-        let full = !offers.is_empty();
-        let found = offers.into_iter().find_map(|offer| {
-            let credits = offer.link.reserve(wanted.turns);
-            let only = offer.differs.then(|| Arc::clone(&offer.definition));
-            (credits > 0).then(|| Reserved { link: Arc::clone(&offer.link), credits, only })
-        });
-        found.ok_or(full)
-    }
-
     /// The type changed, or a session came or went: compare again.
     pub(super) fn compare_offers(&mut self) {
         let registered = &self.runtime.definition;
@@ -247,12 +200,5 @@ impl TypeSlot {
 
     pub(super) fn offers_of(&self, session: SessionId) -> bool {
         self.offers.iter().any(|offer| offer.link.id == session)
-    }
-}
-
-/// Leaves only those of whom something is true, unless that is nobody.
-fn prefer(offers: &mut Vec<&Offer>, is_so: impl Fn(&Offer) -> bool) {
-    if offers.iter().any(|offer| is_so(offer)) {
-        offers.retain(|offer| is_so(offer));
     }
 }

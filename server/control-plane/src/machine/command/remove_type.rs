@@ -1,5 +1,7 @@
 //! Forgets a type.
 
+use std::sync::Arc;
+
 use callboard_types::{CallError, ErrorKind, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +37,7 @@ impl RemoveType {
             let error = CallError::new(ErrorKind::IncompatibleType, text).with("node", other);
             return Err(error.with("address", address.unwrap_or_default()));
         }
+        Arc::make_mut(&mut machine.evolutions).remove(&record.view.id);
         types.remove(name.as_str());
         machine.drop_unused_descriptors();
         Ok(true)

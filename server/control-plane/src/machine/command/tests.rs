@@ -1,6 +1,8 @@
 use callboard_types::{
     Amounts, Epoch, Millis, NodeId, TypeSettings,
     access::{ApiKey, Effect, Pattern, Role, Rule},
+    evolution::{Interface, Policy, SchemaHistory, Signature},
+    rollout::Keys,
     settings::{Deliver, History, Pool, Subscription, Timer},
 };
 
@@ -389,4 +391,42 @@ fn the_encoding_of_changes_of_quotas_is_frozen() {
         assert_eq!(command.needs_version(), 10);
         check_frozen(command, body);
     }
+}
+
+/// As above, for version 11.
+#[test]
+fn the_encoding_of_schemas_policies_and_rollouts_is_frozen() {
+    let keys = || Keys { key: "k".into(), prefix: true };
+    for (change, body) in [
+        (EvolutionChange::Policy(Policy::Strict), &[0, 3][..]),
+        (EvolutionChange::Weights([("v".into(), 10)].into()), &[1, 1, 1, 118, 10]),
+        (EvolutionChange::Pin(keys(), "v".into()), &[2, 1, 107, 1, 1, 118]),
+        (EvolutionChange::Unpin(keys()), &[3, 1, 107, 1]),
+        (EvolutionChange::ClearRollout, &[4]),
+    ] {
+        let command = Command::ChangeEvolution(ChangeEvolution {
+            system: "a".into(),
+            name: "b".into(),
+            change,
+        });
+        assert_eq!(command.needs_version(), 11);
+        check_frozen(command, &[&[25, 1, 97, 1, 98], body].concat());
+    }
+    let action = Signature { input_type: "d".into(), output_type: "e".into(), streaming: true };
+    let interface = Interface {
+        service: "a".into(),
+        state_type: "b".into(),
+        state_version: 5,
+        actions: [("c".into(), action)].into(),
+        removed: ["f".into()].into(),
+    };
+    let history = SchemaHistory { revision: 2, schemas: vec![7, 8], current: 7, interface };
+    let none =
+        RegisterTypes { system: "a".into(), node: NodeId(3), types: vec![], descriptor_set: None };
+    let groups = vec![(TypesOfferedWith::new(none), vec![history])];
+    let body = [
+        24, 1, 1, 97, 3, 0, 0, 0, 1, 2, 2, 7, 8, 7, 1, 97, 1, 98, 5, 1, 1, 99, 1, 100, 1, 101, 1,
+        1, 1, 102,
+    ];
+    check_frozen(Command::TypesEvolved(TypesEvolved { groups }), &body);
 }

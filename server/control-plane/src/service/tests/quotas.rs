@@ -16,14 +16,14 @@ use tonic::Request;
 use super::fixture::Node;
 use crate::{grpc::quotas::Quotas, machine::command::AccessChange};
 
-fn by<T>(caller: &Caller, message: T) -> Request<T> {
+pub(super) fn by<T>(caller: &Caller, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs);
     request.extensions_mut().insert(visitor);
     request
 }
 
-fn caller(name: &str) -> Caller {
+pub(super) fn caller(name: &str) -> Caller {
     Caller::Known(Arc::new(Principal { name: name.into(), ..Principal::default() }))
 }
 

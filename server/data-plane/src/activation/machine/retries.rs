@@ -139,6 +139,17 @@ impl Activation {
         self.trouble = Some(Box::new(trouble));
     }
 
+    /// True if the next call has waited too long to be particular about its host's version: for
+    /// [`ROLLOUT_WAIT_MS`](limits::ROLLOUT_WAIT_MS), or half of its time.
+    #[must_use]
+    pub fn is_overdue(&self, now: Tick) -> bool {
+        let next = self.busy.as_ref().and_then(|busy| busy.mailbox.front());
+        next.is_some_and(|item| {
+            let left = item.call.deadline.millis_after(now);
+            now.millis_after(item.arrived) >= left.min(limits::ROLLOUT_WAIT_MS)
+        })
+    }
+
     /// The session whose host did not understand a call of this actor; zero for none.
     #[must_use]
     pub fn avoided(&self) -> SessionId {

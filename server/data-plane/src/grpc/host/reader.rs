@@ -7,14 +7,11 @@ use callboard_proto::host::v1::{
     TurnCallResult, TurnResult, host_frame::Frame as FromHost, node_frame::Frame, turn_call_result,
 };
 use callboard_transport::door::Visitor;
-use callboard_types::{
-    Access, CallError, ErrorKind, TypeDefinition, actor_id::check_name,
-    host_settings::HostSettings, limits,
-};
+use callboard_types::{Access, CallError, limits};
 use tokio::time::MissedTickBehavior;
 use tonic::Streaming;
 
-use super::{Hosts, SessionEntry, protocol, reach::Reach};
+use super::{Hosts, SessionEntry, protocol, reach::Reach, register::Registration};
 use crate::{
     budget::Part,
     call::Yielded,
@@ -22,7 +19,7 @@ use crate::{
     metrics,
     ports::Hosting,
     session::SessionLink,
-    workers::{Message, Offered, SessionCall},
+    workers::{Message, SessionCall},
 };
 
 /// The reading half of a session. Dropping it tells the workers that the session is gone.
@@ -50,7 +47,8 @@ struct Sorted {
 
 impl Reader {
     pub(super) fn new(hosts: Hosts, visitor: Visitor, link: Arc<SessionLink>) -> Self {
-        let entry = SessionEntry { link: Arc::clone(&link), types: Vec::new() };
+        let entry =
+            SessionEntry { link: Arc::clone(&link), types: Vec::new(), schemas: Arc::default() };
         hosts.sessions.change(|sessions| drop(sessions.insert(link.id.0, entry.clone())));
         let offered = HashSet::new();
         Self { hosts, visitor, link, offered, pings: 0, pongs: 0, leaves_for_good: false }
@@ -255,16 +253,17 @@ impl Reader {
         }
     }
 
-    // === registration ===
-
     async fn register(&mut self, register: Register) {
         let register_id = register.register_id;
-        match self.try_register(register).await {
-            Ok((view_version, system, types)) => {
+        match self.hosts.register(&self.visitor, &self.link, register).await {
+            Ok(Registration { view_version, names, offered }) => {
+                self.offered.extend(names);
                 let registered = Registered { register_id, error: None, view_version };
                 self.send(Frame::Registered(registered));
                 // Turns may come from here on, so the host hears of its registration first.
-                self.offer(&system, types).await;
+                let offer =
+                    || Message::Offered { session: Arc::clone(&self.link), types: offered.clone() };
+                self.hosts.router.workers().send_all(offer).await;
             }
             Err(error) => {
                 tracing::warn!(session = %self.link.id, %error, "registration refused");
@@ -272,82 +271,6 @@ impl Reader {
                 self.send(Frame::Registered(Registered { register_id, error, view_version: 0 }));
             }
         }
-    }
-
-    /// Registers types. Returns a version of the view that contains them, and what to offer: system and types.
-    async fn try_register(
-        &mut self,
-        register: Register,
-    ) -> Result<(u64, String, Vec<(TypeDefinition, HostSettings)>), CallError> {
-        let system = convert::system_or_default(&register.system).to_owned();
-        check_name("system", &system)?;
-        for definition in &register.types {
-            self.hosts.router.admit_for_good(&self.visitor, &system, &definition.name)?;
-        }
-        if register.types.is_empty() || register.types.len() > limits::REGISTER_TYPES_MAX {
-            let error = protocol("a registration has 1 to REGISTER_TYPES_MAX types");
-            return Err(error.with("limit", limits::REGISTER_TYPES_MAX));
-        }
-        if register.descriptor_set.len() > limits::DESCRIPTOR_SET_BYTES_MAX {
-            let error = protocol("the descriptor set is too large");
-            return Err(error.with("limit", limits::DESCRIPTOR_SET_BYTES_MAX));
-        }
-        let settings = register.types.iter().map(convert::host_settings);
-        let settings: Vec<HostSettings> = settings.collect::<Result<_, _>>()?;
-        let mut types: Vec<TypeDefinition> =
-            register.types.into_iter().map(convert::definition).collect::<Result<_, _>>()?;
-        check_descriptors(&types, &register.descriptor_set)?;
-        for (definition, settings) in types.iter_mut().zip(&settings) {
-            self.keep_state_type(&system, definition, settings);
-        }
-        let directory = Arc::clone(&self.hosts.directory);
-        let version =
-            directory.register_types(&system, types.clone(), register.descriptor_set).await?;
-        let names: Vec<(String, String)> =
-            types.iter().map(|definition| (system.clone(), definition.name.clone())).collect();
-        directory.set_hosted(names.clone(), Hosting::Some).await;
-        self.hosts.router.wait_for_view(version).await;
-        self.offered.extend(names);
-        let entry = SessionEntry {
-            link: Arc::clone(&self.link),
-            types: self.offered.iter().cloned().collect(),
-        };
-        self.hosts.sessions.change(|all| drop(all.insert(self.link.id.0, entry.clone())));
-        Ok((version, system, types.into_iter().zip(settings).collect()))
-    }
-
-    /// A state that has a version may take another form with it, from JSON to a message: its hosts read both, and its
-    /// content type says which it has. The type stays registered with the first form, so that hosts of the version
-    /// before are taken too.
-    fn keep_state_type(
-        &self,
-        system: &str,
-        definition: &mut TypeDefinition,
-        settings: &HostSettings,
-    ) {
-        let known = self.hosts.router.catalog().type_of(system, &definition.name).cloned();
-        if let Some(known) = known.filter(|_| settings.state_version > 0) {
-            definition.state_type.clone_from(&known.view.definition.state_type);
-        }
-    }
-
-    async fn offer(&self, system: &str, types: Vec<(TypeDefinition, HostSettings)>) {
-        let catalog = Arc::clone(&self.hosts.router.catalog());
-        let offered: Vec<Offered> = types
-            .into_iter()
-            .filter_map(|(definition, settings)| {
-                let type_id = catalog.type_of(system, &definition.name)?.view.id;
-                let (definition, settings) = (Arc::new(definition), Arc::new(settings));
-                Some(Offered { type_id, definition, settings })
-            })
-            .collect();
-        let workers = self.hosts.router.workers();
-        workers
-            .send_all(|| Message::Offered {
-                session: Arc::clone(&self.link),
-                types: offered.clone(),
-            })
-            .await;
     }
 }
 
@@ -371,28 +294,5 @@ impl Drop for Reader {
                 hosts.directory.set_hosted(lost, now).await;
             }
         });
-    }
-}
-
-/// Checks that the descriptor set can be read and describes the messages that the types name.
-fn check_descriptors(types: &[TypeDefinition], set: &[u8]) -> Result<(), CallError> {
-    let named = types.iter().flat_map(|definition| {
-        let actions = definition.actions.values();
-        let names = actions.flat_map(|action| [&action.input_type, &action.output_type]);
-        names.chain([&definition.state_type]).filter(|name| !name.is_empty())
-    });
-    let named: HashSet<&String> = named.collect();
-    if named.is_empty() && set.is_empty() {
-        return Ok(());
-    }
-    let invalid = |what: String| CallError::new(ErrorKind::InvalidArgument, what);
-    let pool = prost_reflect::DescriptorPool::decode(set)
-        .map_err(|error| invalid(format!("the descriptor set cannot be read: {error}")))?;
-    match named.into_iter().find(|name| pool.get_message_by_name(name).is_none()) {
-        None => Ok(()),
-        Some(missing) => Err(invalid(format!(
-            "the descriptor set does not describe {missing}, which a type names; register it with \
-             its dependencies"
-        ))),
     }
 }

@@ -3,12 +3,15 @@
 use callboard_types::{
     Amounts, CallError, ErrorKind, Millis, TypeSettings,
     access::{ApiKey, Effect, Role, Rule},
+    rollout::Keys,
     settings::Timer,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
-use crate::machine::command::{AccessChange, ChangeAccess, ChangeQuota};
+use crate::machine::command::{
+    AccessChange, ChangeAccess, ChangeEvolution, ChangeQuota, EvolutionChange,
+};
 
 /// The snapshot of [`scheduled`] at view version 7 and version 9 of the schedules.
 const SCHEDULED: &[u8] = &[
@@ -59,6 +62,10 @@ const ACCESS: &[u8] = &[
 
 /// What format 6 has behind the machine of format 5: the quota of `s`, 300 calls per second and 5 streams.
 const QUOTAS: &[u8] = &[1, 1, 115, 1, 172, 2, 0, 0, 0, 0, 1, 5];
+
+/// What format 7 has behind the machine of format 6: type 0 with two buckets for `v`, and the prefix `k` pinned to it.
+const EVOLUTIONS: &[u8] =
+    &[1, 0, 1, 1, 1, 118, 2, 0, 1, 1, 1, 107, 1, 1, 118, 0, 0, 0, 0, 0, 0, 0, 0];
 
 /// A refused change by its place.
 const REFUSAL: &[u8] = &[1, 7, 34, 1, 109, 1, 1, 107, 1, 118, 0, 0];
@@ -199,6 +206,22 @@ fn snapshots_with_quotas_are_frozen() {
     let mut bytes = [&[6][..], before, ACCESS, QUOTAS].concat();
     bytes.extend(xxh3_64(&bytes).to_le_bytes());
     check_frozen(&with_quota(with_access(requested(scheduled()))), 6, &bytes);
+}
+
+#[test]
+fn snapshots_with_rollouts_are_frozen() {
+    let mut state = with_quota(with_access(requested(scheduled())));
+    for change in [
+        EvolutionChange::Weights([("v".into(), 2)].into()),
+        EvolutionChange::Pin(Keys { key: "k".into(), prefix: true }, "v".into()),
+    ] {
+        let command = ChangeEvolution { system: "default".into(), name: "Cart".into(), change };
+        assert!(state.machine.apply(Command::ChangeEvolution(command)).changed);
+    }
+    let before = &REQUESTED[1..REQUESTED.len() - 8];
+    let mut bytes = [&[7][..], before, ACCESS, QUOTAS, EVOLUTIONS].concat();
+    bytes.extend(xxh3_64(&bytes).to_le_bytes());
+    check_frozen(&state, 7, &bytes);
 }
 
 /// Stands in snapshots with the batch in which it was refused. Apart from the others, because a machine's words may change.

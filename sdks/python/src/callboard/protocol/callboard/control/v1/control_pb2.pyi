@@ -460,6 +460,7 @@ class Host(_message.Message):
     DRAINING_FIELD_NUMBER: _typing.Literal[8]
     CONNECTED_AT_MS_FIELD_NUMBER: _typing.Literal[9]
     REMOTE_ADDRESS_FIELD_NUMBER: _typing.Literal[10]
+    VERSION_FIELD_NUMBER: _typing.Literal[11]
     session_id: _builtins.int
     """The session."""
     instance_id: _builtins.str
@@ -482,6 +483,8 @@ class Host(_message.Message):
     """When the session began, in Unix milliseconds."""
     remote_address: _builtins.str
     """The host's address."""
+    version: _builtins.str
+    """The version of its code (the label "version" of its Hello); empty if it names none."""
     def __init__(
         self,
         *,
@@ -495,6 +498,7 @@ class Host(_message.Message):
         draining: _builtins.bool | None = ...,
         connected_at_ms: _builtins.int | None = ...,
         remote_address: _builtins.str | None = ...,
+        version: _builtins.str | None = ...,
     ) -> None: ...
 
 

@@ -1,0 +1,120 @@
+//! `callboard rollout …`.
+
+mod status;
+
+use std::collections::HashMap;
+
+use callboard_proto::control::v1::{RolloutPin, RolloutWeights, update_evolution_request::Change};
+use clap::{Args, Subcommand};
+
+use super::types::evolution;
+use crate::{
+    args::Global,
+    failure::{Exit, Failure},
+};
+
+/// What can be asked about rollouts.
+#[derive(Subcommand)]
+pub(crate) enum RolloutCommand {
+    /// Say which share of a type's actors each host version runs
+    #[command(after_help = "Examples:\n  \
+        callboard rollout set Cart v2=10\n  \
+        callboard rollout set Cart v1=50 v2=50\n\n\
+        What is left of 100 runs on the versions that are not named. A host's version is its CALLBOARD_HOST_VERSION.")]
+    Set {
+        /// The type's name
+        #[arg(value_name = "TYPE")]
+        actor_type: String,
+        /// The weights, in place of those that the type has
+        #[arg(value_name = "VERSION=PERCENT", required = true, value_parser = weight)]
+        weights: Vec<(String, u32)>,
+    },
+    /// Let some actors run on one version, whatever the weights are
+    Pin {
+        #[command(flatten)]
+        actors: Actors,
+        /// The host version
+        #[arg(value_name = "VERSION")]
+        to: String,
+    },
+    /// Take a pin away
+    Unpin(Actors),
+    /// Show weights, pins and the hosts of each version
+    Status {
+        /// The type's name; without it, all types that have a rollout
+        #[arg(value_name = "TYPE")]
+        actor_type: Option<String>,
+    },
+    /// Take all weights and pins away: any host runs any actor
+    Clear {
+        /// The type's name
+        #[arg(value_name = "TYPE")]
+        actor_type: String,
+    },
+}
+
+/// The actors of a pin.
+#[derive(Args)]
+pub(crate) struct Actors {
+    /// The actor
+    #[arg(value_name = "TYPE/KEY")]
+    actor: crate::actor_ref::ActorRef,
+    /// All actors whose key begins with KEY
+    #[arg(long)]
+    prefix: bool,
+}
+
+impl Actors {
+    fn pin(&self, version: String) -> RolloutPin {
+        // The only actor of a NAMED type has the type's name.
+        let key = if self.actor.key.is_empty() { &self.actor.actor_type } else { &self.actor.key };
+        RolloutPin { key: key.clone(), prefix: self.prefix, version }
+    }
+}
+
+fn weight(text: &str) -> Result<(String, u32), String> {
+    let parsed = text.rsplit_once('=').and_then(|(version, percent)| {
+        Some((version.to_owned(), percent.trim_end_matches('%').parse().ok()?))
+    });
+    parsed.ok_or_else(|| "write a version and a whole percentage, like v2=10".into())
+}
+
+// === impl RolloutCommand ===
+
+impl RolloutCommand {
+    /// Runs the verb, and shows the rollout as it stands afterwards.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let (change, name) = match self {
+            Self::Status { actor_type: None } => return status::list(global, &connection).await,
+            Self::Status { actor_type: Some(name) } => {
+                let found = evolution::get(&connection, &global.system, &name).await?;
+                return status::show(global, &connection, found).await;
+            }
+            Self::Set { actor_type, weights } => {
+                let percents: HashMap<String, u32> = weights.iter().cloned().collect();
+                if percents.len() < weights.len() {
+                    return Err(Failure::usage("a version is named twice; give each one weight"));
+                }
+                (Change::Weights(RolloutWeights { percents }), actor_type)
+            }
+            Self::Pin { actors, to } => (Change::Pin(actors.pin(to)), actors.actor.actor_type),
+            Self::Unpin(actors) => {
+                let (pin, name) = (actors.pin(String::new()), actors.actor.actor_type);
+                let pins = evolution::get(&connection, &global.system, &name).await?.pins;
+                if !pins.iter().any(|known| known.key == pin.key && known.prefix == pin.prefix) {
+                    return Err(Failure::new(
+                        Exit::NotFound,
+                        "UNKNOWN_PIN",
+                        format!("type {name} has no such pin"),
+                    )
+                    .advice("see `callboard rollout status`; a prefix needs --prefix"));
+                }
+                (Change::Unpin(pin), name)
+            }
+            Self::Clear { actor_type } => (Change::ClearRollout(true), actor_type),
+        };
+        let updated = evolution::update(&connection, &global.system, name, change).await?;
+        status::show(global, &connection, updated).await
+    }
+}

@@ -1,0 +1,136 @@
+//! A rollout, as it is shown.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, Write},
+};
+
+use callboard_proto::control::v1::{Evolution, Host, ListHostsRequest};
+use serde::Serialize;
+
+use crate::{
+    args::Global,
+    commands::types::evolution,
+    connection::Connection,
+    failure::Failure,
+    output::{self, Noun},
+};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Rollout {
+    r#type: String,
+    versions: Vec<Version>,
+    /// What the versions without a weight share.
+    rest_percent: u32,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Version {
+    /// Empty for hosts that name none.
+    version: String,
+    percent: Option<u32>,
+    /// Connected to the node that was asked.
+    hosts: usize,
+    pinned_keys: Vec<String>,
+    pinned_prefixes: Vec<String>,
+}
+
+impl Rollout {
+    fn new(system: &str, of: Evolution, hosts: &[Host]) -> Self {
+        let offered = format!("{system}/{}", of.r#type);
+        let hosts = hosts.iter().filter(|host| !host.draining && host.types.contains(&offered));
+        let running: Vec<&String> = hosts.map(|host| &host.version).collect();
+        let percents = of.weights.unwrap_or_default().percents;
+        let named = percents.keys().chain(of.pins.iter().map(|pin| &pin.version));
+        let names: BTreeSet<&String> = named.chain(running.iter().copied()).collect();
+        let versions = names.into_iter().map(|version| {
+            let [pinned_keys, pinned_prefixes] = [false, true].map(|prefix| {
+                let pins =
+                    of.pins.iter().filter(|pin| pin.version == *version && pin.prefix == prefix);
+                pins.map(|pin| pin.key.clone()).collect()
+            });
+            Version {
+                version: version.clone(),
+                percent: percents.get(version).copied(),
+                hosts: running.iter().filter(|running| **running == version).count(),
+                pinned_keys,
+                pinned_prefixes,
+            }
+        });
+        let rest_percent = 100_u32.saturating_sub(percents.values().sum());
+        Self { versions: versions.collect(), rest_percent, r#type: of.r#type }
+    }
+}
+
+impl Version {
+    fn pins(&self) -> Vec<String> {
+        let prefixes = self.pinned_prefixes.iter().map(|prefix| format!("{prefix}*"));
+        self.pinned_keys.iter().cloned().chain(prefixes).collect()
+    }
+}
+
+impl Noun for Rollout {
+    const KIND: &'static str = "Rollout";
+    const COLUMNS: &'static [&'static str] = &["TYPE", "WEIGHTS", "PINS"];
+
+    fn cells(&self) -> Vec<String> {
+        let weights =
+            self.versions.iter().filter_map(|it| Some(format!("{}={}", it.version, it.percent?)));
+        let pins = self.versions.iter().flat_map(Version::pins).count();
+        vec![self.name(), weights.collect::<Vec<_>>().join(" "), pins.to_string()]
+    }
+
+    fn name(&self) -> String {
+        self.r#type.clone()
+    }
+
+    fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
+        let rest = || format!("rest ({}%)", self.rest_percent);
+        let rows = self.versions.iter().map(|it| {
+            vec![
+                if it.version.is_empty() { "-".into() } else { it.version.clone() },
+                it.percent.map_or_else(rest, |percent| format!("{percent}%")),
+                it.hosts.to_string(),
+                it.pins().join(" "),
+            ]
+        });
+        output::columns(out, &["VERSION", "WEIGHT", "HOSTS", "PINS"], rows)
+    }
+}
+
+async fn hosts(connection: &Connection) -> Result<Vec<Host>, Failure> {
+    Ok(connection.answer(connection.hosts().list_hosts(ListHostsRequest {})).await?.hosts)
+}
+
+/// Shows the rollout of one type.
+pub(super) async fn show(
+    global: &Global,
+    connection: &Connection,
+    of: Evolution,
+) -> Result<(), Failure> {
+    let rollout = Rollout::new(&global.system, of, &hosts(connection).await?);
+    let is_wanted = |it: &Version| it.percent > Some(0) || !it.pins().is_empty();
+    for Version { version, .. } in
+        rollout.versions.iter().filter(|it| it.hosts == 0 && is_wanted(it))
+    {
+        global
+            .talk()
+            .note(&format!("no host of version {version} is connected: others run its actors"));
+    }
+    Ok(global.printer().one(&rollout)?)
+}
+
+/// Lists the rollouts of the system.
+pub(super) async fn list(global: &Global, connection: &Connection) -> Result<(), Failure> {
+    let hosts = hosts(connection).await?;
+    let mut all = evolution::list(connection, &global.system, "").await?;
+    all.retain(|it| !it.pins.is_empty() || it.weights.iter().any(|it| !it.percents.is_empty()));
+    let rollouts: Vec<_> =
+        all.into_iter().map(|of| Rollout::new(&global.system, of, &hosts)).collect();
+    if rollouts.is_empty() {
+        global.talk().note("no type has a rollout: begin one with `callboard rollout set`");
+    }
+    Ok(global.printer().list(&rollouts, false)?)
+}

@@ -1,0 +1,109 @@
+//! One side of a comparison: from files, or from a node.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use callboard_proto::control::v1::GetActorTypeRequest;
+use callboard_schema::{compat, descriptors::Descriptors, editions::RawSet};
+use callboard_sdk_gen::{
+    frontend::{descriptor_set, sources},
+    model::ServiceKind,
+};
+use callboard_types::evolution::{Interface, Policy, Signature};
+use prost::Message as _;
+use prost_reflect::DescriptorPool;
+
+use crate::{
+    args::Global,
+    commands::{generate::refused, types::evolution},
+    failure::{Exit, Failure},
+};
+
+/// By the type's name.
+pub(super) type Schemas = BTreeMap<String, Schema>;
+
+pub(super) struct Schema {
+    pub(super) interface: Interface,
+    pub(super) pool: DescriptorPool,
+    pub(super) policy: Policy,
+    /// False if only the host's code knows what holds the state.
+    pub(super) names_state: bool,
+}
+
+/// The services of a proto file, a folder or a descriptor set.
+pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failure> {
+    let model = if path.is_dir() || path.extension().is_some_and(|it| it == "proto") {
+        let folder = if path.is_dir() { Some(path) } else { path.parent() };
+        let folder = folder.filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        // Each side finds its own imports first.
+        let own = includes.iter().find(|it| path.starts_with(it)).map_or(folder, PathBuf::as_path);
+        sources::compile(&[path.to_owned()], &[&[own.to_owned()], includes].concat())
+    } else {
+        descriptor_set::read(path, &[])
+    };
+    let model = model.map_err(|error| refused(&error))?;
+    let mut files: Vec<Vec<u8>> = model.files().iter().map(|it| it.descriptor.clone()).collect();
+    // The generator turns Spawn's options into Callboard's, whose files the protos then do not import.
+    let protocol = pool(callboard_proto::FILE_DESCRIPTOR_SET)?;
+    files.extend(
+        protocol.files().filter(|it| model.file(it.name()).is_none()).map(|it| it.encode_to_vec()),
+    );
+    let pool = pool(&RawSet { file: files }.encode_to_vec())?;
+    let mut schemas = Schemas::new();
+    for service in model.targets().flat_map(|file| &file.services) {
+        let mut interface =
+            Interface { service: service.full_name.clone(), ..Interface::default() };
+        compat::add_methods(&mut interface, &pool);
+        let mut name = &service.name;
+        if let ServiceKind::Actor(actor) = &service.kind {
+            name = &actor.type_name;
+            interface.state_type = actor.state_type.clone().unwrap_or_default();
+        }
+        if schemas.contains_key(name) {
+            name = &service.full_name;
+        }
+        let names_state = service.kind != ServiceKind::Plain;
+        schemas.insert(
+            name.clone(),
+            Schema { interface, pool: pool.clone(), policy: Policy::default(), names_state },
+        );
+    }
+    Ok(schemas)
+}
+
+/// Those of the other side's types that are registered.
+pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schemas, Failure> {
+    let connection = global.connect().await?;
+    let mut schemas = Schemas::new();
+    for name in other.keys() {
+        let request = GetActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
+        let found = match connection.answer(connection.types().get_actor_type(request)).await {
+            Err(failure) if failure.exit() == Exit::NotFound => continue,
+            found => found?,
+        };
+        let known = evolution::get(&connection, &global.system, name).await?;
+        let (pool, policy) = (pool(&found.descriptor_set)?, evolution::policy(known.policy()));
+        let definition = found.r#type.and_then(|it| it.definition).unwrap_or_default();
+        let actions = definition.actions.into_iter().map(|action| {
+            let (input_type, output_type) = (action.input_type, action.output_type);
+            (action.name, Signature { input_type, output_type, streaming: action.streaming })
+        });
+        let mut interface = Interface {
+            service: definition.service,
+            state_type: known.state_type,
+            state_version: known.state_version,
+            actions: actions.collect(),
+            removed: known.removed.into_iter().collect(),
+        };
+        compat::add_methods(&mut interface, &pool);
+        schemas.insert(name.clone(), Schema { interface, pool, policy, names_state: true });
+    }
+    Ok(schemas)
+}
+
+fn pool(set: &[u8]) -> Result<DescriptorPool, Failure> {
+    let read = Descriptors::read(set).map(|descriptors| descriptors.pool().clone());
+    read.map_err(|error| Failure::new(Exit::Other, "DESCRIPTORS", error.message))
+}

@@ -1,0 +1,148 @@
+//! `callboard types policy` and `callboard types prune`, and the requests that they share with `diff` and `rollout`.
+
+use callboard_proto::control::v1::{
+    CompatibilityPolicy, Evolution, ListEvolutionsRequest, PruneActorTypeRequest,
+    UpdateEvolutionRequest, update_evolution_request::Change,
+};
+use callboard_types::evolution::Policy;
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use crate::{args::Global, connection::Connection, failure::Failure, output::Noun};
+
+/// Which breaking changes are refused.
+#[derive(Clone, Copy, ValueEnum)]
+pub(super) enum PolicyArg {
+    /// None
+    None,
+    /// Those after which encoded messages are misread
+    Wire,
+    /// Also those that change names or the JSON form
+    Json,
+    /// Also removals
+    Strict,
+}
+
+impl From<PolicyArg> for CompatibilityPolicy {
+    fn from(policy: PolicyArg) -> Self {
+        match policy {
+            PolicyArg::None => Self::None,
+            PolicyArg::Wire => Self::Wire,
+            PolicyArg::Json => Self::Json,
+            PolicyArg::Strict => Self::Strict,
+        }
+    }
+}
+
+pub(super) fn policy(policy: CompatibilityPolicy) -> Policy {
+    match policy {
+        CompatibilityPolicy::None => Policy::None,
+        CompatibilityPolicy::Wire | CompatibilityPolicy::Unspecified => Policy::Wire,
+        CompatibilityPolicy::Json => Policy::Json,
+        CompatibilityPolicy::Strict => Policy::Strict,
+    }
+}
+
+/// Whose policy to show or set.
+#[derive(Args)]
+pub(crate) struct PolicyArgs {
+    /// The type's name
+    #[arg(value_name = "TYPE")]
+    actor_type: String,
+    /// What is refused from now on
+    #[arg(value_enum)]
+    policy: Option<PolicyArg>,
+}
+
+/// Which type to prune.
+#[derive(Args)]
+pub(crate) struct PruneArgs {
+    /// The type's name
+    #[arg(value_name = "TYPE")]
+    actor_type: String,
+}
+
+#[derive(Serialize)]
+struct Compatibility {
+    r#type: String,
+    policy: &'static str,
+    removed: Vec<String>,
+}
+
+impl From<Evolution> for Compatibility {
+    fn from(of: Evolution) -> Self {
+        Self { policy: policy(of.policy()).name(), r#type: of.r#type, removed: of.removed }
+    }
+}
+
+impl Noun for Compatibility {
+    const KIND: &'static str = "Compatibility";
+    const COLUMNS: &'static [&'static str] = &["TYPE", "POLICY", "REMOVED, STILL DESCRIBED"];
+
+    fn cells(&self) -> Vec<String> {
+        let removed = if self.removed.is_empty() { "-".into() } else { self.removed.join("\n") };
+        vec![self.name(), self.policy.into(), removed]
+    }
+
+    fn name(&self) -> String {
+        self.r#type.clone()
+    }
+}
+
+impl PolicyArgs {
+    /// Sets the policy if one is given, and shows it.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let (connection, name) = (global.connect().await?, self.actor_type);
+        let found = match self.policy.map(CompatibilityPolicy::from) {
+            Some(policy) => {
+                update(&connection, &global.system, name, Change::Policy(policy.into())).await?
+            }
+            None => get(&connection, &global.system, &name).await?,
+        };
+        Ok(global.printer().one(&Compatibility::from(found))?)
+    }
+}
+
+impl PruneArgs {
+    /// Prunes the type, and shows what is left.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let (connection, name) = (global.connect().await?, self.actor_type);
+        let request = PruneActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
+        connection.answer(connection.evolution().prune_actor_type(request)).await?;
+        let left = get(&connection, &global.system, &name).await?;
+        Ok(global.printer().one(&Compatibility::from(left))?)
+    }
+}
+
+/// One type, or without a name those for which anything is set.
+pub(crate) async fn list(
+    connection: &Connection,
+    system: &str,
+    name: &str,
+) -> Result<Vec<Evolution>, Failure> {
+    let request = ListEvolutionsRequest { system: system.to_owned(), r#type: name.to_owned() };
+    Ok(connection.answer(connection.evolution().list_evolutions(request)).await?.evolutions)
+}
+
+/// One type.
+pub(crate) async fn get(
+    connection: &Connection,
+    system: &str,
+    name: &str,
+) -> Result<Evolution, Failure> {
+    let found = list(connection, system, name).await?.into_iter().find(|it| it.r#type == name);
+    found.ok_or_else(|| Failure::usage("the type's name is empty"))
+}
+
+/// Makes a change, and returns the type as it stands afterwards.
+pub(crate) async fn update(
+    connection: &Connection,
+    system: &str,
+    name: String,
+    change: Change,
+) -> Result<Evolution, Failure> {
+    let request =
+        UpdateEvolutionRequest { system: system.to_owned(), r#type: name, change: Some(change) };
+    let answer = connection.answer(connection.evolution().update_evolution(request)).await?;
+    Ok(answer.evolution.unwrap_or_default())
+}

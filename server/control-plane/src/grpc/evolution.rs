@@ -1,0 +1,186 @@
+//! `callboard.control.v1.EvolutionService`.
+
+use std::{fmt, sync::Arc};
+
+use callboard_proto::control::v1::{
+    self as pb, CompatibilityPolicy, ListEvolutionsRequest, ListEvolutionsResponse,
+    PruneActorTypeRequest, PruneActorTypeResponse, UpdateEvolutionRequest, UpdateEvolutionResponse,
+    evolution_service_server::EvolutionService, update_evolution_request::Change,
+};
+use callboard_transport::{door::Visitor, status::to_status};
+use callboard_types::{
+    CallError, ClusterView, ErrorKind, Target, TypeView,
+    actor_id::check_name,
+    evolution::{Evolution, Policy},
+    rollout::Keys,
+};
+use futures::future::BoxFuture;
+use tonic::{Request, Response, Status};
+
+use super::{actor_types::require_type, current};
+use crate::{
+    Handle,
+    machine::{
+        DEFAULT_SYSTEM,
+        command::{ChangeEvolution, EvolutionChange},
+    },
+};
+
+/// Prunes (system, type). The node's composition passes it in: only the data plane knows the hosts.
+pub type Prune = dyn Fn(String, String) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
+
+/// Compatibility policies and rollouts.
+#[derive(Clone)]
+pub struct Evolutions {
+    control: Handle,
+    prune: Arc<Prune>,
+}
+
+impl fmt::Debug for Evolutions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Evolutions").finish_non_exhaustive()
+    }
+}
+
+impl Evolutions {
+    /// Answers from this control plane.
+    #[must_use]
+    pub fn new(control: Handle, prune: Arc<Prune>) -> Self {
+        Self { control, prune }
+    }
+
+    fn admit(&self, visitor: &Visitor, system: &str, name: &str) -> Result<(), CallError> {
+        check_name("system", system)?;
+        check_name("type", name)?;
+        visitor.check(&current(&self.control.view()).access, &Target::of_type(system, name))
+    }
+
+    fn one(&self, system: &str, name: &str) -> Result<pb::Evolution, CallError> {
+        let view = current(&self.control.view());
+        Ok(shown(&view, require_type(&view, system, name)?))
+    }
+
+    fn list(
+        &self,
+        visitor: &Visitor,
+        system: &str,
+        name: &str,
+    ) -> Result<Vec<pb::Evolution>, CallError> {
+        if !name.is_empty() {
+            self.admit(visitor, system, name)?;
+            return Ok(vec![self.one(system, name)?]);
+        }
+        let view = current(&self.control.view());
+        let is_set = |it: &Arc<Evolution>| it.policy != Policy::default() || !it.rollout.is_empty();
+        let types = view.types.iter().filter(|found| {
+            *found.system == *system
+                && view.evolutions.get(&found.id).is_some_and(is_set)
+                && visitor.sees(&view.access, &Target::of_type(system, &found.name))
+        });
+        Ok(types
+            .map(|found| pb::Evolution { removed: Vec::new(), ..shown(&view, found) })
+            .collect())
+    }
+
+    async fn update(
+        &self,
+        visitor: &Visitor,
+        request: UpdateEvolutionRequest,
+    ) -> Result<pb::Evolution, CallError> {
+        let (system, name) = (or_default(&request.system), &request.r#type);
+        self.admit(visitor, system, name)?;
+        let change = request.change.and_then(read).ok_or_else(|| {
+            CallError::new(
+                ErrorKind::InvalidArgument,
+                "the request has no change that this node knows",
+            )
+        })?;
+        let change = ChangeEvolution { system: system.to_owned(), name: name.clone(), change };
+        self.control.change_evolution(change).await?;
+        self.one(system, name)
+    }
+}
+
+fn or_default(system: &str) -> &str {
+    if system.is_empty() { DEFAULT_SYSTEM } else { system }
+}
+
+fn read(change: Change) -> Option<EvolutionChange> {
+    Some(match change {
+        Change::Policy(policy) => EvolutionChange::Policy(match policy.try_into().ok()? {
+            CompatibilityPolicy::Unspecified => return None,
+            CompatibilityPolicy::None => Policy::None,
+            CompatibilityPolicy::Wire => Policy::Wire,
+            CompatibilityPolicy::Json => Policy::Json,
+            CompatibilityPolicy::Strict => Policy::Strict,
+        }),
+        Change::Weights(weights) => {
+            EvolutionChange::Weights(weights.percents.into_iter().collect())
+        }
+        Change::Pin(pin) => {
+            EvolutionChange::Pin(Keys { key: pin.key, prefix: pin.prefix }, pin.version)
+        }
+        Change::Unpin(pin) => EvolutionChange::Unpin(Keys { key: pin.key, prefix: pin.prefix }),
+        Change::ClearRollout(clear) => clear.then_some(EvolutionChange::ClearRollout)?,
+    })
+}
+
+fn shown(view: &ClusterView, of: &TypeView) -> pb::Evolution {
+    let evolution = view.evolutions.get(&of.id).cloned().unwrap_or_default();
+    let Evolution { policy, rollout, history } = &*evolution;
+    let policy = match policy {
+        Policy::None => CompatibilityPolicy::None,
+        Policy::Wire => CompatibilityPolicy::Wire,
+        Policy::Json => CompatibilityPolicy::Json,
+        Policy::Strict => CompatibilityPolicy::Strict,
+    };
+    let percents = rollout.weights().map(|(version, percent)| (version.to_owned(), percent));
+    let pins = rollout.pins().iter().cloned();
+    let pins = pins.map(|(Keys { key, prefix }, version)| pb::RolloutPin { key, prefix, version });
+    let interface = &history.interface;
+    let state_type =
+        if history.schemas.is_empty() { &of.definition.state_type } else { &interface.state_type };
+    pb::Evolution {
+        r#type: of.name.to_string(),
+        policy: policy.into(),
+        weights: Some(pb::RolloutWeights { percents: percents.collect() }),
+        pins: pins.collect(),
+        state_type: state_type.clone(),
+        state_version: interface.state_version,
+        removed: interface.removed.iter().cloned().collect(),
+    }
+}
+
+#[tonic::async_trait]
+impl EvolutionService for Evolutions {
+    async fn list_evolutions(
+        &self,
+        request: Request<ListEvolutionsRequest>,
+    ) -> Result<Response<ListEvolutionsResponse>, Status> {
+        let ListEvolutionsRequest { system, r#type } = request.get_ref();
+        let listed = self.list(&Visitor::of(&request), or_default(system), r#type);
+        let evolutions = listed.map_err(|error| to_status(&error))?;
+        Ok(Response::new(ListEvolutionsResponse { evolutions }))
+    }
+
+    async fn update_evolution(
+        &self,
+        request: Request<UpdateEvolutionRequest>,
+    ) -> Result<Response<UpdateEvolutionResponse>, Status> {
+        let updated = self.update(&Visitor::of(&request), request.into_inner()).await;
+        let evolution = Some(updated.map_err(|error| to_status(&error))?);
+        Ok(Response::new(UpdateEvolutionResponse { evolution }))
+    }
+
+    async fn prune_actor_type(
+        &self,
+        request: Request<PruneActorTypeRequest>,
+    ) -> Result<Response<PruneActorTypeResponse>, Status> {
+        let visitor = Visitor::of(&request);
+        let PruneActorTypeRequest { system, r#type } = request.into_inner();
+        let system = or_default(&system);
+        self.admit(&visitor, system, &r#type).map_err(|error| to_status(&error))?;
+        (self.prune)(system.to_owned(), r#type).await.map_err(|error| to_status(&error))?;
+        Ok(Response::new(PruneActorTypeResponse {}))
+    }
+}

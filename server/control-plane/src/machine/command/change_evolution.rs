@@ -1,0 +1,97 @@
+//! Changes the compatibility policy or the rollout of a type.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use callboard_types::{
+    CallError, ErrorKind,
+    evolution::{Evolution, Policy},
+    rollout::{Keys, Rollout},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::machine::{EVOLUTIONS_BYTES_MAX, Machine, exhausted};
+
+/// One change that an operator makes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeEvolution {
+    /// The system.
+    pub system: String,
+    /// The type.
+    pub name: String,
+    /// What changes.
+    pub change: EvolutionChange,
+}
+
+/// What can be changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EvolutionChange {
+    /// Sets the policy.
+    Policy(Policy),
+    /// Replaces the weights: percent by version.
+    Weights(BTreeMap<String, u32>),
+    /// Pins actors to a version.
+    Pin(Keys, String),
+    /// Takes a pin away.
+    Unpin(Keys),
+    /// Takes all weights and pins away.
+    ClearRollout,
+}
+
+impl ChangeEvolution {
+    pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
+        let (id, before) = machine.evolution_of(&self.system, &self.name)?;
+        let mut next = Evolution::clone(&before);
+        match self.change {
+            EvolutionChange::Policy(policy) => next.policy = policy,
+            EvolutionChange::Weights(percents) => next.rollout.set_weights(&percents)?,
+            EvolutionChange::Pin(keys, version) => next.rollout.pin(keys, version)?,
+            EvolutionChange::Unpin(keys) => next.rollout.unpin(&keys),
+            EvolutionChange::ClearRollout => next.rollout = Rollout::default(),
+        }
+        machine.set_evolutions(Vec::from_iter((next != *before).then_some((id, next))))
+    }
+}
+
+impl Machine {
+    /// The id of a type, and how it evolves.
+    pub(super) fn evolution_of(
+        &self,
+        system: &str,
+        name: &str,
+    ) -> Result<(u32, Arc<Evolution>), CallError> {
+        let Some(record) = self.systems.get(system).and_then(|types| types.get(name)) else {
+            let text = format!(
+                "no host registered type {name} in system {system}; start one, or check the name"
+            );
+            return Err(CallError::new(ErrorKind::UnknownType, text));
+        };
+        Ok((record.view.id, self.evolutions.get(&record.view.id).cloned().unwrap_or_default()))
+    }
+
+    /// Sets all of them, by type id, or none. True if there are any.
+    pub(super) fn set_evolutions(
+        &mut self,
+        changed: Vec<(u32, Evolution)>,
+    ) -> Result<bool, CallError> {
+        if changed.is_empty() {
+            return Ok(false);
+        }
+        let mut all = BTreeMap::clone(&self.evolutions);
+        all.extend(changed.into_iter().map(|(id, evolution)| (id, Arc::new(evolution))));
+        if all.values().map(|evolution| bytes(evolution)).sum::<usize>() > EVOLUTIONS_BYTES_MAX {
+            return Err(exhausted("bytes of schema histories and rollouts", EVOLUTIONS_BYTES_MAX));
+        }
+        self.evolutions = Arc::new(all);
+        Ok(true)
+    }
+}
+
+/// About what the parts that can be large take in a snapshot.
+fn bytes(Evolution { rollout, history, .. }: &Evolution) -> usize {
+    let interface = &history.interface;
+    let actions =
+        interface.actions.iter().flat_map(|(name, it)| [name, &it.input_type, &it.output_type]);
+    let pins = rollout.pins().iter().flat_map(|(keys, version)| [&keys.key, version]);
+    let names = actions.chain(pins).chain(&interface.removed);
+    names.chain([&interface.service, &interface.state_type]).map(|name| name.len() + 2).sum()
+}

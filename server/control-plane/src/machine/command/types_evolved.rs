@@ -1,0 +1,81 @@
+//! Registers what a host offers, with the history of each type's schemas.
+
+use callboard_types::{
+    CallError, ErrorKind,
+    evolution::{Evolution, SchemaHistory},
+};
+use serde::{Deserialize, Serialize};
+
+use super::TypesOfferedWith;
+use crate::machine::Machine;
+
+/// Registrations as [`TypesOfferedWith`] describes them, all or none. Whoever proposes it has checked and merged the
+/// descriptors; the machine sees to it that nobody else did meanwhile.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypesEvolved {
+    /// Types that share descriptors, and the history of each in the same order: as it is, or its next revision.
+    pub groups: Vec<(TypesOfferedWith, Vec<SchemaHistory>)>,
+}
+
+impl TypesEvolved {
+    pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
+        let (mut next, mut changed, mut evolved) = (machine.clone(), false, Vec::new());
+        for (offered, histories) in self.groups {
+            let system = offered.registration.system.clone();
+            let names: Vec<String> =
+                offered.registration.types.iter().map(|it| it.name.clone()).collect();
+            changed |= offered.run(&mut next)?;
+            for (name, history) in names.iter().zip(histories) {
+                let (id, before) = next.evolution_of(&system, name)?;
+                if history == before.history {
+                    continue;
+                }
+                if history.revision != before.history.revision + 1 {
+                    let text = format!("another host registered type {name} meanwhile; try again");
+                    return Err(CallError::new(ErrorKind::DescriptorChanged, text));
+                }
+                let (policy, rollout) = (before.policy, before.rollout.clone());
+                evolved.push((id, Evolution { policy, rollout, history }));
+            }
+        }
+        changed |= next.set_evolutions(evolved)?;
+        *machine = next;
+        Ok(changed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_types::{NodeId, TypeDefinition};
+
+    use super::*;
+    use crate::machine::command::{
+        Command, RemoveType,
+        fixtures::{cluster, counter, offer_with},
+    };
+
+    fn evolved(revision: u64, schema: u32) -> Command {
+        let definition = TypeDefinition { mailbox_limit: schema, ..counter(1) };
+        let Command::TypesOfferedWith(offered) = offer_with(1, vec![definition]) else {
+            unreachable!()
+        };
+        let history =
+            SchemaHistory { revision, current: schema.into(), ..SchemaHistory::default() };
+        Command::TypesEvolved(TypesEvolved { groups: vec![(offered, vec![history])] })
+    }
+
+    #[test]
+    fn of_two_nodes_that_built_on_one_revision_the_second_must_look_again() {
+        let mut machine = cluster(1);
+        assert!(machine.apply(evolved(1, 7)).changed);
+        let before = machine.clone();
+        assert_eq!(machine.apply(evolved(1, 7)).outcome, Ok(()), "a repetition");
+        let error = machine.apply(evolved(1, 8)).outcome.expect_err("it would lose the first");
+        assert_eq!((error.kind, &machine), (ErrorKind::DescriptorChanged, &before));
+        assert!(machine.apply(evolved(2, 8)).changed);
+        let remove =
+            RemoveType { system: "default".into(), name: "Counter".into(), node: NodeId(1) };
+        machine.apply(Command::RemoveType(remove));
+        assert!(machine.evolutions().is_empty(), "it goes with its type");
+    }
+}

@@ -1,0 +1,218 @@
+//! Registration: a host's types are checked, agreed on by the cluster, and offered to the workers.
+//!
+//! Sessions are served on the workers' threads, so all that grows with a descriptor set is done on other ones.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use callboard_proto::host::v1::Register;
+use callboard_schema::{
+    descriptors::Descriptors,
+    registration::{self, Candidate, Plan},
+};
+use callboard_transport::door::Visitor;
+use callboard_types::{
+    CallError, ClusterView, ErrorKind, TypeDefinition, actor_id::check_name, evolution::Interface,
+    host_settings::HostSettings, limits,
+};
+
+use super::{
+    Hosts, protocol,
+    schemas::{Connected, HostSchema},
+};
+use crate::{grpc::convert, ports::Hosting, session::SessionLink, workers::Offered};
+
+/// How often a registration is planned while others change the same types.
+const ATTEMPTS: usize = 16;
+/// How long it waits each time for the view that has the other one's change.
+const VIEW_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What was registered.
+pub(super) struct Registration {
+    /// A version of the view that contains it.
+    pub(super) view_version: u64,
+    /// As (system, type).
+    pub(super) names: Vec<(String, String)>,
+    /// For the workers.
+    pub(super) offered: Vec<Offered>,
+}
+
+/// What a host sent, sound in itself.
+struct Checked {
+    system: String,
+    descriptors: Descriptors,
+    /// The descriptors serialised; empty if there are none.
+    set: Bytes,
+    types: Vec<(Candidate, HostSettings)>,
+}
+
+impl Hosts {
+    /// Registers the types of a session, all or none.
+    pub(super) async fn register(
+        &self,
+        visitor: &Visitor,
+        link: &SessionLink,
+        register: Register,
+    ) -> Result<Registration, CallError> {
+        let system = convert::system_or_default(&register.system).to_owned();
+        check_name("system", &system)?;
+        for definition in &register.types {
+            self.router.admit_for_good(visitor, &system, &definition.name)?;
+        }
+        let view = self.view();
+        let checked = Arc::new(self.off_thread(move || check(&view, system, register)).await?);
+        let system = &checked.system;
+        let definitions = || checked.types.iter().map(|(candidate, _)| &candidate.definition);
+        let view_version = if checked.set.is_empty() {
+            let types = definitions().cloned().collect();
+            self.directory.register_types(system, types, Bytes::new()).await?
+        } else {
+            let checked = Arc::clone(&checked);
+            self.commit(system, move |view, connected| checked.plan(view, connected)).await?
+        };
+        let names: Vec<_> = definitions().map(|it| (system.clone(), it.name.clone())).collect();
+        self.directory.set_hosted(names.clone(), Hosting::Some).await;
+        self.router.clone().wait_for_view(view_version).await;
+
+        let (view, set) = (self.view(), self.sessions.shared(&checked.set));
+        let (mut offered, mut schemas) = (Vec::new(), Vec::new());
+        for (candidate, settings) in checked.types.iter().cloned() {
+            let Some(known) = view.type_of(system, &candidate.definition.name) else { continue };
+            let (type_id, definition) = (known.id, Arc::new(candidate.definition.clone()));
+            offered.push(Offered { type_id, definition, settings: Arc::new(settings) });
+            schemas.push((type_id, Arc::new(HostSchema { candidate, set: set.clone() })));
+        }
+        self.sessions.change(|sessions| {
+            if let Some(entry) = sessions.get_mut(&link.id.0) {
+                entry.types.extend_from_slice(&names);
+                entry.types.sort();
+                entry.types.dedup();
+                Arc::make_mut(&mut entry.schemas).extend(schemas.iter().cloned());
+            }
+        });
+        Ok(Registration { view_version, names, offered })
+    }
+
+    pub(super) fn view(&self) -> Arc<ClusterView> {
+        Arc::clone(&self.router.catalog().view)
+    }
+
+    /// Has the cluster agree on a plan, which is made anew if another one came first. Returns a version of the view that
+    /// contains it.
+    pub(super) async fn commit(
+        &self,
+        system: &str,
+        plan: impl Fn(&ClusterView, &Connected) -> Result<Plan, CallError> + Send + Sync + 'static,
+    ) -> Result<u64, CallError> {
+        let (plan, mut attempts) = (Arc::new(plan), 0);
+        loop {
+            attempts += 1;
+            let (hosts, plan) = (self.clone(), Arc::clone(&plan));
+            let planned = self.off_thread(move || {
+                let view = hosts.view();
+                Ok((plan(&view, &hosts.sessions.connected())?, view))
+            });
+            let (plan, view) = planned.await?;
+            match self.propose(system, &view, plan).await {
+                Err(error) if error.kind == ErrorKind::DescriptorChanged && attempts < ATTEMPTS => {
+                    let mut catalog = self.router.catalog_reader();
+                    let _ = tokio::time::timeout(VIEW_TIMEOUT, catalog.wait_for(view.version + 1))
+                        .await;
+                }
+                done => return done,
+            }
+        }
+    }
+
+    async fn propose(
+        &self,
+        system: &str,
+        view: &ClusterView,
+        plan: Plan,
+    ) -> Result<u64, CallError> {
+        let mut version = view.version;
+        if view.keeps_schemas {
+            version = self.directory.evolve_types(system, plan.groups).await?;
+        } else {
+            for group in plan.groups {
+                let types = group.types.into_iter().map(|(definition, _)| definition).collect();
+                version = self
+                    .directory
+                    .register_types(system, types, group.descriptor_set.into())
+                    .await?;
+            }
+        }
+        for warning in plan.warnings {
+            tracing::warn!(system, "{warning}");
+        }
+        Ok(version)
+    }
+
+    async fn off_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, CallError> + Send + 'static,
+    ) -> Result<T, CallError> {
+        let permit = Arc::clone(&self.registering).acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            // The work goes on when its session ends.
+            let _permit = permit;
+            work()
+        });
+        done.await.unwrap_or_else(|error| {
+            let kind =
+                if error.is_panic() { ErrorKind::InvalidArgument } else { ErrorKind::ShuttingDown };
+            Err(CallError::new(kind, format!("the descriptor set was not read: {error}")))
+        })
+    }
+}
+
+fn check(view: &ClusterView, system: String, mut register: Register) -> Result<Checked, CallError> {
+    if register.types.is_empty() || register.types.len() > limits::REGISTER_TYPES_MAX {
+        let error = protocol("a registration has 1 to REGISTER_TYPES_MAX types");
+        return Err(error.with("limit", limits::REGISTER_TYPES_MAX));
+    }
+    let mut descriptors = Descriptors::read(&register.descriptor_set)?;
+    descriptors.add_comments(register.types.iter_mut().flat_map(|it| it.comments.drain()));
+    let fingerprint = descriptors.fingerprint();
+    let (mut types, mut seen) = (Vec::new(), HashSet::new());
+    for given in register.types {
+        check_name("type", &given.name)?;
+        if !seen.insert(given.name.clone()) {
+            return Err(protocol(format!("type {} stands twice in one registration", given.name)));
+        }
+        let settings = convert::host_settings(&given)?;
+        let streaming = given.actions.iter().filter(|action| action.streaming);
+        let streaming: HashSet<String> = streaming.map(|action| action.name.clone()).collect();
+        let mut definition = convert::definition(given)?;
+        let mut interface = Interface::of(&definition);
+        interface.state_version = settings.state_version;
+        for (name, action) in &mut interface.actions {
+            action.streaming = streaming.contains(name);
+        }
+        if settings.state_version > 0 {
+            keep_state_type(view, &system, &mut definition);
+        }
+        types.push((
+            Candidate::new(definition, interface, descriptors.pool(), fingerprint)?,
+            settings,
+        ));
+    }
+    Ok(Checked { system, set: descriptors.encode().into(), descriptors, types })
+}
+
+/// A state that has a version may take another form with it, from JSON to a message: its hosts read both, and its content
+/// type says which it has. The type stays registered with the first form, so that hosts of the version before are taken too.
+fn keep_state_type(view: &ClusterView, system: &str, definition: &mut TypeDefinition) {
+    if let Some(known) = view.type_of(system, &definition.name) {
+        definition.state_type.clone_from(&known.definition.state_type);
+    }
+}
+
+impl Checked {
+    fn plan(&self, view: &ClusterView, connected: &Connected) -> Result<Plan, CallError> {
+        let candidates = self.types.iter().map(|(candidate, _)| {
+            (candidate.clone(), connected.occasion(view, &self.system, candidate))
+        });
+        registration::plan(view, &self.system, &self.descriptors, &candidates.collect::<Vec<_>>())
+    }
+}
