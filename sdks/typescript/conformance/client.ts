@@ -4,7 +4,7 @@
 import { createInterface } from "node:readline";
 
 import type { Client } from "@callboard/sdk";
-import { connect, exactJson, isCallboardError, jsonAction } from "@callboard/sdk";
+import { connect, exactJson, isCallboardError, jsonAction, jsonStreamingAction } from "@callboard/sdk";
 
 import type { Tool } from "./tools.js";
 import { tools } from "./tools.js";
@@ -14,6 +14,7 @@ interface Command extends Tool {
   readonly id: number;
   readonly argument?: unknown;
   readonly pad?: number;
+  readonly take?: number;
   readonly whole?: string;
   readonly timeout_ms?: number;
   readonly idempotency_key?: string;
@@ -60,7 +61,7 @@ async function report(client: Client, command: Command, signal: AbortSignal): Pr
     }
     const { reason, code, message, retry, fromActor } = error;
     const facts = { reason, code, message, retry: RETRIES[retry], from_actor: fromActor, metadata: error.metadata };
-    print({ id, error: facts });
+    print({ id, error: { ...facts, reply_metadata: error.replyMetadata } });
   }
 }
 
@@ -69,6 +70,7 @@ async function run(client: Client, command: Command, signal: AbortSignal): Promi
   const argument = argumentOf(command);
   const options = {
     signal,
+    onReplyMetadata: (entries: unknown) => print({ id: command.id, reply_metadata: entries }),
     ...(timeout_ms === undefined ? {} : { timeout: timeout_ms }),
     ...(idempotency_key === undefined ? {} : { idempotencyKey: idempotency_key }),
     ...(metadata === undefined ? {} : { metadata }),
@@ -76,6 +78,17 @@ async function run(client: Client, command: Command, signal: AbortSignal): Promi
   switch (op) {
     case "invoke":
       return client.ref({ type, actions: { it: jsonAction<unknown, unknown>(action) } }, key).it(argument, options);
+    case "stream": {
+      const actions = { it: jsonStreamingAction<unknown, unknown>(action) };
+      let taken = 0;
+      for await (const message of client.ref({ type, actions }, key).it(argument, options)) {
+        print({ id: command.id, message });
+        if (++taken === command.take) {
+          break;
+        }
+      }
+      return null;
+    }
     case "send": {
       const { delay_ms, at_ms } = command;
       const target = { system: client.system, type, key };

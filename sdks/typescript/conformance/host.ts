@@ -5,6 +5,7 @@ import type { Call, CallTo, Ctx, ReadCtx, TurnFacts } from "@callboard/sdk";
 import { ActorError, Code, defineActor, isCallboardError, jsonAction, serve, to } from "@callboard/sdk";
 
 import { Moved } from "./moved.js";
+import { streams } from "./streams.js";
 import { typed } from "./typed.js";
 
 interface State {
@@ -203,7 +204,7 @@ function aborted(signal: AbortSignal): Promise<never> {
 export async function runHost(): Promise<void> {
   try {
     const sidecar = process.env["CALLBOARD_CONFORMANCE_MODE"] === "sidecar";
-    await serve({ actors: [conformance, pool, typed, Moved], ...(sidecar ? { mode: "sidecar" } : {}) });
+    await serve({ actors: [conformance, pool, typed, Moved, streams], ...(sidecar ? { mode: "sidecar" } : {}) });
   } catch (error) {
     const reason = isCallboardError(error) ? error.reason : "UNKNOWN";
     console.error(`refused: ${reason}: ${String(error)}`);

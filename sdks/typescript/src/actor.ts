@@ -69,6 +69,11 @@ export interface TurnFacts extends Invoker {
   readonly signal: AbortSignal;
   /** Says that the action is at work: its time limit begins anew. Cheap enough to be said in a loop. */
   heartbeat(): void;
+  /**
+   * Attaches text for the caller, beside the reply or the error. Over HTTP it is a header, or a trailer if its name begins with
+   * "trailer-". At most 64 entries and 8 KiB in all.
+   */
+  setReplyMetadata(name: string, value: string): void;
   /** Writes log lines that carry actor, action and request id. */
   readonly log: ActorLog;
   /** The time. Use it instead of `new Date()`: the test kit can move it. */

@@ -171,6 +171,7 @@ export function definitionOf(def: ActorDef): ActorTypeDefinition {
     historyAgeMs: millis(settings.history?.age),
     stateVersion: settings.stateVersion ?? 0,
     outcomesMs: millis(settings.outcomes),
+    comments: { ...def.comments },
   });
 }
 
@@ -186,6 +187,7 @@ function actionOf(action: AnyAction, { retry, turnTimeout }: ActionSettings): Ac
     outputType: action.output.typeName,
     readOnly: action.readOnly,
     speculationOff: action.speculationOff,
+    streaming: action.streaming ?? false,
     turnTimeoutMs: millis(turnTimeout),
     ...(retry === undefined
       ? {}

@@ -138,12 +138,19 @@ export interface ActionDef<Arg = unknown, ArgInit = Arg, Reply = unknown, ReplyI
   readonly readOnly: boolean;
   /** True if it must not run on state that is not yet committed. */
   readonly speculationOff: boolean;
+  /** True if it answers with any number of messages, each a `Reply`. */
+  readonly streaming?: boolean;
   /** How the argument travels. */
   readonly input: Codec<Arg, ArgInit>;
   /** How the reply travels. */
   readonly output: Codec<Reply, ReplyInit>;
   /** What the type says of it; settings of the type go before this. */
   readonly settings?: ActionSettings;
+}
+
+/** What marks a streaming action. */
+export interface Streaming {
+  readonly streaming: true;
 }
 
 /** Any action, whatever its types. */
@@ -164,6 +171,8 @@ export interface ActorDef<Actions extends ActionMap = ActionMap> {
   readonly service?: DescService;
   /** The message that holds the state; JSON if unset. */
   readonly state?: DescMessage;
+  /** The comments of its proto by full name, for reflection and OpenAPI. */
+  readonly comments?: Readonly<Record<string, string>>;
 }
 
 /** Settings of the actors that a definition describes. */
@@ -212,11 +221,22 @@ export function protobufAction<I extends DescMessage, O extends DescMessage>(
   };
 }
 
+/** Describes an action that answers a stream of protobuf messages. Generated code calls it. */
+export function protobufStreamingAction<I extends DescMessage, O extends DescMessage>(
+  name: string,
+  input: I,
+  output: O,
+  marks: ActionMarks = {},
+): ProtobufAction<I, O> & Streaming {
+  return { ...protobufAction(name, input, output, marks), streaming: true };
+}
+
 /** A codec, which must be there for a type that JSON does not keep, such as a `Date`. What messages have of that is mostly unset. */
 type CodecFor<Part extends "argument" | "reply", T> = [T extends Message ? never : Lost<T>] extends [never]
   ? Pick<ActionSettings, Part>
   : { readonly [P in Part]: ValueCodec<T> };
 type JsonMarks<Arg, Reply> = ActionMarks & CodecFor<"argument", Arg> & CodecFor<"reply", Reply>;
+type MarksIfNeeded<Marks> = Record<never, never> extends Marks ? [marks?: Marks] : [marks: Marks];
 
 /**
  * Describes an action that speaks JSON, for callers that do not have the actor's code. What JSON does not keep needs a codec:
@@ -224,7 +244,7 @@ type JsonMarks<Arg, Reply> = ActionMarks & CodecFor<"argument", Arg> & CodecFor<
  */
 export function jsonAction<Arg = void, Reply = void>(
   name: string,
-  ...rest: Record<never, never> extends JsonMarks<Arg, Reply> ? [marks?: JsonMarks<Arg, Reply>] : [marks: JsonMarks<Arg, Reply>]
+  ...rest: MarksIfNeeded<JsonMarks<Arg, Reply>>
 ): ActionDef<Arg, Arg, Reply, Reply> {
   const marks: ActionMarks & Pick<ActionSettings, "argument" | "reply"> = rest[0] ?? {};
   return {
@@ -235,4 +255,12 @@ export function jsonAction<Arg = void, Reply = void>(
     output: jsonCodec<Reply>("reply", marks.reply),
     settings: marks,
   };
+}
+
+/** Describes an action that answers a stream of JSON messages, for callers that do not have the actor's code. */
+export function jsonStreamingAction<Arg = void, Reply = unknown>(
+  name: string,
+  ...rest: MarksIfNeeded<JsonMarks<Arg, Reply>>
+): ActionDef<Arg, Arg, Reply, Reply> & Streaming {
+  return { ...jsonAction<Arg, Reply>(name, ...rest), streaming: true };
 }

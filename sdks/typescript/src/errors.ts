@@ -56,6 +56,12 @@ export interface ErrorFacts {
   readonly cause?: unknown;
 }
 
+/** What only errors have that were received. An action attaches reply metadata by `ctx.setReplyMetadata`. */
+interface ReceivedFacts {
+  readonly crashed?: boolean;
+  readonly replyMetadata?: Readonly<Record<string, string>>;
+}
+
 /** Why a call failed. */
 export class CallboardError extends Error {
   override readonly name: string = "CallboardError";
@@ -77,12 +83,14 @@ export class CallboardError extends Error {
   readonly metadata: Readonly<Record<string, string>>;
   /** Typed details. */
   readonly details: readonly Any[];
+  /** What the action had attached for its caller when it failed. */
+  readonly replyMetadata: Readonly<Record<string, string>>;
 
   constructor(
     code: number,
     reason: string,
     message: string,
-    facts: ErrorFacts & { retry?: RetryAdvice; retryAfterMs?: number; fromActor?: boolean; crashed?: boolean } = {},
+    facts: ErrorFacts & ReceivedFacts & { retry?: RetryAdvice; retryAfterMs?: number; fromActor?: boolean } = {},
   ) {
     super(message, facts.cause === undefined ? undefined : { cause: facts.cause });
     this.code = code;
@@ -93,6 +101,7 @@ export class CallboardError extends Error {
     this.crashed = facts.crashed ?? false;
     this.metadata = facts.metadata ?? {};
     this.details = facts.details ?? [];
+    this.replyMetadata = facts.replyMetadata ?? {};
   }
 }
 
@@ -103,7 +112,7 @@ export class CallboardError extends Error {
 export class ActorError extends CallboardError {
   override readonly name = "ActorError";
 
-  constructor(code: Code, reason: string, message: string, facts: ActorErrorFacts & { readonly crashed?: boolean } = {}) {
+  constructor(code: Code, reason: string, message: string, facts: ActorErrorFacts & ReceivedFacts = {}) {
     const { tryAgain = false, ...rest } = facts;
     const again = { retry: "safe", retryAfterMs: typeof tryAgain === "boolean" ? 0 : toMillis(tryAgain) } as const;
     super(code, reason, message, { ...rest, ...(tryAgain === false ? {} : again), fromActor: true });
@@ -117,14 +126,15 @@ const RETRY_FROM_WIRE = new Map<number, RetryAdvice>([
 
 /** Reads an error that came over the wire. @internal */
 export function errorFromWire(error: CallError): CallboardError {
-  const { metadata, details, crashed } = error;
+  const { metadata, details, crashed, replyMetadata } = error;
   if (error.fromActor) {
     const tryAgain = error.retry === Retry.SAFE && error.retryAfterMs;
-    return new ActorError(error.code as Code, error.reason, error.message, { metadata, details, crashed, tryAgain });
+    return new ActorError(error.code as Code, error.reason, error.message, { metadata, details, crashed, tryAgain, replyMetadata });
   }
   return new CallboardError(error.code, error.reason, error.message, {
     metadata,
     details,
+    replyMetadata,
     retry: RETRY_FROM_WIRE.get(error.retry) ?? "never",
     retryAfterMs: error.retryAfterMs,
   });

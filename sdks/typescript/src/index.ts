@@ -43,8 +43,9 @@ export type {
   PoolSettings,
   RetrySettings,
   SettingsFor,
+  Streaming,
 } from "./definition.js";
-export { jsonAction } from "./definition.js";
+export { jsonAction, jsonStreamingAction } from "./definition.js";
 export type { Call, CallsTo, CallTo, Described, ForwardTo, Next } from "./describe.js";
 export { to } from "./describe.js";
 export type { Duration } from "./duration.js";

@@ -3,7 +3,7 @@
  * and from inside an actor.
  */
 import type { Duration } from "./duration.js";
-import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "./definition.js";
+import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf, Streaming } from "./definition.js";
 import { CallboardError, Code } from "./errors.js";
 
 /** Names one actor. */
@@ -18,7 +18,7 @@ export interface ActorAddress {
 
 /** Settings of one call. */
 export interface CallOptions {
-  /** How long to wait for the reply, retries included. Default: the client's, or inside a turn the turn's. */
+  /** How long to wait for the reply or the whole stream, retries included. Default: the client's, or inside a turn the turn's. */
   readonly timeout?: Duration;
   /**
    * Identifies the logical call, 1 to 128 bytes: two calls of one actor with the same key are applied once. Without it
@@ -34,7 +34,25 @@ export interface CallOptions {
    * server takes care of it.
    */
   readonly retry?: boolean;
+  /**
+   * Told what the action attached for its caller, if anything: before the reply, or before the first message and at the end of a
+   * stream. Errors have it as `replyMetadata`. Not inside a turn.
+   */
+  readonly onReplyMetadata?: (entries: Readonly<Record<string, string>>) => void;
 }
+
+/** Hands reply metadata to the caller that asked for it. @internal */
+export function tellReplyMetadata(options: CallOptions | undefined, entries: Readonly<Record<string, string>> | undefined): void {
+  if (options?.onReplyMetadata !== undefined && entries !== undefined && Object.keys(entries).length > 0) {
+    options.onReplyMetadata(entries);
+  }
+}
+
+/** The messages of a streaming action. The call begins with the loop that reads them; leaving that early cancels it. */
+export type MessagesOf<A> = AsyncGenerator<ReplyOf<A>, void, undefined>;
+
+/** What a reference's method returns. */
+export type ResultOf<A> = A extends Streaming ? MessagesOf<A> : Promise<ReplyOf<A>>;
 
 /** What came of a call. */
 export interface Invoked<Reply> {
@@ -63,6 +81,8 @@ export interface Invoker {
     argument: ArgInitOf<A>,
     options?: CallOptions,
   ): Promise<Invoked<ReplyOf<A>>>;
+  /** Calls a streaming action. Clients and test kits can, the context of a turn cannot. */
+  invokeStreaming?<A extends AnyAction>(target: ActorAddress, action: A, argument: ArgInitOf<A>, options?: CallOptions): MessagesOf<A>;
 }
 
 /** A reference to one actor. Generated references extend it with a method for each action. */
@@ -82,15 +102,28 @@ export class ActorRef {
     argument: ArgInitOf<A>,
     options?: CallOptions,
   ): Promise<ReplyOf<A>> {
-    if (options !== undefined && (typeof options !== "object" || options === null)) {
-      // JavaScript does not say so, and the value would be lost.
-      throw new CallboardError(
-        Code.INVALID_ARGUMENT,
-        "INVALID_ARGUMENT",
-        `"${action.name}" was called with two arguments, and an action takes one: put them into an object. Nothing was called.`,
-      );
-    }
+    checkOneArgument(action, options);
     return (await this.#invoker.invoke(this.$id, action, argument, options)).reply;
+  }
+
+  /** Calls a streaming action; the methods of generated references end here. */
+  $stream<A extends AnyAction>(action: A, argument: ArgInitOf<A>, options?: CallOptions): MessagesOf<A> {
+    checkOneArgument(action, options);
+    if (this.#invoker.invokeStreaming === undefined) {
+      throw new TypeError(`"${action.name}" streams, and a turn cannot read a stream: use ctx.tell, or a client.`);
+    }
+    return this.#invoker.invokeStreaming(this.$id, action, argument, options);
+  }
+}
+
+function checkOneArgument(action: AnyAction, options: unknown): void {
+  if (options !== undefined && (typeof options !== "object" || options === null)) {
+    // JavaScript does not say so, and the value would be lost.
+    throw new CallboardError(
+      Code.INVALID_ARGUMENT,
+      "INVALID_ARGUMENT",
+      `"${action.name}" was called with two arguments, and an action takes one: put them into an object. Nothing was called.`,
+    );
   }
 }
 
@@ -101,7 +134,7 @@ export type CallArgs<A> = undefined extends ArgInitOf<A>
 
 /** The methods that a reference has for the actions of a type. */
 export type RefMethods<Actions extends ActionMap> = {
-  readonly [K in keyof Actions]: (...args: CallArgs<Actions[K]>) => Promise<ReplyOf<Actions[K]>>;
+  readonly [K in keyof Actions]: (...args: CallArgs<Actions[K]>) => ResultOf<Actions[K]>;
 };
 
 /** A reference to an actor of a type. */
@@ -116,7 +149,8 @@ export function refTo<Actions extends ActionMap>(
   const ref = new ActorRef(invoker, { system: invoker.system, type: def.type, key });
   const methods: Record<string, unknown> = {};
   for (const [name, action] of Object.entries(def.actions)) {
-    methods[name] = (argument: never, options?: CallOptions) => ref.$call(action, argument, options);
+    methods[name] = (argument: never, options?: CallOptions) =>
+      action.streaming === true ? ref.$stream(action, argument, options) : ref.$call(action, argument, options);
   }
   return Object.assign(ref, methods) as RefTo<Actions>;
 }

@@ -1,11 +1,13 @@
 /**
  * Actors without any proto: state, arguments and replies are JSON, and the actions are plain functions.
  */
+import { types } from "node:util";
+
 import type { Awaitable, Ctx, ReadCtx } from "./actor.js";
 import { checkSettings } from "./binding.js";
 import type { ValueCodec } from "./codec.js";
-import type { ActionDef, ActorDef, ActorSettings, SettingsByAction } from "./definition.js";
-import { INIT_NAMES, jsonAction } from "./definition.js";
+import type { ActionDef, ActorDef, ActorSettings, SettingsByAction, Streaming } from "./definition.js";
+import { INIT_NAMES, jsonAction, jsonStreamingAction } from "./definition.js";
 import type { Next } from "./describe.js";
 import type { Duration } from "./duration.js";
 import type { Kept, Lost } from "./json/lost.js";
@@ -21,7 +23,19 @@ type ArgumentOf<H> = H extends (ctx: never, ...rest: infer Rest) => unknown
     ? void
     : Rest[0]
   : never;
-type AnswerOf<H> = H extends (...args: never[]) => infer R ? Answered<Awaited<R>> : never;
+/** `[message]` of an async generator. `any` and `never` fit everything, and are replies. */
+type Yielded<H> = H extends (...args: never[]) => infer R
+  ? [R] extends [number]
+    ? undefined
+    : [R] extends [AsyncIterable<infer Message>]
+      ? [Message]
+      : undefined
+  : undefined;
+type AnswerOf<H> = H extends (...args: never[]) => infer R
+  ? Yielded<H> extends [infer Message]
+    ? Message
+    : Answered<Awaited<R>>
+  : never;
 /** What the caller gets: the other actor's answer, where the action leaves it to one. */
 type Answered<R> = R extends Next<never, infer Reply> ? Reply : R;
 /** What the actors take to which an action forwards. */
@@ -48,7 +62,8 @@ type Startable<Actions> = {
       : { readonly "it runs by itself at the start of each life of an actor, without an argument": K }
     : unknown;
 };
-type Action<H> = ActionDef<ArgumentOf<H>, ArgumentOf<H>, AnswerOf<H>, AnswerOf<H>>;
+type Action<H> = ActionDef<ArgumentOf<H>, ArgumentOf<H>, AnswerOf<H>, AnswerOf<H>> &
+  (Yielded<H> extends undefined ? unknown : Streaming);
 
 /** What is lost of a state, unless it has a codec. */
 type LostBy<State, StateCodec> = [StateCodec] extends [undefined] ? Lost<State> : never;
@@ -114,7 +129,7 @@ export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, Pe
    * brings a state into a new shape belongs into `migrate`.
    */
   readonly init?: (ctx: Ctx<State>) => Awaitable<void>;
-  /** Actions that may change state. */
+  /** Actions that may change state. An async generator, here or in `reads`, is a streaming action. */
   readonly actions: Actions & Handlers<Ctx<State>> & Fitting<NoInfer<Actions>> & Startable<NoInfer<Actions>>;
   /** Actions that only read: not committed, and safe to retry. */
   readonly reads?: Reads & Handlers<ReadCtx<State>>;
@@ -160,7 +175,8 @@ export function defineActor<
     const takesMore = handler.length > 1 && (INIT_NAMES as readonly string[]).includes(name);
     handlers[name] = takesMore ? explained(type, name, bound) : bound;
     const { argument, reply } = perAction?.[name] ?? {};
-    defs[name] = jsonAction<unknown, unknown>(name, { readOnly, ...(argument && { argument }), ...(reply && { reply }) });
+    const describe = types.isAsyncFunction(handler) && types.isGeneratorFunction(handler) ? jsonStreamingAction : jsonAction;
+    defs[name] = describe<unknown, unknown>(name, { readOnly, ...(argument && { argument }), ...(reply && { reply }) });
   };
   if (init !== undefined) {
     add("init", init, false, spec);

@@ -21,8 +21,8 @@ import {
 } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { requestIdOf } from "../ids.js";
-import type { ActorAddress, CallOptions, Invoked, Invoker, RefTo } from "../invoker.js";
-import { ActorRef, refTo } from "../invoker.js";
+import type { ActorAddress, CallOptions, Invoked, Invoker, MessagesOf, RefTo } from "../invoker.js";
+import { ActorRef, refTo, tellReplyMetadata } from "../invoker.js";
 import type { AnyChannel, HeardOn, SayOn } from "../message-channel.js";
 import { channelOf } from "../message-channel.js";
 import { readState } from "../state.js";
@@ -30,6 +30,7 @@ import { textsOf } from "../texts.js";
 import { unixMillis } from "../turn/outputs.js";
 import type { ServerOptions } from "../wire/access.js";
 import { Access } from "../wire/access.js";
+import { readAction } from "./action-stream.js";
 import { ActorTools, DeadLetters } from "./actors.js";
 import type { CallLimits } from "./call.js";
 import { runCall } from "./call.js";
@@ -158,12 +159,26 @@ export class Client implements Invoker {
     options?: CallOptions,
   ): Promise<Invoked<ReplyOf<A>>> {
     const response = await this.#run(target, action, argument, InvokeMode.SYNC, options);
+    tellReplyMetadata(options, response.metadata);
     return {
       reply: decodeReply(action, response) as ReplyOf<A>,
       requestId: response.requestId,
       revision: response.revision,
       durable: response.durable,
     };
+  }
+
+  /** Calls a streaming action. References do this for you. */
+  async *invokeStreaming<A extends AnyAction>(
+    target: ActorAddress,
+    action: A,
+    argument: ArgInitOf<A>,
+    options: CallOptions = {},
+  ): MessagesOf<A> {
+    const request = this.#request(target, action, argument, InvokeMode.SYNC, options);
+    for await (const message of readAction(this.#unary, request, this.#limits(options), options)) {
+      yield decodeReply(action, message) as ReplyOf<A>;
+    }
   }
 
   /**
@@ -234,7 +249,8 @@ export class Client implements Invoker {
     });
     const source = {
       open: (resumeToken: string) =>
-        this.#unary.subscribe(
+        this.#unary.open(
+          GatewayService.method.subscribe,
           create(SubscribeRequestSchema, { system: this.system, channels: names, resumeToken, asJsonText: true }),
         ),
       explain: (address: string, error: unknown) => this.#unary.explain(address, error),
@@ -283,22 +299,8 @@ export class Client implements Invoker {
     mode: InvokeMode,
     options: SendOptions = {},
   ): Promise<InvokeResponse> {
-    const { delay, at } = options as { delay?: Duration; at?: Date };
-    const now = Date.now();
-    const value = action.input.encode(argument) as Payload | undefined;
-    const request: InvokeRequest = {
-      $typeName: "callboard.gateway.v1.InvokeRequest",
-      actor: addressToId(target),
-      action: action.name,
-      argument: value === undefined ? { case: undefined } : { case: "payload", value },
-      requestId: requestIdOf(options.idempotencyKey, now),
-      createdAtMs: BigInt(now),
-      timeoutMs: 0,
-      metadata: textsOf({ ...this.#metadata, ...options.metadata }, "metadata"),
-      mode,
-      delayMs: BigInt(delay === undefined ? 0 : toMillis(delay)),
-      dueAtMs: BigInt(at === undefined ? 0 : unixMillis(at)),
-    };
+    const request = this.#request(target, action, argument, mode, options);
+    const now = Number(request.createdAtMs);
     const attempts = {
       createdAtMs: now,
       requestId: request.requestId,
@@ -311,6 +313,25 @@ export class Client implements Invoker {
     };
     const response = await runCall(attempts, this.#limits(options));
     return { ...response, requestId: response.requestId || request.requestId };
+  }
+
+  #request(target: ActorAddress, action: AnyAction, argument: unknown, mode: InvokeMode, options: SendOptions): InvokeRequest {
+    const { delay, at } = options as { delay?: Duration; at?: Date };
+    const now = Date.now();
+    const value = action.input.encode(argument) as Payload | undefined;
+    return {
+      $typeName: "callboard.gateway.v1.InvokeRequest",
+      actor: addressToId(target),
+      action: action.name,
+      argument: value === undefined ? { case: undefined } : { case: "payload", value },
+      requestId: requestIdOf(options.idempotencyKey, now),
+      createdAtMs: BigInt(now),
+      timeoutMs: 0,
+      metadata: textsOf({ ...this.#metadata, ...options.metadata }, "metadata"),
+      mode,
+      delayMs: BigInt(delay === undefined ? 0 : toMillis(delay)),
+      dueAtMs: BigInt(at === undefined ? 0 : unixMillis(at)),
+    };
   }
 
   #limits(options: CallOptions): CallLimits {

@@ -8,12 +8,8 @@ import type { Client as Channel, ClientReadableStream, ServiceError } from "@grp
 import { connectivityState, Metadata } from "@grpc/grpc-js";
 
 import { CallboardError, Code, isCallboardError } from "../errors.js";
-import type { InvokeRequest, SubscribeRequest, SubscribeResponse } from "../gen/callboard/gateway/v1/gateway_pb.js";
-import {
-  GatewayService,
-  SubscribeRequestSchema,
-  SubscribeResponseSchema,
-} from "../gen/callboard/gateway/v1/gateway_pb.js";
+import type { InvokeRequest } from "../gen/callboard/gateway/v1/gateway_pb.js";
+import { GatewayService } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { Access } from "../wire/access.js";
 import { CONNECT_TIMEOUT_MS, MESSAGE_BYTES_MAX } from "../wire/channel.js";
 import type { Attempts, CallLimits } from "./call.js";
@@ -22,19 +18,17 @@ import { Nodes } from "./nodes.js";
 import { CONNECTION_LOST, connectionLost, errorFromStatus, tooLarge } from "./status.js";
 import type { AttemptEnd, Transport } from "./transport.js";
 
-/** A unary method with its messages. */
+/** A method that takes one message, with the types of its messages. */
 export type UnaryMethod<I extends DescMessage = DescMessage, O extends DescMessage = DescMessage> = Pick<
   DescMethodUnary<I, O>,
   "name" | "parent" | "input" | "output"
 >;
 
-const SUBSCRIBE_PATH = `/${GatewayService.typeName}/${GatewayService.method.subscribe.name}`;
-
 /** Sends each attempt by itself. */
 export class UnaryTransport implements Transport {
   readonly #access: Access;
   readonly #nodes: Nodes<Channel>;
-  readonly #streams = new Set<ClientReadableStream<SubscribeResponse>>();
+  readonly #streams = new Set<ClientReadableStream<unknown>>();
   #closed = false;
 
   constructor(access: Access) {
@@ -66,31 +60,46 @@ export class UnaryTransport implements Transport {
   }
 
   /**
-   * Opens a stream of a subscription.
+   * Calls a method that answers a stream.
    *
    * @throws CallboardError if it cannot even be begun.
    */
-  subscribe(request: SubscribeRequest): { address: string; stream: ClientReadableStream<SubscribeResponse> } {
+  open<I extends DescMessage, O extends DescMessage>(
+    method: UnaryMethod<I, O>,
+    request: MessageShape<I>,
+    deadlineMs = Infinity,
+  ): { address: string; stream: ClientReadableStream<MessageShape<O>> } {
+    const message = Buffer.from(toBinary(method.input, request));
+    const refusal = tooLarge(message.length, MESSAGE_BYTES_MAX);
+    if (refusal !== undefined) {
+      throw refusal;
+    }
     const { address } = this.#nodes;
     try {
       if (this.#closed) {
         throw new Error("closed");
       }
-      return { address, stream: this.#subscribe(address, request) };
+      return { address, stream: this.#open(address, method, message, deadlineMs) };
     } catch (error) {
       // As with calls: another address may be one that grpc-js can read.
       throw this.explain(address, connectionLost(address, error as Error));
     }
   }
 
-  #subscribe(address: string, request: SubscribeRequest): ClientReadableStream<SubscribeResponse> {
+  #open<O extends DescMessage>(
+    address: string,
+    method: UnaryMethod<DescMessage, O>,
+    message: Buffer,
+    deadline: number,
+  ): ClientReadableStream<MessageShape<O>> {
     const channel = this.#nodes.connection();
     const stream = channel.makeServerStreamRequest(
-      SUBSCRIBE_PATH,
-      (message: SubscribeRequest) => Buffer.from(toBinary(SubscribeRequestSchema, message)),
-      (bytes: Buffer) => fromBinary(SubscribeResponseSchema, bytes),
-      request,
+      `/${method.parent.typeName}/${method.name}`,
+      (bytes: Buffer) => bytes,
+      (bytes: Buffer) => fromBinary(method.output, bytes),
+      message,
       new Metadata(),
+      { deadline },
     );
     stream.once("error", (error) => this.#renew(address, channel, errorOf(address, error)));
     awaitConnection(channel, (error) => stream.destroy(connectionLost(address, error)));

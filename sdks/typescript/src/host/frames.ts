@@ -14,6 +14,7 @@ import type { CallRequest } from "../turn/calls.js";
 import type { TurnEnd, TurnSpec } from "../turn/execution.js";
 import type { NextOut, TurnWorkflow } from "../turn/outputs.js";
 import { principalOf } from "../turn/principal.js";
+import type { MessageOut } from "../turn/stream.js";
 import { PROTOCOL, SDK_NAME, SDK_VERSION } from "../version.js";
 
 type Frame = HostFrame["frame"];
@@ -86,11 +87,12 @@ export function stateMissing(turnId: bigint): Uint8Array {
 }
 
 /** The end of a turn. */
-export function result(turnId: bigint, end: TurnEnd): Uint8Array {
+export function result(turnId: bigint, end: TurnEnd, replyMetadata: Record<string, string> = {}): Uint8Array {
   const value: TurnResult = {
     $typeName: "callboard.host.v1.TurnResult",
     turnId,
     outcome: outcomeOf(end),
+    replyMetadata,
   };
   if (end.state !== undefined) {
     value.state = end.state;
@@ -149,6 +151,25 @@ export function turnCall(turnId: bigint, call: CallRequest): Uint8Array {
   return encodeFrame({ case: "call", value });
 }
 
+/**
+ * A message of a streaming action.
+ *
+ * @throws CallboardError if it is over the node's limits.
+ */
+export function message(turnId: bigint, out: MessageOut, limits: Limits | undefined): Uint8Array {
+  const { payload: said = nothing(), replyMetadata = {} } = out;
+  const frame = encodeFrame({
+    case: "message",
+    value: { $typeName: "callboard.host.v1.TurnMessage", turnId, payload: said, replyMetadata },
+  });
+  for (const [bytes, limit = 0] of [[said.data.length, limits?.payloadBytesMax], [frame.length, limits?.messageBytesMax]] as const) {
+    if (limit > 0 && bytes > limit) {
+      throw overLimit("PAYLOAD_TOO_LARGE", "message", bytes, limit);
+    }
+  }
+  return frame;
+}
+
 /** Says that turns are alive. */
 export function alive(turnIds: bigint[]): Uint8Array {
   return encodeFrame({ case: "alive", value: { $typeName: "callboard.host.v1.TurnsAlive", turnIds } });
@@ -170,6 +191,7 @@ export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec 
     epoch: run.epoch,
     revision: turn.revision,
     readOnly: turn.readOnly,
+    windowBytes: turn.windowBytes,
   };
 }
 

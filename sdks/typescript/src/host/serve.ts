@@ -31,6 +31,8 @@ export interface ServeOptions extends ServerOptions {
   readonly maxConcurrentTurns?: number;
   /** Facts about this host that placement may use. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** The version of this host's code, for rollouts. Default: the label "version", else the environment's CALLBOARD_HOST_VERSION. */
+  readonly version?: string;
   /** How long running turns may take once the host is asked to stop. Default 25 s. */
   readonly drainTimeout?: Duration;
   /**
@@ -81,8 +83,9 @@ export async function serve(options: ServeOptions): Promise<Host> {
   const drainMs = toMillis(options.drainTimeout ?? DEFAULT_DRAIN);
   const logger = guarded(options.logger ?? stderrLogger());
   bindings.forEach((binding) => warnOfSetup(binding, logger));
+  const version = options.version || options.labels?.["version"] || process.env["CALLBOARD_HOST_VERSION"];
   const fleet = new Fleet({
-    who: { instanceId: randomUUID(), labels: options.labels ?? {} },
+    who: { instanceId: randomUUID(), labels: { ...options.labels, ...(version && { version }) } },
     system: options.system ?? "default",
     bindings,
     logger,

@@ -93,6 +93,7 @@ export class Session implements LaneEvents {
       now: Date.now,
       call: (turn, request) => this.#sendCall(turn, request),
       alive: (turn) => this.#sayAlive([turn]),
+      message: (turn, message) => this.#writer.push(frames.message(turn.spec.turnId, message, this.#limits)),
     };
     this.#ready = new ReadyLanes((waiting) => this.#sayAlive(waiting));
     stream.on("data", (message: Buffer) => this.#receive(message));
@@ -179,6 +180,8 @@ export class Session implements LaneEvents {
         return;
       case "cancel":
         return this.#turns.get(frame.value.turnId)?.abort("cancelled");
+      case "window":
+        return this.#turns.get(frame.value.turnId)?.stream?.grant(frame.value.bytes);
       case "callResult":
         return this.#callResult(frame.value);
       case "ping":
@@ -299,7 +302,7 @@ export class Session implements LaneEvents {
   finished(turn: Execution, end: TurnEnd): TurnEnd {
     const { turnId } = turn.spec;
     let sent = frames.withinLimits(end, this.#limits);
-    let message = frames.result(turnId, sent);
+    let message = frames.result(turnId, sent, turn.replyMetadata);
     if (message.length > this.#writer.maxBytes) {
       sent = frames.resultTooLarge(message.length, this.#writer.maxBytes);
       message = frames.result(turnId, sent);

@@ -13,7 +13,7 @@ import { requestIdOf } from "../ids.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import type { CallRequest } from "../turn/calls.js";
-import type { ActorImage, TurnEnd, TurnOutcome, TurnSpec } from "../turn/execution.js";
+import type { ActorImage, TurnEnd, TurnOutcome, TurnSpec, TurnWorld } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { principalOf } from "../turn/principal.js";
 import { isAnswer } from "./retries.js";
@@ -30,6 +30,8 @@ export interface KitCall {
   readonly options: KitCallOptions;
   /** True if nobody waits for it: it is made again as its action asks for. */
   readonly told?: boolean;
+  /** Takes the messages of a streaming action. */
+  readonly reader?: TurnWorld["message"];
 }
 
 /** The end of a call. */
@@ -38,7 +40,10 @@ export interface KitReply {
   readonly requestId: string;
   readonly revision: bigint;
   readonly durable: boolean;
+  readonly replyMetadata: Record<string, string>;
 }
+
+type KitEnd = TurnEnd & Pick<KitReply, "replyMetadata">;
 
 interface Outcome {
   readonly action: string;
@@ -46,6 +51,7 @@ interface Outcome {
   readonly outcome: TurnOutcome;
   readonly revision: bigint;
   readonly atMs: number;
+  readonly replyMetadata: Record<string, string>;
 }
 
 interface World {
@@ -216,7 +222,7 @@ export class KitNode {
     }
   }
 
-  async #serve({ action, argument, options, told = false }: KitCall): Promise<KitReply> {
+  async #serve({ action, argument, options, told = false, reader }: KitCall): Promise<KitReply> {
     this.#requests += 1;
     const requestId = requestIdOf(options.idempotencyKey ?? `test-request-${this.#requests}`);
     const payload = action.input.encode(argument) as Payload | undefined;
@@ -227,19 +233,23 @@ export class KitNode {
       if (known.action !== action.name || !samePayload(known.argument, payload)) {
         throw reused(requestId);
       }
-      return reply(known.outcome, requestId, known.revision);
+      if (reader !== undefined && action.streaming === true && known.outcome.case === "reply") {
+        throw new CallboardError(Code.FAILED_PRECONDITION, "MESSAGES_NOT_KEPT", "This call has committed, and its messages are not stored.");
+      }
+      return reply(known.outcome, requestId, known.revision, known.replyMetadata);
     }
     const timeoutMs = options.timeout === undefined ? this.#timeoutMs(action) : toMillis(options.timeout);
     const spec = this.#spec(action, payload, requestId, timeoutMs, options);
-    let end = await this.#run(spec, options.signal);
-    if (options.fault === "before-commit") {
-      end = await this.#run({ ...spec, attempt: spec.attempt + 1 }, options.signal);
+    const lost = options.fault === "before-commit";
+    if (lost) {
+      await this.#run(spec, options.signal);
     }
+    const end = await this.#run({ ...spec, attempt: spec.attempt + (lost ? 1 : 0), windowBytes: reader ? 1 : 0 }, options.signal, reader);
     this.#commit(spec, action, end, told);
     if (end.workflow?.deactivate === true) {
       this.#deactivate();
     }
-    end = await this.#answered(end, spec);
+    const { outcome } = await this.#answered(end, spec);
     if (options.fault === "after-commit") {
       throw new CallboardError(
         Code.UNAVAILABLE,
@@ -248,7 +258,7 @@ export class KitNode {
         { retry: "same-id", metadata: { request_id: requestId } },
       );
     }
-    return reply(end.outcome, requestId, this.revision);
+    return reply(outcome, requestId, this.revision, end.replyMetadata);
   }
 
   /** What the caller gets: the answer of the next actor's stand-in, if the turn left it to that one and there is one. */
@@ -312,16 +322,18 @@ export class KitNode {
       epoch: this.#epoch,
       revision: this.revision + 1n,
       readOnly: action.readOnly,
+      windowBytes: 0,
     };
   }
 
-  #run(spec: TurnSpec, signal: AbortSignal | undefined): Promise<TurnEnd> {
+  #run(spec: TurnSpec, signal: AbortSignal | undefined, message: TurnWorld["message"] = () => undefined): Promise<KitEnd> {
     const execution = new Execution(this.#binding, spec, {
       logger: this.#world.logger,
       now: this.#world.now,
       call: (turn, request) => void this.#outgoing(turn, request),
       // The clock of a test stands still while a turn runs; a heartbeat only moves the turn's own deadline.
       alive: () => undefined,
+      message,
     });
     this.#running = execution;
     const abort = (): void => execution.abort("cancelled");
@@ -332,7 +344,11 @@ export class KitNode {
         resolve(end);
       }
     });
-    return ended.then((end) => (execution.aborted === "timeout" ? TOO_LATE : end)).finally(() => {
+    const told = (end: TurnEnd): KitEnd => ({
+      ...(execution.aborted === "timeout" ? TOO_LATE : end),
+      replyMetadata: execution.replyMetadata ?? {},
+    });
+    return ended.then(told).finally(() => {
       signal?.removeEventListener("abort", abort);
       this.#running = undefined;
     });
@@ -346,7 +362,7 @@ export class KitNode {
     turn.calls.settle(request.index, await this.stubs.answer({ ...request, requestId }));
   }
 
-  #commit(spec: TurnSpec, action: AnyAction, end: TurnEnd, told: boolean): void {
+  #commit(spec: TurnSpec, action: AnyAction, end: KitEnd, told: boolean): void {
     if (action.readOnly || end.outcome.case === "cancelled") {
       return;
     }
@@ -368,6 +384,7 @@ export class KitNode {
       outcome: end.outcome,
       revision: this.revision,
       atMs: this.#world.now(),
+      replyMetadata: end.replyMetadata,
     });
   }
 
@@ -377,12 +394,12 @@ export class KitNode {
   }
 }
 
-function reply(outcome: TurnOutcome, requestId: string, revision: bigint): KitReply {
+function reply(outcome: TurnOutcome, requestId: string, revision: bigint, replyMetadata: Record<string, string>): KitReply {
   switch (outcome.case) {
     case "reply":
-      return { reply: outcome.value, requestId, revision, durable: true };
+      return { reply: outcome.value, requestId, revision, durable: true, replyMetadata };
     case "error":
-      throw errorFromWire(outcome.value);
+      throw errorFromWire({ ...outcome.value, replyMetadata });
     case "cancelled":
       throw new CallboardError(Code.CANCELLED, "CANCELLED", "The call was cancelled before it had a result.");
   }

@@ -10,13 +10,14 @@ import { isNothing } from "../codec.js";
 import { storedPayload } from "../state.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
 import { CallboardError, Code } from "../errors.js";
-import type { ActorAddress, CallOptions, Invoked, Invoker } from "../invoker.js";
-import { refTo } from "../invoker.js";
+import type { ActorAddress, CallOptions, Invoked, Invoker, MessagesOf, ResultOf } from "../invoker.js";
+import { refTo, tellReplyMetadata } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import { guarded, silentLogger } from "../logger.js";
 import { VirtualClock } from "./clock.js";
 import { KitNode } from "./node.js";
 import type { BroadcastMade, CallMade, DeadLetterMade, Effect, NextMade } from "./outbox.js";
+import { readInKit } from "./reader.js";
 import type { Stubs } from "./stubs.js";
 
 /** Settings of a test kit. */
@@ -74,7 +75,7 @@ type KitArgs<A> = undefined extends ArgInitOf<A>
 
 /** The actions of the actor under test. */
 export type KitActions<Actions extends ActionMap> = {
-  readonly [K in keyof Actions]: (...args: KitArgs<Actions[K]>) => Promise<ReplyOf<Actions[K]>>;
+  readonly [K in keyof Actions]: (...args: KitArgs<Actions[K]>) => ResultOf<Actions[K]>;
 };
 
 /** A test kit with the actions of its actor as methods, except those whose names the kit uses itself. */
@@ -206,10 +207,31 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     argument: ArgInitOf<A>,
     options: KitCallOptions = {},
   ): Promise<Invoked<ReplyOf<A>>> {
+    this.#checkTarget(target);
+    if (this.#binding.actions.get(action.name)?.def.streaming === true) {
+      throw new CallboardError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", `"${action.name}" streams: read its messages. Nothing was run.`);
+    }
+    const { replyMetadata, ...end } = await this.#node.call({ action, argument, options });
+    tellReplyMetadata(options, replyMetadata);
+    return { ...end, reply: action.output.decode(end.reply) as ReplyOf<A> };
+  }
+
+  /** Calls a streaming action; the methods of the kit end here. */
+  async *invokeStreaming<A extends AnyAction>(
+    target: ActorAddress,
+    action: A,
+    argument: ArgInitOf<A>,
+    options: KitCallOptions = {},
+  ): MessagesOf<A> {
+    this.#checkTarget(target);
+    for await (const message of readInKit(this.#node, { action, argument, options })) {
+      yield action.output.decode(message) as ReplyOf<A>;
+    }
+  }
+
+  #checkTarget(target: ActorAddress): void {
     if (target.type !== this.self.type || target.key !== this.self.key) {
       throw new CallboardError(Code.NOT_FOUND, "UNKNOWN_TYPE", "A test kit runs one actor only.");
     }
-    const end = await this.#node.call({ action, argument, options });
-    return { ...end, reply: action.output.decode(end.reply) as ReplyOf<A> };
   }
 }

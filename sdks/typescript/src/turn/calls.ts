@@ -93,6 +93,9 @@ export class TurnCalls {
         ),
       );
     }
+    if (options.onReplyMetadata !== undefined) {
+      return Promise.reject(new TypeError("A call inside a turn gets no reply metadata. Leave onReplyMetadata out."));
+    }
     if (options.signal?.aborted === true) {
       return Promise.reject(callerGaveUp(options.signal));
     }

@@ -200,6 +200,11 @@ export class TurnContext implements Ctx<unknown> {
     this.#execution.beat();
   }
 
+  setReplyMetadata(name: string, value: string): void {
+    this.#alive();
+    Object.assign((this.#execution.replyMetadata ??= {}), textsOf({ [name]: value }, "replyMetadata"));
+  }
+
   /** What is said of the next actor if the turn ends with it, and the payload of the turn's own reply. @internal */
   handOver({ kind, call }: HandOver): { readonly out: NextOut; readonly payload: Payload | undefined } {
     const { target, action, argument } = call;
@@ -216,6 +221,9 @@ export class TurnContext implements Ctx<unknown> {
     if (result === undefined && this.#handOver !== undefined) {
       const { kind, call } = this.#handOver;
       const whom = `${addressText(call.target)}.${call.action.name}`;
+      if (this.#execution.stream !== undefined) {
+        throw new TypeError(`"${this.action}" streams and cannot ${kind} to ${whom}: use ctx.tell`);
+      }
       throw new TypeError(`"${this.action}" made a ${kind} to ${whom} and did not return it: write return ctx.${kind}(…)`);
     }
     return result instanceof HandOver ? result : undefined;

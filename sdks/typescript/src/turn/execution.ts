@@ -20,6 +20,8 @@ import { ADVICE, newlyMissingIn, withMissing } from "./older.js";
 import type { TurnWorkflow } from "./outputs.js";
 import { isWatched, watchNoMore } from "./reading.js";
 import { errorOf, runAs } from "./strays.js";
+import type { MessageOut } from "./stream.js";
+import { isAsyncIterable, TurnStream } from "./stream.js";
 
 /** What the turn is asked to do. */
 export interface TurnSpec {
@@ -40,6 +42,8 @@ export interface TurnSpec {
   readonly epoch: bigint;
   readonly revision: bigint;
   readonly readOnly: boolean;
+  /** How many bytes of messages a streaming action may send ahead; 0 if nobody reads them. */
+  readonly windowBytes: number;
 }
 
 /** What the previous turn of the actor left. */
@@ -57,6 +61,8 @@ export interface TurnWorld {
   call(execution: Execution, request: CallRequest): void;
   /** Tells the node that a turn is at work: its time limit begins anew. */
   alive(execution: Execution): void;
+  /** Sends a message of a streaming action. Throws if it is too large. */
+  message(execution: Execution, message: MessageOut): void;
 }
 
 /** What came of a turn. */
@@ -93,8 +99,6 @@ export class Execution {
   readonly world: TurnWorld;
   /** When the turn came, in Unix milliseconds. */
   readonly receivedMs: number;
-  /** When it must have ended, in Unix milliseconds; Infinity for no limit. Its time begins when it does, not when it came. */
-  deadlineMs = Number.POSITIVE_INFINITY;
   /** Calls that the action made and that are not answered yet. */
   readonly calls: TurnCalls;
 
@@ -104,6 +108,11 @@ export class Execution {
   ended = false;
   /** Watches the deadline, if the turn runs long enough to need it. */
   timer: NodeJS.Timeout | undefined;
+  /** What the action attached for its caller, and no message has taken along. */
+  replyMetadata: Record<string, string> | undefined;
+  /** The messages, if the action streams. */
+  stream: TurnStream | undefined;
+  #deadlineMs = Number.POSITIVE_INFINITY;
   #controller: AbortController | undefined;
   #onEnd: ((end: TurnEnd) => void) | undefined;
   #context: TurnContext | undefined;
@@ -117,6 +126,14 @@ export class Execution {
     this.world = world;
     this.receivedMs = world.now();
     this.calls = new TurnCalls(this);
+  }
+
+  /**
+   * When it must have ended, in Unix milliseconds; Infinity for no limit. Its time begins when it does, not when it came, and
+   * stands still while its reader holds it back.
+   */
+  get deadlineMs(): number {
+    return this.stream?.held === true ? this.world.now() + (this.spec.timeoutMs || Infinity) : this.#deadlineMs;
   }
 
   /** True from the moment at which the turn no longer waits. */
@@ -141,7 +158,7 @@ export class Execution {
       return this.#end(CANCELLED);
     }
     this.#startedMs = this.world.now();
-    this.#limit();
+    this.renew();
     const action = this.binding.actions.get(this.spec.action);
     if (action === undefined && this.spec.action !== CHECK) {
       return this.#notRun(unknownAction(this.spec));
@@ -172,7 +189,10 @@ export class Execution {
       const context = this.#context;
       const { actor, action: name } = this.spec;
       // Not the spec: whatever the action opens, a connection for example, holds on to this.
-      result = runAs({ actor, action: name }, () => action.run(context, argument));
+      result = runAs({ actor, action: name }, () => {
+        const returned = action.run(context, argument);
+        return action.def.streaming === true ? (this.stream = new TurnStream(this)).run(action.def, returned) : returned;
+      });
     } catch (error) {
       return this.#end(this.#failure(error));
     }
@@ -211,7 +231,7 @@ export class Execution {
     const now = this.world.now();
     if (!this.ended && this.aborted === undefined && now - this.#beatMs >= HEARTBEAT_MS) {
       this.#beatMs = now;
-      this.#limit();
+      this.renew();
       this.world.alive(this);
     }
   }
@@ -227,9 +247,10 @@ export class Execution {
     return errorOf(this.spec, abortError("detached"));
   }
 
-  #limit(): void {
+  /** Has the time limit begin anew, in this host. */
+  renew(): void {
     const { timeoutMs } = this.spec;
-    this.deadlineMs = timeoutMs > 0 ? this.world.now() + timeoutMs : Number.POSITIVE_INFINITY;
+    this.#deadlineMs = timeoutMs > 0 ? this.world.now() + timeoutMs : Number.POSITIVE_INFINITY;
   }
 
   #logTimeout(cause: AbortCause, message = "a turn took longer than it may and was ended"): void {
@@ -277,7 +298,7 @@ export class Execution {
     try {
       const handOver = context.nextOf(result);
       const next = handOver && context.handOver(handOver);
-      const value = next === undefined ? action.def.output.encode(result) : next.payload;
+      const value = next === undefined ? replyOf(action, result) : next.payload;
       const outcome = { case: "reply", value } as const;
       const workflow = context.workflow(next?.out);
       const state = context.writtenState();
@@ -317,6 +338,13 @@ export class Execution {
     }
     return { outcome: { case: "error", value: errorToWire(withMissing(error, this.#read, this.binding)) } };
   }
+}
+
+function replyOf({ def }: BoundAction, result: unknown): Payload | undefined {
+  if (isAsyncIterable(result)) {
+    throw new TypeError(`"${def.name}" returned a stream: make it an async generator itself, or its rpc one that returns a stream`);
+  }
+  return def.streaming === true ? undefined : (def.output.encode(result) as Payload | undefined);
 }
 
 /** The error that a turn's signal and its open calls get. */

@@ -46,6 +46,7 @@ function turns(count: number): Parameters<NodeSession["send"]> {
             chain: [],
             revision: 1n,
             readOnly: false,
+            windowBytes: 0,
           },
         ],
       },

@@ -43,6 +43,7 @@ export function runOf(type: string, key: string, turns: readonly TurnAsked[], st
         chain: [],
         revision: turnId,
         readOnly: false,
+        windowBytes: 0,
       })),
     },
   };

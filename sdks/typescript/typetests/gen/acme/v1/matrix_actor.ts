@@ -5,13 +5,13 @@ import type { Lone } from "../../unpackaged_pb.js";
 import { LoneSchema } from "../../unpackaged_pb.js";
 import type { Nothing, Part } from "../common/shared_pb.js";
 import { NothingSchema, PartSchema } from "../common/shared_pb.js";
-import type { AddReply, AddRequest, Everything_Nested, Name, Object$ } from "./matrix_pb.js";
-import { AddReplySchema, AddRequestSchema, Everything_NestedSchema, NameSchema$, Notes, ObjectSchema, Shop } from "./matrix_pb.js";
+import type { AddReply, AddRequest, Everything_Nested, Name, Object$, Tick } from "./matrix_pb.js";
+import { AddReplySchema, AddRequestSchema, Everything_NestedSchema, NameSchema$, Notes, ObjectSchema, Shop, TickSchema, Ticker } from "./matrix_pb.js";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Duration, Empty, StringValue } from "@bufbuild/protobuf/wkt";
 import { DurationSchema, EmptySchema, StringValueSchema } from "@bufbuild/protobuf/wkt";
 import type { Awaitable, CallOptions, Ctx, Invoker, Next, ReadCtx } from "@callboard/sdk/codegenv1";
-import { Actor, ActorRef, protobufAction } from "@callboard/sdk/codegenv1";
+import { Actor, ActorRef, protobufAction, protobufStreamingAction } from "@callboard/sdk/codegenv1";
 
 /** What the server, hosts and callers know of the actor type "acme.Shop". */
 export const ShopDef = {
@@ -34,6 +34,20 @@ export const ShopDef = {
     delete: protobufAction("delete", NothingSchema, NothingSchema, { speculationOff: true }),
     constructor$: protobufAction("Constructor", NameSchema$, ObjectSchema),
     tellLater: protobufAction("TellLater", DurationSchema, PartSchema),
+  },
+  comments: {
+    "acme.common.Nothing": "Nothing at all.",
+    "acme.common.Part": "A part, as the whole company means it.",
+    "acme.common.Part.Inner": "Inside.",
+    "acme.v1.Everything": "All kinds of fields.",
+    "acme.v1.Everything.Nested": "Holds more.",
+    "acme.v1.Everything.foreign": "Ends with a star and a slash: */",
+    "acme.v1.Everything.text": "As text.",
+    "acme.v1.Name": "Its descriptor would be called like the next message.",
+    "acme.v1.Object": "A name that JavaScript needs itself.",
+    "acme.v1.Part": "The same simple name as in acme.common.",
+    "acme.v1.Shop": "A shop with settings of every kind.",
+    "acme.v1.Shop.Add": "Adds.",
   },
 } as const;
 
@@ -151,6 +165,10 @@ export const NotesDef = {
     write: protobufAction("Write", LoneSchema, NothingSchema),
     read: protobufAction("Read", NothingSchema, LoneSchema, { readOnly: true }),
   },
+  comments: {
+    "acme.common.Nothing": "Nothing at all.",
+    "acme.v1.Notes": "An actor whose state is JSON.",
+  },
 } as const;
 
 /** The context of Notes's actions that may change state. */
@@ -207,5 +225,67 @@ export class NotesClient {
   ref(key: string): NotesRef {
     const { system } = this.#invoker;
     return new NotesRef(this.#invoker, { system, type: "Notes", key });
+  }
+}
+
+/** What the server, hosts and callers know of the actor type "Ticker". */
+export const TickerDef = {
+  type: "Ticker",
+  service: Ticker,
+  settings: {
+    kind: "unnamed",
+    durability: "durable",
+  },
+  actions: {
+    count: protobufStreamingAction("Count", TickSchema, TickSchema),
+  },
+  comments: {
+    "acme.v1.Tick.key": "Whose it is.",
+    "acme.v1.Ticker": "An actor that streams.",
+  },
+} as const;
+
+/** The context of Ticker's actions that may change state. */
+export type TickerCtx<State> = Ctx<State>;
+
+/** The context of Ticker's actions that only read. */
+export type TickerReadCtx<State> = ReadCtx<State>;
+
+/** An actor that streams. */
+export abstract class TickerActor<State = void> extends Actor<State> {
+  /** What this class implements. */
+  static readonly def = TickerDef;
+
+  abstract count(
+    ctx: TickerCtx<State>,
+    request: Tick,
+  ): AsyncIterable<MessageInitShape<typeof TickSchema>>;
+}
+
+/** A reference to one Ticker. */
+export class TickerRef extends ActorRef {
+  count(
+    request: MessageInitShape<typeof TickSchema>,
+    options?: CallOptions,
+  ): AsyncGenerator<Tick, void, undefined> {
+    return this.$stream(TickerDef.actions.count, request, options);
+  }
+}
+
+/**
+ * Calls Ticker actors: `new TickerClient(connection)` from outside, or
+ * `new TickerClient(ctx)` inside a turn.
+ */
+export class TickerClient {
+  readonly #invoker: Invoker;
+
+  constructor(invoker: Invoker) {
+    this.#invoker = invoker;
+  }
+
+  /** The actor with this key. */
+  ref(key: string): TickerRef {
+    const { system } = this.#invoker;
+    return new TickerRef(this.#invoker, { system, type: "Ticker", key });
   }
 }

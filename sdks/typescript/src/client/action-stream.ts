@@ -1,0 +1,119 @@
+/**
+ * Reads a streaming action. Up to its first item it is a call like others, with retries; after it another attempt would
+ * repeat messages, so every error is the reader's.
+ */
+import { create } from "@bufbuild/protobuf";
+import type { ClientReadableStream } from "@grpc/grpc-js";
+
+import { onAbort } from "../abort.js";
+import type { CallboardError } from "../errors.js";
+import { callerGaveUp } from "../errors.js";
+import type { InvokeRequest, InvokeResponse, StreamActionResponse } from "../gen/callboard/gateway/v1/gateway_pb.js";
+import { GatewayService, StreamActionRequestSchema } from "../gen/callboard/gateway/v1/gateway_pb.js";
+import type { CallOptions } from "../invoker.js";
+import { tellReplyMetadata } from "../invoker.js";
+import type { Attempts, CallLimits } from "./call.js";
+import { PATIENCE_MS, runCall } from "./call.js";
+import { connectionLost } from "./status.js";
+import type { UnaryTransport } from "./unary.js";
+
+type Item = Exclude<StreamActionResponse["item"], { case: undefined }>;
+
+/** The messages of one call, until its turn has committed. */
+export async function* readAction(
+  transport: UnaryTransport,
+  request: InvokeRequest,
+  limits: CallLimits,
+  options: CallOptions,
+): AsyncGenerator<InvokeResponse, void, undefined> {
+  const { signal } = limits;
+  const [reader, first] = await runCall(attemptsOf(transport, request), limits);
+  const leaveSignal = onAbort(signal, () => reader.cancel());
+  try {
+    for (let item = first; ; item = await reader.next()) {
+      signal?.throwIfAborted();
+      tellReplyMetadata(options, item.value.metadata);
+      if (item.case === "end") {
+        return;
+      }
+      yield item.value;
+    }
+  } catch (error) {
+    throw signal?.aborted === true ? callerGaveUp(signal) : error;
+  } finally {
+    leaveSignal();
+    reader.cancel();
+  }
+}
+
+function attemptsOf(transport: UnaryTransport, request: InvokeRequest): Attempts<[Reader, Item]> {
+  const createdAtMs = Number(request.createdAtMs);
+  return {
+    createdAtMs,
+    requestId: request.requestId,
+    attempt(leftMs, done) {
+      let reader: Reader | undefined;
+      let report = done;
+      const begin = async (): Promise<[Reader, Item]> => {
+        const ageMs = BigInt(Math.max(0, Date.now() - createdAtMs));
+        reader = new Reader(transport, { ...request, ageMs, timeoutMs: leftMs });
+        return [reader, await reader.next()];
+      };
+      begin().then(
+        (value) => report({ case: "response", value }),
+        (value: CallboardError) => {
+          reader?.cancel();
+          report({ case: "error", value });
+        },
+      );
+      return () => {
+        report = () => undefined;
+        reader?.cancel();
+      };
+    },
+  };
+}
+
+/** One attempt. Not Node's own iterator: that drops the messages that wait when an error comes behind them. */
+class Reader {
+  readonly #stream: ClientReadableStream<StreamActionResponse>;
+  readonly #explain: (error: unknown) => CallboardError;
+  #ended: unknown;
+  #wake = (): void => undefined;
+
+  constructor(transport: UnaryTransport, call: InvokeRequest) {
+    const deadlineMs = Date.now() + call.timeoutMs + PATIENCE_MS;
+    const request = create(StreamActionRequestSchema, { call });
+    const { address, stream } = transport.open(GatewayService.method.streamAction, request, deadlineMs);
+    this.#stream = stream;
+    this.#explain = (error) => transport.explain(address, error);
+    const end = (why: unknown): void => {
+      this.#ended ??= why;
+      this.#wake();
+    };
+    stream.on("readable", () => this.#wake());
+    stream.on("error", end);
+    stream.on("end", () => end(connectionLost(address)));
+  }
+
+  async next(): Promise<Item> {
+    for (;;) {
+      const response = this.#stream.read() as StreamActionResponse | null;
+      if (response === null) {
+        if (this.#ended !== undefined) {
+          throw this.#explain(this.#ended);
+        }
+        await new Promise<void>((resolve) => (this.#wake = resolve));
+      } else if (response.item.case !== undefined) {
+        return response.item;
+      }
+    }
+  }
+
+  cancel(): void {
+    this.#stream.cancel();
+    this.#stream.destroy();
+    this.#ended ??= callerGaveUp(undefined);
+    this.#wake();
+  }
+}

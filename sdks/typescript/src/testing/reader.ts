@@ -1,0 +1,49 @@
+/**
+ * The test as the reader of a streaming action, which is never more than one message ahead of it.
+ */
+import { EventEmitter, on } from "node:events";
+import { setImmediate } from "node:timers/promises";
+
+import { onAbort } from "../abort.js";
+import { callerGaveUp } from "../errors.js";
+import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
+import { tellReplyMetadata } from "../invoker.js";
+import type { Execution } from "../turn/execution.js";
+import type { MessageOut } from "../turn/stream.js";
+import { costOf } from "../turn/stream.js";
+import type { KitCall, KitNode } from "./node.js";
+
+/** The messages of a call. */
+export async function* readInKit(node: KitNode, call: KitCall): AsyncGenerator<Payload | undefined, void, undefined> {
+  const { options } = call;
+  if (options.signal?.aborted === true) {
+    throw callerGaveUp(options.signal);
+  }
+  const left = new AbortController();
+  const leaveSignal = onAbort(options.signal, () => left.abort());
+  const events = new EventEmitter();
+  const messages = on(events, "message", { close: ["end"] }) as AsyncIterable<[Execution, MessageOut]>;
+  const ended = node.call({
+    ...call,
+    options: { ...options, signal: left.signal },
+    reader: (turn, message) => void events.emit("message", turn, message),
+  });
+  const over = ended.catch(() => undefined).then(() => events.emit("end"));
+  try {
+    for await (const [turn, { payload, replyMetadata }] of messages) {
+      tellReplyMetadata(options, replyMetadata);
+      yield payload;
+      turn.stream?.grant(costOf(payload));
+    }
+    const { reply, replyMetadata } = await ended;
+    tellReplyMetadata(options, replyMetadata);
+    if (reply !== undefined) {
+      yield reply;
+    }
+  } finally {
+    leaveSignal();
+    left.abort();
+    // The action cleans up before the test goes on, unless it waits for something that the test has yet to do.
+    await Promise.race([over, setImmediate()]);
+  }
+}
