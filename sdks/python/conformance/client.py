@@ -60,6 +60,7 @@ class Program:
                     "retry": error.retry.name,
                     "from_actor": error.from_actor,
                     "metadata": error.metadata,
+                    "reply_metadata": error.reply_metadata,
                 },
             )
         except asyncio.CancelledError:
@@ -104,7 +105,9 @@ def answer(number: int, **what: Any) -> None:
 
 def call_options(command: dict[str, Any]) -> CallOptions:
     """The options that a command names."""
-    options: CallOptions = {}
+    options: CallOptions = {
+        "on_reply_metadata": lambda entries: answer(command["id"], reply_metadata=entries)
+    }
     if "timeout_ms" in command:
         options["timeout"] = command["timeout_ms"] / 1000
     if "idempotency_key" in command:
@@ -126,6 +129,18 @@ async def invoke(client: Client, command: dict[str, Any]) -> Any:
     )
 
 
+async def stream(client: Client, command: dict[str, Any]) -> Any:
+    """Reads a streaming action, as far as the command says."""
+    ref = client.ref(command["type"], command["key"])
+    call = ref.stream(command["action"], command.get("argument"), **call_options(command))
+    taken = 0
+    async for message in call:
+        answer(command["id"], message=message)
+        taken += 1
+        if taken == command.get("take"):
+            break
+
+
 async def send(client: Client, command: dict[str, Any]) -> Any:
     """Calls, and waits only for acceptance."""
     options = cast(SendOptions, call_options(command))
@@ -145,7 +160,7 @@ async def publish(client: Client, command: dict[str, Any]) -> Any:
     return asdict(await client.publish(command["channel"], command["message"], **options))
 
 
-OPS = {"invoke": invoke, "send": send, "publish": publish}
+OPS = {"invoke": invoke, "stream": stream, "send": send, "publish": publish}
 
 if __name__ == "__main__":
     run(Program().main())

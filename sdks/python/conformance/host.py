@@ -1,4 +1,4 @@
-"""The host program of the conformance suite: four actor types, run with the SDK's defaults."""
+"""The host program of the conformance suite: five actor types, run with the SDK's defaults."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from moved import ConformanceMoved
+from streams import ConformanceStream
 from typed import ConformanceTyped
 
 from callboard import (
@@ -216,6 +217,6 @@ class ConformancePool(JsonActor[dict[str, Any]], pooled=Pooled(1, 4)):
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
-    actors = (Conformance, ConformancePool, ConformanceTyped, ConformanceMoved)
+    actors = (Conformance, ConformancePool, ConformanceTyped, ConformanceMoved, ConformanceStream)
     sidecar = os.environ.get("CALLBOARD_CONFORMANCE_MODE") == "sidecar"
     run(serve(*actors, mode="sidecar" if sidecar else "cluster"))

@@ -65,7 +65,23 @@ else:
         unknown = kind.FromString(bytes.fromhex("3009 3809"))
         assert unknown.open == 9 and not unknown.HasField("closed"), kind
 
+from callboard.protocol.callboard.options.v1.options_pb2 import actor_id
+from matrix.streamed_pb2 import Line, Range, route
+from matrix.streams_actor import JournalActor
+
+class Journal(JournalActor):
+    async def drain(self, ctx, request):
+        for number in range(request.count):
+            yield Line(number=number)
+    tail = export = drain
+
+assert Journal.definition.to_proto().comments["matrix.streams.Range.key"] == "Whose lines."
+*_, messages, service = FileDescriptorSet.FromString(descriptor_set([Journal.definition])).file
+assert messages.message_type[0].field[0].options.Extensions[actor_id]
+assert service.service[0].method[1].options.Extensions[route] == "/tail"
+
 async def main():
+    assert [line.number async for line in TestKit(Journal).ref.tail(Range(count=2))] == [0, 1]
     kit = TestKit(Incrementor)
     assert (await kit.ref.add(AddRequest(amount=2))).total == 2
     assert kit.state.additions == 1

@@ -39,6 +39,7 @@ from .ref import (
     Sender,
     SendOptions,
     SendRef,
+    StreamingCall,
 )
 from .saga import Progress, Saga, SagaError, SagaTurn, Step
 from .schedules import Overlap, Schedule, Schedules, When
@@ -110,6 +111,7 @@ __all__ = [
     "Settings",
     "Step",
     "Stored",
+    "StreamingCall",
     "Subscription",
     "Timer",
     "UnfitError",

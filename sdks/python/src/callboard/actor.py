@@ -223,7 +223,9 @@ class BoundAction:
         function = getattr(cls, definition.method)
         self.definition = definition
         self.method = definition.method
-        self.is_async = inspect.iscoroutinefunction(inspect.unwrap(function))
+        self.is_async = definition.streaming or inspect.iscoroutinefunction(
+            inspect.unwrap(function)
+        )
         self.read_only = definition.read_only
         #: How many more of its turns are looked at for changes of the state, which are dropped.
         self.reads_to_check = READS_CHECKED

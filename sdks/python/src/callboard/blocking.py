@@ -68,7 +68,7 @@ class BlockingClient:
                 self._busy -= 1
 
     def each(self, items: AsyncIterable[T]) -> Iterator[T]:
-        """The items of an async iterator, such as a subscription or a list of schedules, one by
+        """The items of an async iterator, such as a subscription or a streaming call, one by
         one. Raises what the iterator raises.
         """
         iterator = aiter(items)

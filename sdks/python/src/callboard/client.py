@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import (
+    AsyncGenerator,
     Awaitable,
-    Callable,
     Iterable,
-    Sequence,
 )
 from dataclasses import dataclass
 from types import TracebackType
@@ -19,11 +17,11 @@ from google.protobuf import json_format
 
 from . import jsontext
 from .access import Access, Token
-from .backoff import Backoff
+from .actionstream import read_action
 from .channel import check_fork
 from .codec import any_value, fill_payload, message_payload, struct_value
 from .definition import ActionDef, ActorDef
-from .errors import CallError, Retry
+from .errors import CallError
 from .ids import ActorId
 from .ownturn import refuse_own
 from .pem import FilePath
@@ -48,20 +46,21 @@ from .ref import (
     JsonRef,
     SendOptions,
     json_action,
+    read_reply,
     request_id,
+    tell_reply_metadata,
 )
+from .retries import AGAIN, PATIENCE_SECONDS, SAFE, age, retried
 from .running import timeout_millis
 from .schedules import Schedules
 from .subscription import Published, Subscription
 from .tools import ActorTools, DeadLetters
 from .transport import (
-    NO_ANSWER,
     Nodes,
     ServerStream,
     StreamTransport,
     Transport,
     UnaryTransport,
-    deadline_exceeded,
 )
 from .workflow import check_size, fill_target, later
 
@@ -69,21 +68,10 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 S = TypeVar("S")
-T = TypeVar("T")
 Req = TypeVar("Req")
 Rep = TypeVar("Rep")
 
 DEFAULT_TIMEOUT = 30.0
-#: A call is not retried longer than this: half of the window in which the node recognises its id,
-#: in seconds.
-RETRY_SECONDS_MAX = 300.0
-
-#: How much longer than the call's timeout its client waits, in seconds: what the node says at the
-#: end tells more than silence.
-PATIENCE_SECONDS = 0.5
-
-#: Closer to its deadline than this a call is not tried again, in seconds.
-LAST_ATTEMPT_SECONDS = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,10 +197,20 @@ class Client:
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
         response = await self._attempts(request, options)
-        payload = response.payload
-        if not payload.content_type:
-            return action.reply.missing()
-        return action.reply.decode(payload)
+        return read_reply(action, response.payload)
+
+    def invoke_streaming(
+        self,
+        target: ActorId,
+        action: ActionDef[Req, Rep],
+        argument: Req | None,
+        options: CallOptions,
+    ) -> AsyncGenerator[Rep, None]:
+        """Runs an action and yields its messages; references use it. Raises `CallError`."""
+        self._refuse_own(target, "the method itself, or client.send")
+        request = self._request(target, action.name, options)
+        _fill_argument(request, action, argument)
+        return read_action(self._plain(), request, action, options, self._timeout)
 
     async def submit(
         self,
@@ -352,10 +350,12 @@ class Client:
 
         def attempt(deadline: float, remaining: float) -> Awaitable[InvokeResponse]:
             request.timeout_ms = max(1, round(remaining * 1000))
-            request.age_ms = _age(request)
+            request.age_ms = age(request)
             return transport.invoke(request, deadline)
 
-        return await _retried(attempt, timeout, request.request_id)
+        response = await retried(attempt, timeout, request.request_id)
+        tell_reply_metadata(options, response.metadata)
+        return response
 
     async def _unary(self, rpc: Any, request: Any, timeout: float | None) -> Any:
         """A call that may be repeated freely, unless it could have a request id and has none."""
@@ -365,12 +365,12 @@ class Client:
             if hasattr(request, "timeout_ms"):
                 request.timeout_ms = max(1, round(remaining * 1000))
             if hasattr(request, "age_ms"):
-                request.age_ms = _age(request)
+                request.age_ms = age(request)
             return queries.call(rpc, request, remaining + PATIENCE_SECONDS)
 
         request_id = getattr(request, "request_id", None)
-        again = _SAFE if request_id == "" else _AGAIN
-        return await _retried(attempt, timeout or self._timeout, request_id or "", again)
+        again = SAFE if request_id == "" else AGAIN
+        return await retried(attempt, timeout or self._timeout, request_id or "", again)
 
     def _plain(self) -> UnaryTransport:
         """The transport of everything that is no call."""
@@ -389,52 +389,6 @@ class Client:
             kind = StreamTransport if self._kind == "stream" else UnaryTransport
             self._transport = kind(self._nodes, self._access)
         return self._transport
-
-
-def _age(request: InvokeRequest | PublishRequest) -> int:
-    """How long ago it was first made. The clock may be wrong, and is so at both times."""
-    return max(0, time.time_ns() // 1_000_000 - request.created_at_ms)
-
-
-_SAFE = (Retry.SAFE,)
-_AGAIN = (Retry.SAFE, Retry.SAME_ID)
-
-
-async def _retried(
-    attempt: Callable[[float, float], Awaitable[T]],
-    timeout: float,
-    request_id: str,
-    again: Sequence[Retry] = _AGAIN,
-) -> T:
-    """Repeats what is safe to repeat, until the timeout."""
-    loop = asyncio.get_running_loop()
-    started = loop.time()
-    deadline = started + timeout
-    backoff = Backoff()
-    last: CallError | None = None
-    while True:
-        remaining = deadline - loop.time()
-        if remaining <= 0:
-            expired = deadline_exceeded(last)
-            expired.request_id = request_id
-            raise expired
-        try:
-            return await attempt(deadline + PATIENCE_SECONDS, remaining)
-        except CallError as error:
-            error.request_id = request_id
-            late = loop.time() >= deadline and error.reason not in NO_ANSWER
-            if error.retry not in again or late:
-                raise
-            delay = max(backoff.next(), error.retry_after)
-            end = loop.time() + delay
-            # What the node says about later cannot come true inside this call.
-            if end - started > RETRY_SECONDS_MAX or (error.retry_after and end >= deadline):
-                raise
-            last = error
-        remaining = deadline - loop.time()
-        if delay > remaining / 2 > LAST_ATTEMPT_SECONDS and not last.retry_after:
-            delay = remaining / 2  # rather try once more than sleep to the end
-        await asyncio.sleep(min(delay, max(0.0, remaining)))
 
 
 def _fill_argument(request: InvokeRequest, action: ActionDef[Any, Any], argument: object) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from .definition import ActionDef
 from .ids import ActorId, FencingToken
-from .ref import Call, CallOptions, JsonRef, json_action
+from .ref import Call, CallOptions, JsonRef, json_action, read_reply
 from .workflow import Forward, Pipe
 
 if TYPE_CHECKING:
@@ -181,6 +181,12 @@ class ReadContext(Generic[S]):
         """
         self._running.heartbeat()
 
+    def set_reply_metadata(self, name: str, value: str) -> None:
+        """Attaches text for the caller, beside the reply or the error. Over HTTP it is a header, or
+        a trailer if its name begins with `trailer-`. At most 64 entries and 8 KiB in all.
+        """
+        self._running.attach(name, value)
+
     @property
     def log(self) -> logging.LoggerAdapter[logging.Logger]:
         """A logger whose records carry `actor`, `action` and `request_id`."""
@@ -210,10 +216,10 @@ class ReadContext(Generic[S]):
             raise ValueError(
                 "a call inside a turn has no idempotency key: its place in the turn identifies it"
             )
+        if "on_reply_metadata" in options:
+            raise ValueError("a call inside a turn gets no reply metadata; leave the option out")
         payload = await self._running.call(target, action, argument, options)
-        if not payload.content_type:
-            return action.reply.missing()
-        return action.reply.decode(payload)
+        return read_reply(action, payload)
 
     def call(
         self,

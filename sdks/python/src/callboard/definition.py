@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import enum
 import functools
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, Generic, TypeVar
@@ -183,6 +183,8 @@ class ActionDef(Generic[Req, Rep]):
     retry: RetryPolicy | None = None
     #: How long a turn of it may take; None stands for the type's limit.
     turn_timeout: timedelta | None = None
+    #: True if it answers with any number of messages, each a `Rep`.
+    streaming: bool = False
 
 
 def proto_action(
@@ -193,10 +195,17 @@ def proto_action(
     *,
     read_only: bool = False,
     speculation_off: bool = False,
+    streaming: bool = False,
 ) -> ActionDef[ReqM, RepM]:
     """An action whose argument and reply are protobuf messages."""
     return ActionDef(
-        name, method, ProtoCodec(argument), ProtoCodec(reply), read_only, speculation_off
+        name,
+        method,
+        ProtoCodec(argument),
+        ProtoCodec(reply),
+        read_only,
+        speculation_off,
+        streaming=streaming,
     )
 
 
@@ -212,6 +221,10 @@ class ActorDef(Generic[S]):
     service: str = ""
     #: Brings a state of an earlier version into the present shape.
     migrate: Migrate | None = None
+    #: The descriptor of the service's file, which may declare none of its messages.
+    file: Any = None
+    #: The comments of its proto by full name, for reflection and OpenAPI.
+    comments: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         seen: set[str] = set()
@@ -305,14 +318,16 @@ class ActorDef(Generic[S]):
             history_age_ms=_millis(history.age),
             outcomes_ms=_millis(settings.outcomes),
             state_version=settings.state_version,
+            comments=self.comments,
         )
 
     def files(self) -> list[Any]:
-        """The files that declare the messages of this type, without their dependencies."""
+        """The files that declare this type and its messages, without their dependencies."""
         codecs: list[Codec[Any]] = [self.state]
         for action in self.actions:
             codecs += (action.argument, action.reply)
-        return [codec.file for codec in codecs if codec.file is not None]
+        files = [*(codec.file for codec in codecs), self.file]
+        return [file for file in files if file is not None]
 
 
 def _action_to_proto(action: ActionDef[Any, Any]) -> type_pb2.ActionDefinition:
@@ -324,6 +339,7 @@ def _action_to_proto(action: ActionDef[Any, Any]) -> type_pb2.ActionDefinition:
         speculation_off=action.speculation_off,
         retry=None if action.retry is None else action.retry.to_proto(),
         turn_timeout_ms=_millis(action.turn_timeout),
+        streaming=action.streaming,
     )
 
 

@@ -94,6 +94,8 @@ class CallError(Exception):
         #: True if the action ended by an exception that it does not declare, so that nobody can say
         #: what it did outside Callboard.
         self.crashed = False
+        #: What the action had attached for its caller when it failed.
+        self.reply_metadata: dict[str, str] = {}
 
     def __reduce__(self) -> tuple[Any, ...]:
         # `args` is the text alone, which the constructor would not take. Process pools send errors
@@ -153,6 +155,7 @@ class CallError(Exception):
         )
         made.request_id = request_id
         made.crashed = error.crashed
+        made.reply_metadata = dict(error.reply_metadata)
         return made
 
 

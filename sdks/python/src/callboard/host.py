@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import importlib.util
 import logging
+import os
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping
@@ -38,7 +39,8 @@ class Host:
     In the mode "cluster" it serves every node, found through those in `server`; in the mode
     "sidecar" only the one that `server` names. `credits` is how many turns run or wait here at a
     time, shared out evenly among the nodes; `threads` how many plain (not async) actions run at a
-    time. `ca`, `cert`, `cert_key` and `token` are those of `Client`.
+    time. `ca`, `cert`, `cert_key` and `token` are those of `Client`. `version` names the version of
+    its code for rollouts: by default the label of that name, else CALLBOARD_HOST_VERSION.
     """
 
     def __init__(
@@ -51,6 +53,7 @@ class Host:
         threads: int | None = None,
         drain_timeout: float = 25.0,
         labels: Mapping[str, str] | None = None,
+        version: str | None = None,
         credentials: grpc.ChannelCredentials | None = None,
         ca: FilePath | None = None,
         cert: FilePath | None = None,
@@ -74,7 +77,7 @@ class Host:
             instance_id=str(uuid4()),
             credits=credits,
             drain_timeout=drain_timeout,
-            labels=dict(labels or {}),
+            labels=_labels(labels or {}, version),
             access=access,
         )
         self._threads = threads
@@ -154,6 +157,11 @@ class Host:
             fleet.failure.result()
 
 
+def _labels(labels: Mapping[str, str], version: str | None) -> dict[str, str]:
+    version = version or labels.get("version") or os.environ.get("CALLBOARD_HOST_VERSION")
+    return {**labels, "version": version} if version else dict(labels)
+
+
 async def serve(
     *actors: type[Actor[Any, Any]],
     server: str | Iterable[str] | None = None,
@@ -163,6 +171,7 @@ async def serve(
     threads: int | None = None,
     drain_timeout: float = 25.0,
     labels: Mapping[str, str] | None = None,
+    version: str | None = None,
     credentials: grpc.ChannelCredentials | None = None,
     ca: FilePath | None = None,
     cert: FilePath | None = None,
@@ -186,6 +195,7 @@ async def serve(
         threads=threads,
         drain_timeout=drain_timeout,
         labels=labels,
+        version=version,
         credentials=credentials,
         ca=ca,
         cert=cert,

@@ -116,6 +116,12 @@ class LinkTurns:
         elif turn_id in self._waiting:
             self._cancelled.add(turn_id)
 
+    def grant(self, turn_id: int, size: int) -> None:
+        """Adds bytes to the window of a streaming action."""
+        running = self.running.get(turn_id)
+        if running is not None and running.stream is not None:
+            running.stream.grant(size)
+
     def answer(self, result: TurnCallResult) -> None:
         """Hands the answer of a call to the turn that made it."""
         running = self.running.get(result.turn_id)

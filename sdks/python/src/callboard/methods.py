@@ -67,7 +67,8 @@ def action(
     retry: RetryPolicy | None = None,
     turn_timeout: timedelta | float | None = None,
 ) -> Any:
-    """Makes a method of a `JsonActor` an action, under the method's own name or `name`.
+    """Makes a method of a `JsonActor` an action, under the method's own name or `name`. An async
+    generator is a streaming action.
 
     `retry` says how calls that nobody waits for are tried again, `turn_timeout` how long a
     turn may take, a timedelta or seconds, in place of the type's limit. Both work on the methods of
@@ -160,6 +161,7 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
                 takes_argument=bool(argument),
                 retry=mark.retry,
                 turn_timeout=mark.turn_timeout,
+                streaming=_streams(function),
             )
         )
     return tuple(found)
@@ -167,8 +169,8 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
 
 def _argument(name: str, static: Any, function: Any) -> str:
     """The parameter for the argument of an action; empty if it takes none."""
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{name} yields; an action returns one reply, and ctx.broadcast says more")
+    if inspect.isgeneratorfunction(function):
+        raise TypeError(f"{name} yields; write a streaming action with async def")
     parameters = list(inspect.signature(function).parameters.values())
     own = parameters if isinstance(static, staticmethod) else parameters[1:]
     if not own and not any(one.kind is one.VAR_POSITIONAL for one in parameters):
@@ -201,11 +203,19 @@ def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:
 
 
 def _answers(function: Any) -> Any:
-    """What a method says that it returns; None if it does not, or in words not known here."""
+    """What a method says that it returns or yields; None if it does not, or in unknown words."""
     try:
-        return _hint(function, "return")
+        hint = _hint(function, "return")
     except (NameError, TypeError, AttributeError):
         return None
+    return next(iter(typing.get_args(hint)), None) if _streams(function) else hint
+
+
+def _streams(function: Any) -> bool:
+    """True for an async generator, also behind a decorator that does not await it itself."""
+    if inspect.iscoroutinefunction(function):
+        return False
+    return any(map(inspect.isasyncgenfunction, (function, inspect.unwrap(function))))
 
 
 def _hint(function: Any, name: str) -> Any:

@@ -6,15 +6,25 @@ from __future__ import annotations
 
 import dataclasses
 import warnings
-from collections.abc import Callable, Coroutine, Generator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Generic,
+    Protocol,
+    TypedDict,
+    TypeVar,
+    cast,
+    runtime_checkable,
+)
 
 from .codec import JsonCodec
 from .definition import ActionDef
 from .ids import ActorId, uuid7
+from .protocol.callboard.type.v1.type_pb2 import Payload
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -29,7 +39,7 @@ class CallOptions(TypedDict, total=False):
     """Options of one call."""
 
     #: How long to wait, in seconds or as a timedelta. Default 30 s; inside a turn, as long as the
-    #: turn may take.
+    #: turn may take. Of a streaming action it limits the whole stream.
     timeout: float | timedelta
     #: Identifies the logical call, 1 to 128 bytes; the action is applied at most once per key.
     #: Default: a new UUIDv7, so that the built-in retries are safe. Not inside a turn, where the
@@ -37,6 +47,9 @@ class CallOptions(TypedDict, total=False):
     idempotency_key: str
     #: Text that travels to the action: at most 64 entries and 8 KiB.
     metadata: Mapping[str, str]
+    #: Told what the action attached for its caller, if anything: before the reply, or before the
+    #: first message and at the end of a stream. Errors have it as `reply_metadata`. Not in a turn.
+    on_reply_metadata: Callable[[dict[str, str]], object]
 
 
 class SendOptions(CallOptions, total=False):
@@ -75,6 +88,17 @@ def request_id(options: CallOptions, known: frozenset[str] = CALL_OPTIONS) -> st
     if not key:
         raise ValueError("an idempotency key has 1 to 128 bytes; leave an empty one out")
     return key
+
+
+def tell_reply_metadata(options: CallOptions, entries: Mapping[str, str]) -> None:
+    """Hands reply metadata to the caller that asked for it."""
+    if "on_reply_metadata" in options and entries:
+        options["on_reply_metadata"](dict(entries))
+
+
+def read_reply(action: ActionDef[Any, Rep], payload: Payload) -> Rep:
+    """A reply, or a message of a stream. Raises `PayloadError`."""
+    return action.reply.decode(payload) if payload.content_type else action.reply.missing()
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +141,20 @@ class Sender(Caller, Protocol):
         """Returns when the call is accepted; for durable actors that means committed. Raises
         `CallError`.
         """
+
+
+@runtime_checkable
+class StreamReader(Protocol):
+    """What can read streaming actions: a client, a test kit."""
+
+    def invoke_streaming(
+        self,
+        target: ActorId,
+        action: ActionDef[Req, Rep],
+        argument: Req | None,
+        options: CallOptions,
+    ) -> AsyncGenerator[Rep, None]:
+        """Runs an action and yields its messages. Raises `CallError`."""
 
 
 class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
@@ -208,6 +246,46 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
         return f"Call({self.target}, {self.action.name}, {self.argument!r})"
 
 
+class StreamingCall(Call[Any], Generic[Rep_co]):
+    """A call of a streaming action: read it with `async for`, or give it to `ctx.tell`.
+
+    Leaving the loop cancels the call soon after; `async with call as messages` does so at once.
+    """
+
+    __slots__ = ("_messages",)
+
+    def returning(self, kind: type[T]) -> StreamingCall[T]:
+        """The same call with its messages read as a type."""
+        action = super().returning(kind).describe().action
+        return StreamingCall(self._caller, self.target, action, self.argument, self.options)
+
+    def _start(self) -> Coroutine[Any, Any, Any]:
+        self._used = True
+        raise TypeError(f"{self.action.name} streams: read it with async for, not with await")
+
+    def _open(self) -> AsyncGenerator[Rep_co, None]:
+        used, self._used = self._used, True
+        if used:
+            raise RuntimeError("this call was already read or told; make another one")
+        if not isinstance(self._caller, StreamReader):
+            raise TypeError(
+                f"{self.action.name} streams, and a turn cannot read a stream; use ctx.tell, or a "
+                "client"
+            )
+        return self._caller.invoke_streaming(self.target, self.action, self.argument, self.options)
+
+    def __aiter__(self) -> AsyncIterator[Rep_co]:
+        # Not kept here: the event loop closes a generator that nobody holds.
+        return self._open()
+
+    async def __aenter__(self) -> AsyncIterator[Rep_co]:
+        self._messages = self._open()
+        return self._messages
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self._messages.aclose()
+
+
 class ActorRef:
     """One actor, seen by one caller. Cheap; makes no connection of its own."""
 
@@ -259,6 +337,12 @@ class JsonRef(ActorRef):
         arguments.
         """
         return Call(self._caller, self._id, json_action(action), argument, options)
+
+    def stream(
+        self, action: str, argument: Any = None, **options: Unpack[CallOptions]
+    ) -> StreamingCall[Any]:
+        """Runs a streaming action, whose messages `async for` reads as JSON values."""
+        return StreamingCall(self._caller, self._id, json_action(action), argument, options)
 
     def action(self, name: str) -> Callable[[Any], Call[Any]]:
         """An action by its name, as `ctx.pipe` and `ctx.forward` take it."""

@@ -31,6 +31,7 @@ from .workflow import Next, Outputs, fill_target, too_large
 if TYPE_CHECKING:
     from .links import LinkTurns
     from .turns import Executor
+    from .turnstream import TurnStream
 
 LOG = logging.getLogger("callboard.host")
 T = TypeVar("T")
@@ -57,6 +58,8 @@ class Running:
         "link",
         "names",
         "outputs",
+        "reply_metadata",
+        "stream",
         "tags",
         "task",
         "timed_out",
@@ -99,6 +102,10 @@ class Running:
         self.ended = False
         #: What the turn sets going if it commits; made when it is first needed.
         self.outputs: Outputs | None = None
+        #: What the action attached for its caller, and no message has taken along.
+        self.reply_metadata: dict[str, str] | None = None
+        #: The messages, if the action streams.
+        self.stream: TurnStream | None = None
         self._next_call = 0
         #: How calls are named in the step of a saga; None elsewhere.
         self.names: CallNames | None = None
@@ -147,6 +154,32 @@ class Running:
             return None
         return self.going().filled(following)
 
+    def attach(self, name: str, value: str) -> None:
+        """Adds reply metadata. What no frame could carry fails here, in the action."""
+        if self.ended:
+            raise RuntimeError("the turn has ended; its caller gets no more metadata")
+        if not isinstance(name, str) or not isinstance(value, str):
+            raise TypeError(f"reply metadata is text, not {name!r}: {value!r}")
+        entries = {**(self.reply_metadata or {}), name: value}
+        size = sum(len((key + text).encode()) for key, text in entries.items())
+        if size > METADATA_BYTES_MAX:
+            raise too_large("METADATA_TOO_LARGE", "reply metadata", size, METADATA_BYTES_MAX)
+        self.reply_metadata = entries
+
+    @property
+    def attached_bytes(self) -> int:
+        """The room that a frame keeps for reply metadata."""
+        return METADATA_BYTES_MAX if self.reply_metadata else 0
+
+    @property
+    def held(self) -> bool:
+        """True while its reader holds the turn back, which does not count as its time."""
+        return self.stream is not None and self.stream.held
+
+    def renew(self) -> None:
+        """Has the time limit begin anew, in this host."""
+        self.deadline = self._executor.loop.time() + self._timeout
+
     def remaining(self) -> float:
         """Seconds until the turn is ended."""
         return max(0.0, self.deadline - self._executor.loop.time())
@@ -171,6 +204,8 @@ class Running:
     @property
     def overdue(self) -> bool:
         """True if the time limit is over, or so nearly that the node's clock may say so."""
+        if self.held:
+            return False
         return self._executor.loop.time() >= self.deadline - min(0.5, self._timeout / 10)
 
     def cancel(self) -> None:
@@ -292,3 +327,5 @@ def timeout_millis(timeout: float | timedelta | None) -> int:
 
 #: A turn says no more often than this that it is at work.
 HEARTBEAT_SECONDS = 1.0
+#: Largest sum of the names and values of reply metadata.
+METADATA_BYTES_MAX = 8 * 1024

@@ -251,6 +251,8 @@ class Session:
             self._turns.answer(frame.call_result)
         elif kind == "cancel":
             self._turns.cancel(frame.cancel.turn_id)
+        elif kind == "window":
+            self._turns.grant(frame.window.turn_id, frame.window.bytes)
         elif kind == "ping":
             self._outbox.batch(8).frames.add().pong.nonce = frame.ping.nonce
         elif kind == "registered":

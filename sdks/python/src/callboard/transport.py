@@ -137,11 +137,11 @@ class UnaryTransport:
                 raise deadline_exceeded() from None
             raise facts from None
 
-    def stream(self, rpc: Any, request: Any) -> ServerStream:
+    def stream(self, rpc: Any, request: Any, timeout: float | None = None) -> ServerStream:
         """Opens an rpc that answers a stream, at the node in use."""
         metadata = self._access.metadata()
         address, channel = self._channel()
-        call = rpc.server_stream(channel)(request, metadata=metadata)
+        call = rpc.server_stream(channel)(request, timeout=timeout, metadata=metadata)
         return ServerStream(self._nodes, address, call, self._access.renews)
 
     def _channel(self) -> tuple[str, grpc.aio.Channel]:

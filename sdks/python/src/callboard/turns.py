@@ -28,6 +28,7 @@ from .protocol.callboard.type.v1.type_pb2 import Payload
 from .running import Running, log_timeout
 from .statecell import StateCell, StateError
 from .threads import Threads
+from .turnstream import TurnStream
 from .workflow import Next
 
 LOG = logging.getLogger("callboard.host")
@@ -212,7 +213,7 @@ class Executor:
                 cell.discard()
                 self._cancelled(running)
                 return
-            payload = answers.output(action, reply)
+            payload = Payload() if running.stream else answers.output(action, reply)
             following = reply if isinstance(reply, Next) else None
             state = None
             if read_only:
@@ -252,6 +253,10 @@ class Executor:
         arguments = (context, argument) if action.takes_argument else (context,)
         if argument is answers.LEFT_OUT:
             arguments = (context,)
+        if action.definition.streaming:
+            running.stream = TurnStream(running)
+            await running.stream.run(action, method(*arguments))
+            return None
         if action.is_async:
             reply = await method(*arguments)
         else:
@@ -304,7 +309,7 @@ class Executor:
         problem = answers.over_limit(link, payload.data, state, size)
         if problem is not None:
             raise problem
-        frame = None if running.answered else link.frame(size)
+        frame = None if running.answered else link.frame(size + running.attached_bytes)
         if frame is None:
             cell.discard()
             return
@@ -312,6 +317,8 @@ class Executor:
         result = frame.result
         result.turn_id = running.turn_id
         result.reply.CopyFrom(payload)
+        if running.reply_metadata:
+            result.reply_metadata.update(running.reply_metadata)
         if read_only:
             cell.discard()
             return
@@ -345,11 +352,12 @@ class Executor:
         if running.answered:
             return
         filled = error.to_proto()
-        frame = running.link.link.frame(filled.ByteSize())
+        frame = running.link.link.frame(filled.ByteSize() + running.attached_bytes)
         if frame is not None:
             running.answered = True
             frame.result.turn_id = running.turn_id
             frame.result.error.CopyFrom(filled)
+            frame.result.reply_metadata.update(running.reply_metadata or {})
 
     def _cancelled(self, running: Running) -> None:
         frame = None if running.answered else running.link.link.frame(16)
@@ -377,6 +385,8 @@ class Executor:
             for running in list(link.running.values()):
                 if running.timed_out:
                     continue
+                if running.held:
+                    running.renew()
                 if running.deadline <= now:
                     running.timed_out = True
                     if not running.cancelling:

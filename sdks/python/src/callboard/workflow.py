@@ -66,7 +66,7 @@ class Outputs:
     def tell(self, call: Call[Any], delay: timedelta | float | None, at: datetime | None) -> None:
         """Adds a call that is made once the turn is committed."""
         given = call.describe().options
-        for name in ("timeout", "idempotency_key"):
+        for name in ("timeout", "idempotency_key", "on_reply_metadata"):
             if name in given:
                 raise ValueError(f"a call that is told has no {name}: nobody waits for its reply")
         delay_ms, due_at_ms = later(delay, at)
@@ -125,7 +125,7 @@ def fill_target(message: Any, target: ActorId) -> None:
 
 
 #: What callers gave; too large, it is their mistake.
-_GIVEN = ("argument", "message", "call without its argument")
+_GIVEN = ("argument", "message", "call without its argument", "reply metadata")
 
 
 #: Largest argument or message: what fits into one message to a node, which is 4 MiB, with the rest.

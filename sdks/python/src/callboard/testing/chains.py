@@ -40,6 +40,7 @@ def follow(request: Request, result: TurnResult) -> tuple[Effect, Request]:
         hops=(*request.hops, (request.target, request.action)),
         timer=False,
         told=False,
+        reader=None,
     )
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
@@ -12,14 +13,15 @@ from ..codec import JsonCodec, any_payload, any_value, message_payload
 from ..definition import ActionDef, ActorDef, Kind
 from ..errors import CallError
 from ..ids import ActorId
-from ..protocol.callboard.host.v1.host_pb2 import TurnResult
+from ..protocol.callboard.host.v1.host_pb2 import TurnMessage, TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
-from ..ref import ActorRef, CallOptions, json_action, request_id
+from ..ref import ActorRef, CallOptions, json_action, read_reply, request_id, tell_reply_metadata
 from ..statecell import state_version
+from ..turnstream import cost
 from ..workflow import too_large
 from .clock import START, VirtualClock
 from .lives import Broadcast, Effect, Fault, Life, NextCall, Refused, Request
-from .rules import PAYLOAD_BYTES_MAX, turn_timeout
+from .rules import PAYLOAD_BYTES_MAX, refuse_stream, turn_timeout
 from .world import World, type_name
 
 if TYPE_CHECKING:
@@ -251,6 +253,39 @@ class TestKit(Generic[S, R]):
         options: CallOptions,
     ) -> Rep:
         """Runs an action of any actor of the kit; typed references use it. Raises `CallError`."""
+        request = self._request(target, action, argument, options)
+        refuse_stream(self._world.actors[target.type], action.name)
+        return read_reply(action, _reply(request, await self._run(request), options))
+
+    async def invoke_streaming(
+        self,
+        target: ActorId,
+        action: ActionDef[Req, Rep],
+        argument: Req | None,
+        options: CallOptions,
+    ) -> AsyncGenerator[Rep, None]:
+        """Runs a streaming action, never more than one message ahead of the test; references use
+        it. Raises `CallError`.
+        """
+        messages: asyncio.Queue[TurnMessage | None] = asyncio.Queue()
+        request = self._request(target, action, argument, options)
+        turn = asyncio.create_task(self._run(replace(request, reader=messages.put_nowait)))
+        turn.add_done_callback(lambda _: messages.put_nowait(None))
+        try:
+            while (message := await messages.get()) is not None:
+                tell_reply_metadata(options, message.reply_metadata)
+                yield read_reply(action, message.payload)
+                self._world.grant(message.turn_id, cost(message.payload))
+            reply = _reply(request, turn.result(), options)
+            if reply.content_type:
+                yield read_reply(action, reply)
+        finally:
+            turn.cancel()
+            await asyncio.gather(turn, return_exceptions=True)
+
+    def _request(
+        self, target: ActorId, action: ActionDef[Any, Any], argument: object, options: CallOptions
+    ) -> Request:
         if target.type not in self._world.actors:
             raise LookupError(f"the kit does not run actor type {target.type}: add it with kit.add")
         special, self._next = self._next, _Next()
@@ -274,14 +309,13 @@ class TestKit(Generic[S, R]):
             created_at=self.clock.now(),
             metadata=options.get("metadata") or {},
         )
-        request = replace(
+        return replace(
             request,
             attempt=special.attempt,
             caller=special.caller,
             fault=special.fault,
             principal=special.principal,
         )
-        return _reply(action, request, await self._run(request))
 
     async def _run(self, request: Request) -> TurnResult:
         try:
@@ -296,9 +330,10 @@ def _timeout(options: CallOptions) -> timedelta | None:
     return timedelta(seconds=given) if isinstance(given, (int, float)) else given
 
 
-def _reply(action: ActionDef[Any, Rep], request: Request, result: TurnResult) -> Rep:
+def _reply(request: Request, result: TurnResult, options: CallOptions) -> Payload:
     if result.HasField("error"):
-        raise CallError.from_proto(result.error, request.request_id)
-    if not result.reply.content_type:
-        return action.reply.missing()
-    return action.reply.decode(result.reply)
+        error = CallError.from_proto(result.error, request.request_id)
+        error.reply_metadata = dict(result.reply_metadata)
+        raise error
+    tell_reply_metadata(options, result.reply_metadata)
+    return result.reply

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Literal
@@ -11,7 +11,7 @@ from ..actor import BoundActor
 from ..definition import Kind
 from ..errors import CallError
 from ..ids import ActorId
-from ..protocol.callboard.host.v1.host_pb2 import TurnResult
+from ..protocol.callboard.host.v1.host_pb2 import TurnMessage, TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 
 #: What goes wrong with a call: "before-commit" loses the first result before it is stored, so the
@@ -112,6 +112,8 @@ class Request:
     timer: bool = False
     #: True for a call that nobody waits for.
     told: bool = False
+    #: Takes the messages of a streaming action.
+    reader: Callable[[TurnMessage], None] | None = None
 
 
 class Refused(Exception):

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from ..actor import BoundActor
 from ..definition import RetryPolicy
-from ..errors import CallError, Retry
+from ..errors import CallError, Code, Retry
 from ..protocol.callboard.host.v1.host_pb2 import TurnResult
 from .lives import Request
 
@@ -75,3 +75,16 @@ def is_outcome(bound: BoundActor, request: Request, result: TurnResult) -> bool:
         return False
     facts = CallError.from_proto(error)
     return not request.told or pause_after(bound, request.action, facts, request.attempt) is None
+
+
+def streams(bound: BoundActor | None, name: str) -> bool:
+    """True for a streaming action."""
+    action = None if bound is None else bound.actions.get(name)
+    return action is not None and action.definition.streaming
+
+
+def refuse_stream(bound: BoundActor | None, name: str) -> None:
+    """Raises `CallError` for whoever waits for one reply of a streaming action."""
+    if streams(bound, name):
+        text = f"{name} streams; read it with ref.stream, or tell it. Nothing was run"
+        raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)

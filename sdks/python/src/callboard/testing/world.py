@@ -38,6 +38,8 @@ from .rules import (
     PAYLOAD_BYTES_MAX,
     STATE_BYTES_MAX,
     is_outcome,
+    refuse_stream,
+    streams,
     turn_timeout,
     uncaught,
 )
@@ -170,6 +172,10 @@ class World:
             asyncio.get_running_loop().call_soon(self._flush)
         return self._batch.frames.add()
 
+    def grant(self, turn_id: int, size: int) -> None:
+        """Lets a streaming action go on."""
+        self._turns.grant(turn_id, size)
+
     def _bind_loop(self) -> None:
         """Tests may use one kit from several `asyncio.run`."""
         loop = asyncio.get_running_loop()
@@ -200,6 +206,9 @@ class World:
                     f"key {request.request_id!r} belongs to another call; nothing was run",
                 )
             )
+        if request.reader and stored[1].HasField("reply") and streams(life.bound, request.action):
+            text = "this call has committed, and its messages are not stored"
+            raise Refused(CallError(Code.FAILED_PRECONDITION, "MESSAGES_NOT_KEPT", text))
         return stored[1]
 
     async def _activate(self, life: Life, request: Request) -> None:
@@ -247,6 +256,8 @@ class World:
             timeout_ms=round(request.timeout.total_seconds() * 1000),
             metadata=_metadata(request),
             revision=life.revision + 1,
+            # One message at a time. A turn is run again only if nobody saw any of its messages.
+            window_bytes=1 if request.reader and request.fault != "before-commit" else 0,
         )
         self._fill_turn(turn, life, request)
         future: asyncio.Future[TurnResult] = asyncio.get_running_loop().create_future()
@@ -306,6 +317,10 @@ class World:
                 future = self._waiting.get(frame.result.turn_id)
                 if future is not None and not future.done():
                     future.set_result(frame.result)
+            elif frame.HasField("message"):
+                request = self._requests.get(frame.message.turn_id)
+                if request is not None and request.reader is not None:
+                    request.reader(frame.message)
             elif frame.HasField("call"):
                 task = asyncio.get_running_loop().create_task(self._answer(frame.call))
                 self._tasks.add(task)
@@ -338,6 +353,7 @@ class World:
                 "CALL_CYCLE",
                 f"{target} waits for this call itself; nothing was run",
             )
+        refuse_stream(self.actors.get(target.type), call.action)
         inner = Request(
             target=target,
             action=call.action,

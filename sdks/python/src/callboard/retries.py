@@ -1,0 +1,72 @@
+"""How a client tries a call again: under the same request id, until its timeout."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from .backoff import Backoff
+from .errors import CallError, Retry
+from .protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, PublishRequest
+from .transport import NO_ANSWER, deadline_exceeded
+
+T = TypeVar("T")
+
+#: A call is not retried longer than this: half of the window in which the node recognises its id,
+#: in seconds.
+RETRY_SECONDS_MAX = 300.0
+
+#: How much longer than the call's timeout its client waits, in seconds: what the node says at the
+#: end tells more than silence.
+PATIENCE_SECONDS = 0.5
+
+#: Closer to its deadline than this a call is not tried again, in seconds.
+LAST_ATTEMPT_SECONDS = 0.05
+
+
+def age(request: InvokeRequest | PublishRequest) -> int:
+    """How long ago it was first made. The clock may be wrong, and is so at both times."""
+    return max(0, time.time_ns() // 1_000_000 - request.created_at_ms)
+
+
+SAFE = (Retry.SAFE,)
+AGAIN = (Retry.SAFE, Retry.SAME_ID)
+
+
+async def retried(
+    attempt: Callable[[float, float], Awaitable[T]],
+    timeout: float,
+    request_id: str,
+    again: Sequence[Retry] = AGAIN,
+) -> T:
+    """Repeats what is safe to repeat, until the timeout."""
+    loop = asyncio.get_running_loop()
+    started = loop.time()
+    deadline = started + timeout
+    backoff = Backoff()
+    last: CallError | None = None
+    while True:
+        remaining = deadline - loop.time()
+        if remaining <= 0:
+            expired = deadline_exceeded(last)
+            expired.request_id = request_id
+            raise expired
+        try:
+            return await attempt(deadline + PATIENCE_SECONDS, remaining)
+        except CallError as error:
+            error.request_id = request_id
+            late = loop.time() >= deadline and error.reason not in NO_ANSWER
+            if error.retry not in again or late:
+                raise
+            delay = max(backoff.next(), error.retry_after)
+            end = loop.time() + delay
+            # What the node says about later cannot come true inside this call.
+            if end - started > RETRY_SECONDS_MAX or (error.retry_after and end >= deadline):
+                raise
+            last = error
+        remaining = deadline - loop.time()
+        if delay > remaining / 2 > LAST_ATTEMPT_SECONDS and not last.retry_after:
+            delay = remaining / 2  # rather try once more than sleep to the end
+        await asyncio.sleep(min(delay, max(0.0, remaining)))

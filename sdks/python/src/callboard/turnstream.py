@@ -1,0 +1,89 @@
+"""The messages of a streaming action: taken from its generator as fast as the window allows."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import time
+from collections.abc import AsyncGenerator, AsyncIterable
+
+from . import answers
+from .actor import BoundAction
+from .protocol.callboard.type.v1.type_pb2 import Payload
+from .running import Running, link_broken
+from .workflow import Next
+
+#: What a message takes from the window beside its data.
+MESSAGE_COST = 64
+#: A generator that never waits gives the event loop back so often, or nothing would be sent and no
+#: cancellation heard.
+SLICE_SECONDS = 0.005
+
+
+def cost(payload: Payload) -> int:
+    """What a message takes from the window."""
+    return len(payload.data) + MESSAGE_COST
+
+
+class TurnStream:
+    """The stream of one turn."""
+
+    def __init__(self, running: Running) -> None:
+        self._running = running
+        self._window = running.turn.window_bytes
+        self._granted = asyncio.Event()
+        self._first = True
+        #: True while a message waits for its reader.
+        self.held = False
+
+    def grant(self, size: int) -> None:
+        """The reader has read on."""
+        self._window += size
+        self._granted.set()
+
+    async def run(self, action: BoundAction, returned: object) -> None:
+        """Runs what the action returned to its end, and closes it whatever comes of that."""
+        messages = await returned if inspect.isawaitable(returned) else returned
+        if not isinstance(messages, AsyncIterable):
+            raise TypeError(f"{action.method} streams: write it with async def, and yield messages")
+        rested = time.monotonic()
+        try:
+            async for message in messages:
+                if self._running.cancelling:  # the action caught its cancellation
+                    break
+                if isinstance(message, Next):
+                    raise TypeError(f"{action.method} streams, so it cannot pipe or forward")
+                if self._running.turn.window_bytes:
+                    await self._send(answers.output(action, message))
+                if time.monotonic() - rested >= SLICE_SECONDS:
+                    await asyncio.sleep(0)
+                    rested = time.monotonic()
+        finally:
+            if isinstance(messages, AsyncGenerator):
+                await messages.aclose()
+        if self._running.cancelling:
+            raise asyncio.CancelledError
+
+    async def _send(self, payload: Payload) -> None:
+        running = self._running
+        link = running.link.link
+        problem = answers.over_limit(link, payload.data, None, len(payload.data))
+        if problem is not None:
+            raise problem
+        self.held = True
+        try:
+            while self._window <= 0:
+                self._granted.clear()
+                await self._granted.wait()
+        finally:
+            self.held = False
+            running.renew()
+        frame = link.frame(cost(payload) + running.attached_bytes)
+        if frame is None:
+            raise link_broken()
+        self._window -= cost(payload)
+        frame.message.turn_id = running.turn_id
+        frame.message.payload.CopyFrom(payload)
+        if self._first:
+            frame.message.reply_metadata.update(running.reply_metadata or {})
+            self._first, running.reply_metadata = False, None
