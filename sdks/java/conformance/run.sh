@@ -18,11 +18,9 @@ build() {
   if [ ! -f "$jar" ] || [ ! -f "$stamp" ] || [ "$now" != "$(cat "$stamp")" ]; then
     mvn -B -q -f "$java_root/pom.xml" -pl :callboard-conformance -am -Dmaven.test.skip=true package >&2
     # The suite starts the program more than a hundred times: with its classes in an archive that takes half as long. What
-    # a call to nobody loads is most of them.
+    # a call loads is most of them: the program makes one to a port of its own.
     rm -f "$classes"
-    echo '{"op": "invoke", "id": 1, "type": "T", "key": "k", "action": "a", "argument": {}, "timeout_ms": 300}' |
-      CALLBOARD_SERVER=127.0.0.1:9 CALLBOARD_CONFORMANCE=client \
-        java $options -XX:ArchiveClassesAtExit="$classes" -jar "$jar" >/dev/null 2>&1 || true
+    CALLBOARD_CONFORMANCE=archive java $options -XX:ArchiveClassesAtExit="$classes" -jar "$jar" >/dev/null 2>&1 || true
     printf '%s\n' "$now" >"$stamp"
   fi
 }

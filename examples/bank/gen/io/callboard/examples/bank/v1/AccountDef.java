@@ -55,6 +55,39 @@ public final class AccountDef {
           .action(WITHDRAW, AccountActor::withdraw)
           .action(CLOSE, AccountActor::close)
           .readOnly(BALANCE, AccountActor::balance)
+          .comments(
+              "callboard.examples.bank.v1.Account", "One account per key. Amounts are whole cents.",
+              "callboard.examples.bank.v1.Account.Balance", "Answers what is in the account.",
+              "callboard.examples.bank.v1.Account.Close", "Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it.",
+              "callboard.examples.bank.v1.Account.Deposit", "Puts money in. Fails with ACCOUNT_CLOSED, except for refunds.",
+              "callboard.examples.bank.v1.Account.Open", "Opens the account. Opening an open account changes nothing.",
+              "callboard.examples.bank.v1.Account.Withdraw", "Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.",
+              "callboard.examples.bank.v1.AccountState", "An account.",
+              "callboard.examples.bank.v1.AccountState.balance_cents", "What is in it.",
+              "callboard.examples.bank.v1.AccountState.open", "Whether it takes part in transfers.",
+              "callboard.examples.bank.v1.AccountState.operations", "The newest operations that had an id, oldest first.",
+              "callboard.examples.bank.v1.BalanceRequest", "Nothing.",
+              "callboard.examples.bank.v1.BalanceResponse", "What is in the account.",
+              "callboard.examples.bank.v1.BalanceResponse.balance_cents", "In cents.",
+              "callboard.examples.bank.v1.BalanceResponse.open", "Whether the account is open.",
+              "callboard.examples.bank.v1.CloseRequest", "Nothing.",
+              "callboard.examples.bank.v1.CloseResponse", "Nothing.",
+              "callboard.examples.bank.v1.DepositRequest", "What to put in.",
+              "callboard.examples.bank.v1.DepositRequest.amount_cents", "More than 0.",
+              "callboard.examples.bank.v1.DepositRequest.operation_id", "Names the operation: the same id is done once. Empty for operations that are one call each.",
+              "callboard.examples.bank.v1.DepositRequest.refund", "True for money that comes back because it could not be moved. A closed account takes it too.",
+              "callboard.examples.bank.v1.DepositResponse", "What came of it.",
+              "callboard.examples.bank.v1.DepositResponse.balance_cents", "What is in the account now.",
+              "callboard.examples.bank.v1.OpenRequest", "Nothing.",
+              "callboard.examples.bank.v1.OpenResponse", "Nothing.",
+              "callboard.examples.bank.v1.Operation", "An operation that was done.",
+              "callboard.examples.bank.v1.Operation.change_cents", "What it changed the balance by.",
+              "callboard.examples.bank.v1.Operation.id", "Its id.",
+              "callboard.examples.bank.v1.WithdrawRequest", "What to take out.",
+              "callboard.examples.bank.v1.WithdrawRequest.amount_cents", "More than 0.",
+              "callboard.examples.bank.v1.WithdrawRequest.operation_id", "Names the operation: the same id is done once. Empty for operations that are one call each.",
+              "callboard.examples.bank.v1.WithdrawResponse", "What came of it.",
+              "callboard.examples.bank.v1.WithdrawResponse.balance_cents", "What is in the account now.")
           .build();
 
   private AccountDef() {}

@@ -94,6 +94,8 @@ public final class NamesDef {
           .readOnly(DEFINITION_, NamesActor::definition)
           .action(SET_LANGUAGE, NamesActor::setLanguage)
           .action(HTTP_STATUS2, NamesActor::httpStatus2)
+          .comments(
+              "matrix.names.Names", "A comment that ends early */ and names <html> & {@code tags} \\u002a.")
           .build();
 
   private NamesDef() {}

@@ -55,6 +55,35 @@ public final class IncrementorDef {
           .action(CAST, IncrementorActor::cast)
           .readOnly(TOTAL, IncrementorActor::total)
           .action(STOP, IncrementorActor::stop)
+          .comments(
+              "callboard.examples.incrementor.v1.AddRequest", "What to add.",
+              "callboard.examples.incrementor.v1.AddRequest.amount", "May be negative.",
+              "callboard.examples.incrementor.v1.AddResponse", "What came of it.",
+              "callboard.examples.incrementor.v1.AddResponse.language", "The language of the host that ran the turn: \"typescript\", \"python\" or \"java\".",
+              "callboard.examples.incrementor.v1.AddResponse.total", "The sum after the addition.",
+              "callboard.examples.incrementor.v1.CastRequest", "What to add.",
+              "callboard.examples.incrementor.v1.CastRequest.amount", "May be negative.",
+              "callboard.examples.incrementor.v1.CastResponse", "Nothing.",
+              "callboard.examples.incrementor.v1.Incrementor", "One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.",
+              "callboard.examples.incrementor.v1.Incrementor.Add", "Adds, and answers the new total.",
+              "callboard.examples.incrementor.v1.Incrementor.Cast", "Adds without a reply; meant for asynchronous calls.",
+              "callboard.examples.incrementor.v1.Incrementor.Init", "Runs before anything else in each life of a counter, and counts the lives.",
+              "callboard.examples.incrementor.v1.Incrementor.Stop", "Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.",
+              "callboard.examples.incrementor.v1.Incrementor.Total", "Answers the total.",
+              "callboard.examples.incrementor.v1.IncrementorState", "What a counter remembers.",
+              "callboard.examples.incrementor.v1.IncrementorState.additions", "How many amounts were added.",
+              "callboard.examples.incrementor.v1.IncrementorState.lives", "How often the counter came to life.",
+              "callboard.examples.incrementor.v1.IncrementorState.stopped", "True once the counter was stopped.",
+              "callboard.examples.incrementor.v1.IncrementorState.total", "The sum of all amounts.",
+              "callboard.examples.incrementor.v1.InitRequest", "Nothing.",
+              "callboard.examples.incrementor.v1.InitResponse", "Nothing.",
+              "callboard.examples.incrementor.v1.StopRequest", "Nothing.",
+              "callboard.examples.incrementor.v1.StopResponse", "What the counter held at the end.",
+              "callboard.examples.incrementor.v1.StopResponse.total", "The sum.",
+              "callboard.examples.incrementor.v1.TotalRequest", "Nothing.",
+              "callboard.examples.incrementor.v1.TotalResponse", "What the counter holds.",
+              "callboard.examples.incrementor.v1.TotalResponse.additions", "How many amounts were added.",
+              "callboard.examples.incrementor.v1.TotalResponse.total", "The sum.")
           .build();
 
   private IncrementorDef() {}

@@ -4,6 +4,7 @@ import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import io.callboard.sdk.Action;
+import io.callboard.sdk.ActionStream;
 import io.callboard.sdk.ActorId;
 import io.callboard.sdk.CallException;
 import io.callboard.sdk.CallOptions;
@@ -13,6 +14,8 @@ import io.callboard.sdk.Transport;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.math.BigInteger;
+import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
@@ -50,6 +53,16 @@ final class ClientProgram {
     program.clients.values().forEach(Client::close);
   }
 
+  /** Makes a call that stays unanswered, to a port that this process holds, for an archive of the classes that it loads. */
+  static void loadClasses() throws Exception {
+    try (ServerSocket silent = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
+        Client client = Client.builder().server("127.0.0.1:" + silent.getLocalPort()).timeout(Duration.ofMillis(300)).build()) {
+      client.call(ActorId.of("T", "k"), Action.json("a", JsonNode.class, JsonNode.class), MAPPER.readTree("{}"));
+    } catch (CallException unanswered) {
+      print(0, null, unanswered);
+    }
+  }
+
   private void handle(JsonNode command) {
     long id = command.get("id").asLong();
     String op = command.get("op").asText();
@@ -60,6 +73,7 @@ final class ClientProgram {
     CompletableFuture<?> call =
         switch (op) {
           case "invoke" -> invoke(command);
+          case "stream" -> stream(id, command);
           case "send" -> send(command);
           case "publish" -> publish(command);
           case "subscribe" -> Subscriber.start(client(command), command, line -> print(id, line));
@@ -98,6 +112,19 @@ final class ClientProgram {
       return client(command).callAsync(target(command), action, null, options(command));
     }
     return client(command).callAsync(target(command), action(command), argument, options(command));
+  }
+
+  private CompletableFuture<Void> stream(long id, JsonNode command) {
+    ActionStream<JsonNode> messages = client(command).stream(target(command), action(command), argument(command), options(command));
+    Runnable read =
+        () -> {
+          for (long left = command.path("take").asLong(Long.MAX_VALUE); left > 0 && messages.hasNext(); left--) {
+            print(id, Collections.singletonMap("message", messages.next()));
+          }
+        };
+    CompletableFuture<Void> ended = CompletableFuture.runAsync(read, task -> new Thread(task).start());
+    ended.whenComplete((none, error) -> messages.close());
+    return ended;
   }
 
   private CompletableFuture<Map<String, Object>> send(JsonNode command) {
@@ -142,7 +169,8 @@ final class ClientProgram {
   }
 
   private static CallOptions options(JsonNode command) {
-    CallOptions options = CallOptions.DEFAULT;
+    CallOptions options =
+        CallOptions.DEFAULT.withReplyMetadataListener(entries -> print(command.get("id").asLong(), Map.of("reply_metadata", entries)));
     if (command.hasNonNull("timeout_ms")) {
       options = options.withTimeout(Duration.ofMillis(command.get("timeout_ms").asLong()));
     }
@@ -181,6 +209,7 @@ final class ClientProgram {
       facts.put("retry", call.retry().name());
       facts.put("from_actor", call.fromActor());
       facts.put("metadata", call.metadata());
+      facts.put("reply_metadata", call.replyMetadata());
       return facts;
     }
     boolean cancelled = error instanceof CancellationException;

@@ -81,6 +81,7 @@ final class HostProgram {
   static void run() {
     Host.Builder host =
         Host.builder().actor(conformance()).actor(pool()).actor(TypedActor.actor()).actor(MovedActor.actor());
+    host.actor(StreamActor.actor());
     if ("sidecar".equals(System.getenv("CALLBOARD_CONFORMANCE_MODE"))) {
       host.mode(HostMode.SIDECAR);
     }

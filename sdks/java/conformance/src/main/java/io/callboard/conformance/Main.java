@@ -13,6 +13,8 @@ public final class Main {
   public static void main(String[] arguments) throws Exception {
     if ("client".equals(System.getenv("CALLBOARD_CONFORMANCE"))) {
       ClientProgram.run();
+    } else if ("archive".equals(System.getenv("CALLBOARD_CONFORMANCE"))) {
+      ClientProgram.loadClasses();
     } else {
       HostProgram.run();
     }

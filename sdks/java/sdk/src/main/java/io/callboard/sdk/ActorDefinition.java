@@ -1,6 +1,7 @@
 package io.callboard.sdk;
 
 import com.google.protobuf.Descriptors.FileDescriptor;
+import io.callboard.sdk.internal.Streaming;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -155,6 +156,15 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
+   * The comments of its proto, for reflection and OpenAPI.
+   *
+   * @return by full name
+   */
+  public Map<String, String> comments() {
+    return Collections.unmodifiableMap(from.comments);
+  }
+
+  /**
    * How the state is encoded.
    *
    * @return the codec
@@ -257,6 +267,7 @@ public final class ActorDefinition<A, S> {
     private final Codec<S> state;
     private final Map<String, Binding<A, S, ?, ?>> bindings = new LinkedHashMap<>();
     private final List<String> repeated = new ArrayList<>();
+    private final Map<String, String> comments = new LinkedHashMap<>();
     private Function<A, S> initial = actor -> null;
     private Kind kind = Kind.UNNAMED;
     private Durability durability = Durability.DURABLE;
@@ -325,6 +336,45 @@ public final class ActorDefinition<A, S> {
       return add(new Binding<>(action, handler::handle, true, false));
     }
 
+    /**
+     * Adds a streaming action that may change the state.
+     *
+     * @param action the action
+     * @param handler the code that runs it
+     * @param <I> the type of the argument
+     * @param <O> the type of the messages
+     * @return this
+     */
+    public <I, O> Builder<A, S> streaming(Action<I, O> action, StreamingHandler.Of<A, Context<S>, I, O> handler) {
+      return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), false, false));
+    }
+
+    /**
+     * Adds a streaming action that only reads.
+     *
+     * @param action the action
+     * @param handler the code that runs it
+     * @param <I> the type of the argument
+     * @param <O> the type of the messages
+     * @return this
+     */
+    public <I, O> Builder<A, S> readOnlyStreaming(Action<I, O> action, StreamingHandler.Of<A, ReadContext<S>, I, O> handler) {
+      return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), true, false));
+    }
+
+    /**
+     * Adds a streaming action that never runs on state that is not yet committed.
+     *
+     * @param action the action
+     * @param handler the code that runs it
+     * @param <I> the type of the argument
+     * @param <O> the type of the messages
+     * @return this
+     */
+    public <I, O> Builder<A, S> committedStreaming(Action<I, O> action, StreamingHandler.Of<A, Context<S>, I, O> handler) {
+      return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), false, true));
+    }
+
     private Builder<A, S> add(Binding<A, S, ?, ?> binding) {
       if (bindings.put(binding.action().name(), binding) != null) {
         repeated.add(binding.action().name());
@@ -378,6 +428,19 @@ public final class ActorDefinition<A, S> {
     public Builder<A, S> service(String service, FileDescriptor file) {
       this.service = Objects.requireNonNull(service, "service");
       this.file = Objects.requireNonNull(file, "file");
+      return this;
+    }
+
+    /**
+     * Adds comments of the proto.
+     *
+     * @param pairs a full name, its comment, the next name, and so on
+     * @return this
+     */
+    public Builder<A, S> comments(String... pairs) {
+      for (int i = 0; i < pairs.length; i += 2) {
+        comments.put(pairs[i], pairs[i + 1]);
+      }
       return this;
     }
 

@@ -19,6 +19,7 @@ public class CallException extends RuntimeException {
   private final Duration retryAfter;
   private final Map<String, String> metadata;
   private final transient List<Any> details;
+  private Map<String, String> replyMetadata;
 
   /**
    * Makes an error.
@@ -103,6 +104,26 @@ public class CallException extends RuntimeException {
    */
   public Map<String, String> metadata() {
     return metadata;
+  }
+
+  /**
+   * What the action had attached for its caller when it failed.
+   *
+   * @return never null
+   */
+  public Map<String, String> replyMetadata() {
+    return replyMetadata == null ? Map.of() : replyMetadata;
+  }
+
+  /**
+   * Sets the reply metadata of an error that was received. Actions use {@link ReadContext#setReplyMetadata}.
+   *
+   * @param entries what came with it
+   * @return this
+   */
+  public CallException initReplyMetadata(Map<String, String> entries) {
+    replyMetadata = Map.copyOf(entries);
+    return this;
   }
 
   /**

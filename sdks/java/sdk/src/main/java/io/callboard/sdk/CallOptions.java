@@ -5,12 +5,13 @@ import java.time.Instant;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.Consumer;
 
 /** How to make one call. Immutable; each {@code with} method answers a changed copy. */
 public final class CallOptions {
   /** The defaults: 30 seconds, a fresh request id, no metadata, safe retries. */
   public static final CallOptions DEFAULT = 
-      new CallOptions(null, null, null, Map.of(), true, Duration.ZERO, null);
+      new CallOptions(null, null, null, Map.of(), true, Duration.ZERO, null, null);
 
   private final Duration timeout;
   private final String idempotencyKey;
@@ -19,6 +20,7 @@ public final class CallOptions {
   private final boolean retry;
   private final Duration delay;
   private final Instant at;
+  private final Consumer<Map<String, String>> listener;
 
   private CallOptions(
       Duration timeout,
@@ -27,7 +29,8 @@ public final class CallOptions {
       Map<String, String> metadata,
       boolean retry,
       Duration delay,
-      Instant at) {
+      Instant at,
+      Consumer<Map<String, String>> listener) {
     this.timeout = timeout;
     this.idempotencyKey = idempotencyKey;
     this.createdAt = createdAt;
@@ -35,10 +38,11 @@ public final class CallOptions {
     this.retry = retry;
     this.delay = delay;
     this.at = at;
+    this.listener = listener;
   }
 
   /**
-   * Waits at most this long for the reply, retries included.
+   * Waits at most this long for the reply, or for a whole stream, retries included.
    *
    * @param timeout a positive duration
    * @return the changed options
@@ -47,7 +51,7 @@ public final class CallOptions {
     if (timeout.isNegative() || timeout.isZero()) {
       throw new IllegalArgumentException("a timeout must be positive, not " + timeout);
     }
-    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at);
+    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at, listener);
   }
 
   /**
@@ -59,7 +63,7 @@ public final class CallOptions {
    */
   public CallOptions withIdempotencyKey(String key) {
     Objects.requireNonNull(key, "key");
-    return new CallOptions(timeout, key, createdAt, metadata, retry, delay, at);
+    return new CallOptions(timeout, key, createdAt, metadata, retry, delay, at, listener);
   }
 
   /**
@@ -71,7 +75,7 @@ public final class CallOptions {
    */
   public CallOptions withCreatedAt(Instant createdAt) {
     Objects.requireNonNull(createdAt, "createdAt");
-    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at);
+    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at, listener);
   }
 
   /**
@@ -81,7 +85,7 @@ public final class CallOptions {
    * @return the changed options
    */
   public CallOptions withMetadata(Map<String, String> metadata) {
-    return new CallOptions(timeout, idempotencyKey, createdAt, Map.copyOf(metadata), retry, delay, at);
+    return new CallOptions(timeout, idempotencyKey, createdAt, Map.copyOf(metadata), retry, delay, at, listener);
   }
 
   /**
@@ -91,7 +95,7 @@ public final class CallOptions {
    * @return the changed options
    */
   public CallOptions withRetry(boolean retry) {
-    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at);
+    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at, listener);
   }
 
   /**
@@ -105,7 +109,7 @@ public final class CallOptions {
     if (delay.isNegative()) {
       throw new IllegalArgumentException("a delay is not negative: " + delay);
     }
-    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, null);
+    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, null, listener);
   }
 
   /**
@@ -117,7 +121,28 @@ public final class CallOptions {
    */
   public CallOptions withAt(Instant at) {
     Objects.requireNonNull(at, "at");
-    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, Duration.ZERO, at);
+    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, Duration.ZERO, at, listener);
+  }
+
+  /**
+   * Hears what the action attached for its caller, if anything: before the reply, or before the first message and at the end of a
+   * stream. Errors have it as {@link CallException#replyMetadata}. Not for calls inside a turn.
+   *
+   * @param listener for example {@code headers::putAll}
+   * @return the changed options
+   */
+  public CallOptions withReplyMetadataListener(Consumer<Map<String, String>> listener) {
+    Objects.requireNonNull(listener, "listener");
+    return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at, listener);
+  }
+
+  /**
+   * Who hears of reply metadata.
+   *
+   * @return empty for nobody
+   */
+  public Optional<Consumer<Map<String, String>>> replyMetadataListener() {
+    return Optional.ofNullable(listener);
   }
 
   /**

@@ -62,4 +62,33 @@ public interface Caller {
   default <I, O> O call(ActorId target, Action<I, O> action, I argument) {
     return call(target, action, argument, CallOptions.DEFAULT);
   }
+
+  /**
+   * Calls a streaming action. Clients and test kits can, the context of a turn cannot.
+   *
+   * @param target whom to call
+   * @param action which action
+   * @param argument its argument
+   * @param options how to call
+   * @param <I> the type of the argument
+   * @param <O> the type of the messages
+   * @return its messages, to be closed
+   */
+  default <I, O> ActionStream<O> stream(ActorId target, Action<I, O> action, I argument, CallOptions options) {
+    throw new UnsupportedOperationException(action.name() + " streams, and a turn cannot read a stream; tell it, or use a client");
+  }
+
+  /**
+   * Calls a streaming action with default options.
+   *
+   * @param target whom to call
+   * @param action which action
+   * @param argument its argument
+   * @param <I> the type of the argument
+   * @param <O> the type of the messages
+   * @return its messages, to be closed
+   */
+  default <I, O> ActionStream<O> stream(ActorId target, Action<I, O> action, I argument) {
+    return stream(target, action, argument, CallOptions.DEFAULT);
+  }
 }

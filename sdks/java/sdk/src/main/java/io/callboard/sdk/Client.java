@@ -18,6 +18,7 @@ import io.callboard.sdk.internal.Replies;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.ResultLimits;
 import io.callboard.sdk.internal.Token;
+import io.callboard.sdk.internal.TypedStream;
 import io.callboard.sdk.internal.Wire;
 import io.callboard.sdk.internal.json.ValueRefusal;
 import io.callboard.type.v1.Payload;
@@ -83,7 +84,7 @@ public final class Client implements Caller, AutoCloseable {
     options.checkNow();
     CompletableFuture<InvokeResponse> reply =
         invoke(target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC);
-    return new CallFuture<>(reply, response -> Replies.decode(target, action, response.getPayload()));
+    return new CallFuture<>(reply, response -> reply(target, action, options, response));
   }
 
   @Override
@@ -93,7 +94,20 @@ public final class Client implements Caller, AutoCloseable {
         ClientCore.await(
             invoke(target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC),
             target + " " + action.name());
+    return reply(target, action, options, response);
+  }
+
+  private static <O> O reply(ActorId target, Action<?, O> action, CallOptions options, InvokeResponse response) {
+    Replies.tell(options, response.getMetadataMap());
     return Replies.decode(target, action, response.getPayload());
+  }
+
+  @Override
+  public <I, O> ActionStream<O> stream(ActorId target, Action<I, O> action, I argument, CallOptions options) {
+    options.checkNow();
+    InvokeRequest request = request(target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC);
+    TypedStream.Source items = core.stream(request, target + " " + action.name(), timeoutMs(options), options.retry());
+    return new TypedStream<>(items, target, action, options);
   }
 
   /**
@@ -324,6 +338,15 @@ public final class Client implements Caller, AutoCloseable {
 
   private <I> CompletableFuture<InvokeResponse> invoke(
       ActorId target, Action<I, ?> action, I argument, CallOptions options, InvokeMode mode) {
+    try {
+      InvokeRequest request = request(target, action, argument, options, mode);
+      return core.invoke(request, target + " " + action.name(), timeoutMs(options), options.retry());
+    } catch (CallException tooLarge) {
+      return CompletableFuture.failedFuture(tooLarge);
+    }
+  }
+
+  private <I> InvokeRequest request(ActorId target, Action<I, ?> action, I argument, CallOptions options, InvokeMode mode) {
     long createdAtMs = createdAtMs(options);
     InvokeRequest.Builder request =
         InvokeRequest.newBuilder()
@@ -339,13 +362,12 @@ public final class Client implements Caller, AutoCloseable {
     CallException tooLarge =
         ResultLimits.ofArgument(payload, ResultLimits.PAYLOAD_BYTES_MAX, target + " " + action.name());
     if (tooLarge != null) {
-      return CompletableFuture.failedFuture(tooLarge);
+      throw tooLarge;
     }
     if (!payload.getContentType().isEmpty()) {
       request.setPayload(payload);
     }
-    return core.invoke(
-        request.build(), target + " " + action.name(), timeoutMs(options), options.retry());
+    return request.build();
   }
 
   private static long createdAtMs(CallOptions options) {

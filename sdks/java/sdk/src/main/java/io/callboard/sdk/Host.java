@@ -21,6 +21,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 
 /**
  * Runs actors for the nodes of a Callboard cluster. It connects to each of them, offers its actor types, runs the turns
@@ -108,6 +109,7 @@ public final class Host implements AutoCloseable {
     private HostMode mode = HostMode.CLUSTER;
     private String system = Wire.DEFAULT_SYSTEM;
     private Map<String, String> labels = Map.of();
+    private String version = "";
     private int credits = 1_024;
     private int turnThreads = Math.max(8, 2 * Runtime.getRuntime().availableProcessors());
     private Duration drainTimeout = Duration.ofSeconds(25);
@@ -247,6 +249,26 @@ public final class Host implements AutoCloseable {
     }
 
     /**
+     * Names the version of this host's code, for rollouts.
+     *
+     * @param version by default the label of that name, else the environment variable CALLBOARD_HOST_VERSION
+     * @return this
+     */
+    public Builder version(String version) {
+      this.version = Objects.requireNonNull(version, "version");
+      return this;
+    }
+
+    private Map<String, String> labelsWithVersion() {
+      Map<String, String> all = new LinkedHashMap<>(labels);
+      Stream.of(version, labels.get("version"), System.getenv("CALLBOARD_HOST_VERSION"))
+          .filter(named -> named != null && !named.isEmpty())
+          .findFirst()
+          .ifPresent(named -> all.put("version", named));
+      return all;
+    }
+
+    /**
      * Sets how many turns the host takes at a time. They are shared out evenly among the nodes.
      *
      * @param credits 1,024 by default
@@ -315,7 +337,7 @@ public final class Host implements AutoCloseable {
               access,
               system,
               Map.copyOf(engines),
-              labels,
+              labelsWithVersion(),
               UUID.randomUUID().toString(),
               credits,
               drainTimeout);

@@ -189,6 +189,34 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
+     * Adds a streaming action that may change the state.
+     *
+     * @param action the action
+     * @param handler the code that runs it
+     * @param <I> the type of the argument
+     * @param <O> the type of the messages
+     * @return this
+     */
+    public <I, O> Builder<S> streaming(Action<I, O> action, StreamingHandler<Context<S>, I, O> handler) {
+      definition.streaming(action, (actor, context, argument, emitter) -> handler.handle(context, argument, emitter));
+      return this;
+    }
+
+    /**
+     * Adds a streaming action that only reads.
+     *
+     * @param action the action
+     * @param handler the code that runs it
+     * @param <I> the type of the argument
+     * @param <O> the type of the messages
+     * @return this
+     */
+    public <I, O> Builder<S> readOnlyStreaming(Action<I, O> action, StreamingHandler<ReadContext<S>, I, O> handler) {
+      definition.readOnlyStreaming(action, (actor, context, argument, emitter) -> handler.handle(context, argument, emitter));
+      return this;
+    }
+
+    /**
      * Sets what kind of life the actors lead.
      *
      * @param kind {@link Kind#UNNAMED} by default

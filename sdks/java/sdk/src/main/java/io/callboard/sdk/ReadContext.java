@@ -45,6 +45,16 @@ public interface ReadContext<S> extends Caller {
   Map<String, String> metadata();
 
   /**
+   * Attaches text for the caller, beside the reply or the error. At most 64 entries and 8 KiB in all.
+   *
+   * @param name over HTTP that of a header, or after {@code trailer-} that of a trailer
+   * @param value takes the place of an earlier one
+   */
+  default void setReplyMetadata(String name, String value) {
+    throw new UnsupportedOperationException("this context is not that of a turn");
+  }
+
+  /**
    * When the turn must be over. The node ends it then.
    *
    * @return the deadline by this host's clock

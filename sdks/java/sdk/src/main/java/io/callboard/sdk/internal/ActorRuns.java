@@ -96,6 +96,7 @@ final class ActorRuns<S> {
         call -> session.call(turn, call),
         executor,
         () -> session.beats(turn),
-        session.payloadBytesMax());
+        session.payloadBytesMax(),
+        turn.replies());
   }
 }

@@ -5,6 +5,7 @@ import io.callboard.gateway.v1.InvokeRequest;
 import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.PublishRequest;
 import io.callboard.gateway.v1.PublishResponse;
+import io.callboard.gateway.v1.StreamActionRequest;
 import io.callboard.gateway.v1.SubscribeRequest;
 import io.callboard.gateway.v1.SubscribeResponse;
 import io.callboard.sdk.CallException;
@@ -19,6 +20,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
@@ -40,6 +42,7 @@ public final class ClientCore {
   private final Set<RetryingCall<?>> active = new LinkedHashSet<>();
   /** On the event loop only. */
   private final Set<ChannelStream> subscriptions = new LinkedHashSet<>();
+  private final Set<StreamingCall> streams = ConcurrentHashMap.newKeySet();
   private boolean scheduled;
   private boolean closed;
 
@@ -76,16 +79,43 @@ public final class ClientCore {
     long ageMs = ageMs(request.getCreatedAtMs());
     RetryingCall.Sender<InvokeResponse> sender =
         (remainingMs, done) -> {
-          InvokeRequest attempt =
-              request.toBuilder()
-                  .setTimeoutMs((int) Math.min(remainingMs, 0xFFFF_FFFFL))
-                  .setAgeMs(ageMs(request.getCreatedAtMs()))
-                  .build();
+          InvokeRequest attempt = attempt(request, remainingMs);
           return streaming
               ? overStream(attempt, done)
               : unary(GatewayServiceMethods.INVOKE, attempt, remainingMs, done);
         };
     return start(new RetryingCall<>(loop, name, timeoutMs, ageMs, retry, sender));
+  }
+
+  /**
+   * Runs a streaming action.
+   *
+   * @param request the call
+   * @param name names the call in errors
+   * @param timeoutMs how long the whole stream may take, retries included
+   * @param retry whether to retry where that is safe
+   * @return its items
+   */
+  public synchronized TypedStream.Source stream(InvokeRequest request, String name, long timeoutMs, boolean retry) {
+    StreamingCall stream = new StreamingCall(loop, streams::remove);
+    RetryingCall.Sender<Void> sender =
+        (remainingMs, done) -> {
+          Link link = nodes.connection().link();
+          link.reconnectNow();
+          var call = link.channel().newCall(GatewayServiceMethods.STREAM_ACTION, within(remainingMs));
+          stream.start(call, watched(done));
+          return send(link, call, StreamActionRequest.newBuilder().setCall(attempt(request, remainingMs)).build());
+        };
+    stream.opensBy(start(new RetryingCall<>(loop, name, timeoutMs, ageMs(request.getCreatedAtMs()), retry, sender)));
+    streams.add(stream);
+    return stream;
+  }
+
+  private static InvokeRequest attempt(InvokeRequest request, long remainingMs) {
+    return request.toBuilder()
+        .setTimeoutMs((int) Math.min(remainingMs, 0xFFFF_FFFFL))
+        .setAgeMs(ageMs(request.getCreatedAtMs()))
+        .build();
   }
 
   /** How long ago a call was first made. This machine's clock may be wrong, and is so at both times. */
@@ -162,6 +192,7 @@ public final class ClientCore {
           startAll();
           List.copyOf(active).forEach(RetryingCall::close);
           List.copyOf(subscriptions).forEach(ChannelStream::close);
+          streams.forEach(StreamingCall::close);
           nodes.each(connection -> connection.link().close());
           loop.close();
         });
@@ -218,10 +249,7 @@ public final class ClientCore {
     BiConsumer<P, CallException> done = watched(whenDone);
     Link link = nodes.connection().link();
     link.reconnectNow();
-    // A little longer than the caller waits, so that the caller's own deadline is what it sees.
-    CallOptions options =
-        CallOptions.DEFAULT.withDeadlineAfter(remainingMs + RetryingCall.GRACE_MS + 50, TimeUnit.MILLISECONDS);
-    ClientCall<Q, P> call = link.channel().newCall(method, options);
+    ClientCall<Q, P> call = link.channel().newCall(method, within(remainingMs));
     call.start(
         new ClientCall.Listener<>() {
           private P response;
@@ -245,6 +273,16 @@ public final class ClientCore {
         },
         new Metadata());
     call.request(2);
+    return send(link, call, request);
+  }
+
+  /** A little longer than the caller waits, so that the caller's own deadline is what it sees. */
+  private static CallOptions within(long remainingMs) {
+    return CallOptions.DEFAULT.withDeadlineAfter(remainingMs + RetryingCall.GRACE_MS + 50, TimeUnit.MILLISECONDS);
+  }
+
+  /** Sends the only request of a call, and answers what gives the call up. */
+  private <Q> Runnable send(Link link, ClientCall<Q, ?> call, Q request) {
     call.sendMessage(request);
     call.halfClose();
     giveUpIfSilent(link, call);

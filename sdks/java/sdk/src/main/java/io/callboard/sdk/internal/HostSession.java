@@ -17,6 +17,7 @@ import io.callboard.host.v1.Topology;
 import io.callboard.host.v1.Turn;
 import io.callboard.host.v1.TurnCall;
 import io.callboard.host.v1.TurnCallResult;
+import io.callboard.host.v1.TurnMessage;
 import io.callboard.host.v1.TurnResult;
 import io.callboard.host.v1.TurnRun;
 import io.callboard.host.v1.TurnsAlive;
@@ -201,6 +202,12 @@ final class HostSession {
           turn.abort(new CancellationException("the turn is cancelled"));
         }
       }
+      case WINDOW -> {
+        RunningTurn turn = turns.get(frame.getWindow().getTurnId());
+        if (turn != null) {
+          turn.replies().grant(Integer.toUnsignedLong(frame.getWindow().getBytes()));
+        }
+      }
       case WELCOME -> welcome(frame.getWelcome());
       case REGISTERED -> registered(frame.getRegistered());
       case DRAINED -> {
@@ -277,7 +284,7 @@ final class HostSession {
     for (Turn turn : run.getTurnsList()) {
       if (seen.add(turn.getTurnId())) {
         long limitMs = engine == null ? 0 : engine.turnTimeout(turn.getAction()).toMillis();
-        RunningTurn running = new RunningTurn(self, turn, limitMs, callbackRunner);
+        RunningTurn running = new RunningTurn(self, turn, limitMs, callbackRunner, this::send);
         turns.put(turn.getTurnId(), running);
         fresh.add(running);
       }
@@ -371,6 +378,10 @@ final class HostSession {
         HostFrame.newBuilder().setAlive(TurnsAlive.newBuilder().addTurnIds(turn.turn().getTurnId())).build());
   }
 
+  private void send(TurnMessage message) {
+    outbox.add(HostFrame.newBuilder().setMessage(message).build());
+  }
+
   int payloadBytesMax() {
     return limits.getPayloadBytesMax();
   }
@@ -405,6 +416,9 @@ final class HostSession {
       result.setError(failed.error());
     } else {
       result.setCancelled(Cancelled.getDefaultInstance());
+    }
+    if (!turn.replies().metadata().isEmpty()) {
+      result.putAllReplyMetadata(turn.replies().metadata());
     }
     return result.build();
   }

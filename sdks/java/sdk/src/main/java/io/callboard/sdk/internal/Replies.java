@@ -3,9 +3,11 @@ package io.callboard.sdk.internal;
 import io.callboard.sdk.Action;
 import io.callboard.sdk.ActorId;
 import io.callboard.sdk.CallException;
+import io.callboard.sdk.CallOptions;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
 import io.callboard.type.v1.Payload;
+import java.util.Map;
 
 /** Decodes the replies of calls. */
 public final class Replies {
@@ -30,6 +32,18 @@ public final class Replies {
           "UNDECODABLE_REPLY",
           "the reply of " + target + " " + action.name() + " cannot be read: " + e.getMessage(),
           RetryAdvice.NEVER);
+    }
+  }
+
+  /**
+   * Hands reply metadata to the caller that asked for it.
+   *
+   * @param options how it called
+   * @param entries what the action attached
+   */
+  public static void tell(CallOptions options, Map<String, String> entries) {
+    if (!entries.isEmpty()) {
+      options.replyMetadataListener().ifPresent(listener -> listener.accept(entries));
     }
   }
 }

@@ -39,6 +39,11 @@ public final class ResultLimits {
         RetryAdvice.NEVER);
   }
 
+  /** What an action gets that hands over more than the node takes. */
+  static CallException overLimit(String reason, String what, long bytes, int limit) {
+    return Wire.exception(refused(reason, what, bytes, limit).error());
+  }
+
   /** The outcome itself, or a failure if a part of it or the whole is over a limit of the session. */
   static TurnOutcome fitting(TurnOutcome outcome, Limits limits) {
     if (!(outcome instanceof TurnOutcome.Replied replied)) {
@@ -84,7 +89,7 @@ public final class ResultLimits {
     return payload.getData().size();
   }
 
-  private static TurnOutcome refused(String reason, String what, long bytes, int limit) {
+  private static TurnOutcome.Failed refused(String reason, String what, long bytes, int limit) {
     String message =
         "the " + what + " has " + bytes + " bytes and the node takes " + limit
             + "; the turn had no effect, and a retry fails the same way";

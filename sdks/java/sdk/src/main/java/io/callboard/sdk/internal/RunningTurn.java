@@ -1,6 +1,7 @@
 package io.callboard.sdk.internal;
 
 import io.callboard.host.v1.Turn;
+import io.callboard.host.v1.TurnMessage;
 import io.callboard.sdk.ActorId;
 import io.callboard.type.v1.Payload;
 import java.time.Instant;
@@ -10,6 +11,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
+import java.util.function.Consumer;
 
 /** A turn from its arrival to its answer, with the calls that it waits for and its time. Safe for any thread. */
 final class RunningTurn {
@@ -22,6 +24,7 @@ final class RunningTurn {
   private final ActorId self;
   private final Turn turn;
   private final TurnToken token;
+  private final TurnReplies replies;
   private final long timeoutMs;
   private final long actionMs;
   private Map<Integer, CompletableFuture<Payload>> calls;
@@ -37,10 +40,11 @@ final class RunningTurn {
   private long limitMs;
 
   /** A turn that the node gives up after {@code actionMs}, whatever its caller waits for. */
-  RunningTurn(ActorId self, Turn turn, long actionMs, Executor callbackRunner) {
+  RunningTurn(ActorId self, Turn turn, long actionMs, Executor callbackRunner, Consumer<TurnMessage> reader) {
     this.self = self;
     this.turn = turn;
     this.token = new TurnToken(callbackRunner);
+    this.replies = new TurnReplies(turn, token, reader);
     this.timeoutMs = turn.getTimeoutMs() == 0 ? TIMEOUT_MS_DEFAULT : Integer.toUnsignedLong(turn.getTimeoutMs());
     this.actionMs = actionMs;
     this.limitMs = timeoutMs;
@@ -56,6 +60,10 @@ final class RunningTurn {
 
   TurnToken token() {
     return token;
+  }
+
+  TurnReplies replies() {
+    return replies;
   }
 
   // === time ===
@@ -97,7 +105,7 @@ final class RunningTurn {
   }
 
   synchronized Instant deadline() {
-    return Instant.now().plusMillis(timeoutMs - millis(since));
+    return Instant.now().plusMillis(timeoutMs - millis(replies.countsSince(since)));
   }
 
   /**
@@ -111,6 +119,7 @@ final class RunningTurn {
 
   /** The time limit that is over and of which nobody has spoken; null if there is none. */
   synchronized Overdue overdue() {
+    since = replies.countsSince(since);
     if (begins || millis(since) < limitMs) {
       return null;
     }
@@ -162,6 +171,7 @@ final class RunningTurn {
       }
     }
     token.cancel();
+    replies.grant(0);
     waiting.forEach(reply -> reply.completeExceptionally(failure));
   }
 }

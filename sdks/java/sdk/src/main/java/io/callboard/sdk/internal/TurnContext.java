@@ -311,6 +311,17 @@ public final class TurnContext<S> implements Context<S> {
     input.alive().run();
   }
 
+  @Override
+  public void setReplyMetadata(String name, String value) {
+    openInput().replies().attach(name, value);
+  }
+
+  /** What the turn runs on, until it ends. */
+  TurnInput openInput() {
+    checkOpen();
+    return input;
+  }
+
   /** A call under way, and how it was named. */
   private record Sent(CompletableFuture<Payload> reply, CallNames names, int number) {
     /** Remembers that the outcome is of no use to another try. */
@@ -359,6 +370,9 @@ public final class TurnContext<S> implements Context<S> {
     }
     if (options.at().isPresent() || !options.delay().isZero()) {
       throw new IllegalArgumentException("a call whose reply is waited for has no delay and no time; tell it");
+    }
+    if (options.replyMetadataListener().isPresent()) {
+      throw new IllegalArgumentException("a call inside a turn gets no reply metadata; do not pass a listener");
     }
     input.token().throwIfCancelled();
     ActorId full =

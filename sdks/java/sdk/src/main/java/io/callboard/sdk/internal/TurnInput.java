@@ -22,6 +22,7 @@ import java.util.function.Supplier;
  * @param executor runs the action's continuations
  * @param alive says that the turn is at work, so that its time begins anew
  * @param payloadBytesMax largest argument of a call; 0 for no limit
+ * @param replies takes messages and reply metadata
  */
 public record TurnInput(
     ActorId self,
@@ -34,4 +35,5 @@ public record TurnInput(
     CallPort calls,
     Executor executor,
     Runnable alive,
-    int payloadBytesMax) {}
+    int payloadBytesMax,
+    TurnReplies replies) {}

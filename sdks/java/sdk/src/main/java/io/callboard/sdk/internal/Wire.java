@@ -71,6 +71,10 @@ public final class Wire {
    * @return the exception, not thrown
    */
   public static CallException exception(CallError error) {
+    return bare(error).initReplyMetadata(error.getReplyMetadataMap());
+  }
+
+  private static CallException bare(CallError error) {
     ErrorCode code = ErrorCode.of(error.getCode());
     if (error.getFromActor()) {
       ActorError own =
@@ -154,6 +158,7 @@ public final class Wire {
             .setDurability(DURABILITIES.get(type.durability()))
             .setStateType(type.state().typeName())
             .setService(type.service())
+            .putAllComments(type.comments())
             .setIdleTimeoutMs(type.idleTimeout().toMillis())
             .setSnapshotIntervalMs(type.snapshotInterval().toMillis())
             .setTurnTimeoutMs(type.turnTimeout().toMillis())
@@ -168,6 +173,7 @@ public final class Wire {
               .setName(binding.action().name())
               .setInputType(binding.action().input().typeName())
               .setOutputType(binding.action().output().typeName())
+              .setStreaming(binding.handler() instanceof Streaming)
               .setReadOnly(binding.readOnly())
               .setSpeculationOff(binding.speculationOff());
       ActorSettings.ActionSettings own = settings.actions().get(binding.action().name());

@@ -15,6 +15,7 @@ import io.callboard.sdk.internal.Principals;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.ResultLimits;
 import io.callboard.sdk.internal.StateCell;
+import io.callboard.sdk.internal.Streaming;
 import io.callboard.sdk.internal.TurnEngine;
 import io.callboard.sdk.internal.TurnInput;
 import io.callboard.sdk.internal.TurnOutcome;
@@ -39,7 +40,7 @@ import java.util.concurrent.TimeoutException;
 final class Life<S> {
   private static final String CRASHED_HOST = "TURN_CRASHED_HOST";
 
-  private record Stored(String action, Payload argument, TurnOutcome outcome, NextCall next) {}
+  private record Stored(String action, Payload argument, TurnOutcome outcome, NextCall next, Map<String, String> metadata) {}
 
   private final World world;
   private final TurnEngine<?, S> engine;
@@ -58,6 +59,7 @@ final class Life<S> {
   private long lastTurnId;
   private int checkpoints;
   private NextCall next;
+  private Map<String, String> replyMetadata = Map.of();
   private boolean running;
 
   Life(World world, TurnEngine<?, S> engine, ActorId self) {
@@ -76,13 +78,13 @@ final class Life<S> {
     String principal = Principals.of(effect.metadata()).orElse(null);
     TestCall how = TestCall.plain().withMetadata(effect.metadata()).withPrincipal(principal).withFault(fault);
     return answer(
-        effect.action(), effect.argument(), effect.requestId(), outside ? how : how.withCaller(effect.source()), true);
+        effect.action(), effect.argument(), effect.requestId(), outside ? how : how.withCaller(effect.source()), true, Recipient.NONE);
   }
 
-  Payload answer(String action, Payload payload, String requestId, TestCall how, boolean counts) {
+  Payload answer(String action, Payload payload, String requestId, TestCall how, boolean counts, Recipient recipient) {
     if (running) {
       throw new CallException(
-          ErrorCode.FAILED_PRECONDITION, "CALL_CYCLE", self + " waits for itself", RetryAdvice.NEVER);
+          ErrorCode.FAILED_PRECONDITION, "CALL_CYCLE", self + " waits for itself, or for a stream of it that is not closed", RetryAdvice.NEVER);
     }
     if (counts) {
       lastCall = clock.instant();
@@ -90,8 +92,8 @@ final class Life<S> {
     activate();
     Stored stored = outcomes.get(requestId);
     if (stored == null) {
-      stored = new Stored(action, payload, committed(action, payload, requestId, how), next);
-      if (isFinal(stored.outcome())) {
+      stored = new Stored(action, payload, committed(action, payload, requestId, how, recipient), next, replyMetadata);
+      if (isFinal(stored.outcome()) && !(streams(action) && engine.definition().binding(action).readOnly())) {
         outcomes.put(requestId, stored);
       }
     } else if (!stored.action().equals(action) || !stored.argument().equals(payload)) {
@@ -100,12 +102,29 @@ final class Life<S> {
           "REQUEST_ID_REUSED",
           "request id " + requestId + " was used for another call; use one id per logical call",
           RetryAdvice.NEVER);
+    } else if (recipient.windowBytes() > 0 && streams(action) && stored.outcome() instanceof TurnOutcome.Replied) {
+      String message = "this call has committed, and its messages are not stored";
+      throw new CallException(ErrorCode.FAILED_PRECONDITION, "MESSAGES_NOT_KEPT", message, RetryAdvice.NEVER);
     }
     if (how.fault() == Fault.AFTER_COMMIT) {
       throw World.outcomeUnknown(requestId);
     }
-    Payload reply = reply(stored.outcome());
+    Payload reply = reply(stored.outcome(), stored.metadata());
+    recipient.replyMetadata(stored.metadata());
     return stored.next() == null ? reply : world.chained(self, requestId, how.sent(), stored.next());
+  }
+
+  private boolean streams(String action) {
+    var binding = engine.definition().binding(action);
+    return binding != null && binding.handler() instanceof Streaming;
+  }
+
+  /** Refuses whoever waits for one reply of a streaming action. */
+  void refuseStream(String action) {
+    if (streams(action)) {
+      String message = action + " streams; read it with stream(...), or tell it. Nothing was run";
+      throw new CallException(ErrorCode.INVALID_ARGUMENT, "INVALID_ARGUMENT", message, RetryAdvice.NEVER);
+    }
   }
 
   /** Whether a call with the same id gets this outcome again. One that says "try again", or was not run, is none. */
@@ -128,18 +147,19 @@ final class Life<S> {
     return own == null || own.retry() == null ? RetryPolicy.DEFAULT : own.retry();
   }
 
-  private TurnOutcome committed(String action, Payload payload, String requestId, TestCall how) {
+  private TurnOutcome committed(String action, Payload payload, String requestId, TestCall how, Recipient recipient) {
     next = null;
+    replyMetadata = Map.of();
     if (how.fault() == Fault.CRASHED_HOST) {
       return crashedHost(action);
     }
     int attempt = how.attempt();
     if (how.fault() == Fault.BEFORE_COMMIT) {
-      run(turn(action, payload, requestId, attempt, how), how.cancelled(), engine.cell(cell.bytes()));
+      run(turn(action, payload, requestId, attempt, how), how.cancelled(), engine.cell(cell.bytes()), Recipient.NONE);
       attempt++;
     }
     TurnOutcome outcome =
-        run(turn(action, payload, requestId, attempt, how), how.cancelled(), cell);
+        run(turn(action, payload, requestId, attempt, how), how.cancelled(), cell, recipient);
     commit(outcome, payload, how);
     return outcome;
   }
@@ -203,7 +223,8 @@ final class Life<S> {
     return turn.build();
   }
 
-  private TurnOutcome run(Turn turn, boolean cancelled, StateCell<S> state) {
+  private TurnOutcome run(Turn unread, boolean cancelled, StateCell<S> state, Recipient recipient) {
+    Turn turn = unread.toBuilder().setWindowBytes(recipient.windowBytes()).build();
     TurnToken token = new TurnToken(Runnable::run);
     if (cancelled) {
       token.cancel();
@@ -221,13 +242,15 @@ final class Life<S> {
             call -> world.called(self, turn, call),
             Runnable::run,
             () -> {},
-            ResultLimits.PAYLOAD_BYTES_MAX);
+            ResultLimits.PAYLOAD_BYTES_MAX,
+            recipient.replies(turn, token));
     CompletableFuture<TurnOutcome> outcome = new CompletableFuture<>();
     running = true;
     try {
       engine.run(input, state, outcome::complete);
       TurnOutcome ended = outcome.get(timeout.toMillis(), TimeUnit.MILLISECONDS);
       world.stubs.throwMissing();
+      replyMetadata = input.replies().metadata();
       return ended;
     } catch (TimeoutException e) {
       throw new AssertionError(self + " " + turn.getAction() + " has not replied in " + timeout, e);
@@ -241,12 +264,12 @@ final class Life<S> {
     }
   }
 
-  private static Payload reply(TurnOutcome outcome) {
+  private static Payload reply(TurnOutcome outcome, Map<String, String> metadata) {
     if (outcome instanceof TurnOutcome.Replied replied) {
       return replied.reply();
     }
     if (outcome instanceof TurnOutcome.Failed failed) {
-      CallException error = Wire.exception(failed.error());
+      CallException error = Wire.exception(failed.error()).initReplyMetadata(metadata);
       if (failed.cause() != null && !(failed.cause() instanceof CallException)) {
         error.initCause(failed.cause());
       }
@@ -264,7 +287,7 @@ final class Life<S> {
       if (engine.definition().binding(name) != null) {
         String requestId = RequestIds.next(clock.millis());
         Turn turn = turn(name, Payload.getDefaultInstance(), requestId, 1, TestCall.plain());
-        TurnOutcome outcome = run(turn, false, cell);
+        TurnOutcome outcome = run(turn, false, cell, Recipient.NONE);
         commit(outcome, Payload.getDefaultInstance(), TestCall.plain());
         initialised(outcome);
         break;
@@ -341,7 +364,7 @@ final class Life<S> {
       Payload none = Payload.getDefaultInstance();
       String requestId = RequestIds.next(clock.millis());
       try {
-        answer(timer.action(), none, requestId, how, false);
+        answer(timer.action(), none, requestId, how, false, Recipient.NONE);
       } catch (CallException e) {
         Effect effect = new Effect(self, timer.action(), none, requestId, due, how.metadata(), self);
         world.undelivered.add(new Undelivered(effect, e));

@@ -2,6 +2,7 @@ package io.callboard.sdk.testkit;
 
 import com.google.protobuf.ByteString;
 import io.callboard.sdk.Action;
+import io.callboard.sdk.ActionStream;
 import io.callboard.sdk.Actor;
 import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.ActorId;
@@ -13,6 +14,7 @@ import io.callboard.sdk.JsonActor;
 import io.callboard.sdk.internal.Replies;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.TurnEngine;
+import io.callboard.sdk.internal.TypedStream;
 import io.callboard.sdk.internal.Wire;
 import io.callboard.sdk.internal.json.MediaType;
 import io.callboard.sdk.internal.json.ValueRefusal;
@@ -130,20 +132,55 @@ public final class TestKit<S> implements Caller {
    * @throws CallException if the action fails; an unexpected exception of the action is its cause
    */
   public <I, O> O call(Action<I, O> action, I argument, TestCall how) {
+    return Replies.decode(life.self(), action, answer(action, argument, how, Recipient.NONE));
+  }
+
+  /**
+   * Runs a streaming action, which goes on only while the test waits for its next message.
+   *
+   * @param action the action
+   * @param argument its argument
+   * @param how request id, attempt, caller, fault
+   * @param <I> the type of the argument
+   * @param <O> the type of the messages
+   * @return its messages, to be closed before the next call
+   */
+  public <I, O> ActionStream<O> stream(Action<I, O> action, I argument, TestCall how) {
+    return read(action, argument, how, CallOptions.DEFAULT);
+  }
+
+  @Override
+  public <I, O> ActionStream<O> stream(ActorId target, Action<I, O> action, I argument, CallOptions options) {
+    return read(action, argument, how(target, options), options);
+  }
+
+  private <I, O> ActionStream<O> read(Action<I, O> action, I argument, TestCall how, CallOptions options) {
+    return new TypedStream<>(new KitStream(reader -> answer(action, argument, how, reader)), life.self(), action, options);
+  }
+
+  private <I> Payload answer(Action<I, ?> action, I argument, TestCall how, Recipient recipient) {
+    if (recipient.windowBytes() == 0) {
+      life.refuseStream(action.name());
+    }
     Payload argumentBytes = ValueRefusal.encode(action.input(), argument, "argument");
     String requestId = how.requestId() == null ? RequestIds.next(world.clock.millis()) : how.requestId();
-    Payload reply = life.answer(action.name(), argumentBytes, requestId, how, true);
+    Payload reply = life.answer(action.name(), argumentBytes, requestId, how, true, recipient);
     world.stubs.throwMissing();
-    return Replies.decode(life.self(), action, reply);
+    return reply;
   }
 
   @Override
   public <I, O> O call(ActorId target, Action<I, O> action, I argument, CallOptions options) {
+    Payload reply = answer(action, argument, how(target, options), entries -> Replies.tell(options, entries));
+    return Replies.decode(life.self(), action, reply);
+  }
+
+  private TestCall how(ActorId target, CallOptions options) {
     if (!target.type().equals(life.self().type()) || !target.key().equals(life.self().key())) {
       throw new IllegalArgumentException("this kit runs " + life.self() + ", not " + target);
     }
     TestCall how = TestCall.plain().withMetadata(options.metadata());
-    return call(action, argument, options.idempotencyKey().map(how::withRequestId).orElse(how));
+    return options.idempotencyKey().map(how::withRequestId).orElse(how);
   }
 
   @Override

@@ -97,6 +97,9 @@ final class World {
         new Effect(call.target(), call.action(), call.argument(), own, clock.instant(), metadata, source);
     calls.add(effect);
     try {
+      if (!stubs.has(effect) && answers(effect)) {
+        life(effect.target()).refuseStream(effect.action());
+      }
       return CompletableFuture.completedFuture(answer(effect));
     } catch (Exception | AssertionError e) {
       return CompletableFuture.failedFuture(e);

@@ -1,0 +1,35 @@
+package io.callboard.sdk;
+
+import java.util.Iterator;
+
+/**
+ * The messages of a streaming action, to be read once, by one thread at a time.
+ *
+ * <pre>{@code
+ * try (ActionStream<Line> lines = journal.tail(range)) {
+ *   for (Line line : lines) { ... }
+ * }
+ * }</pre>
+ *
+ * @param <O> the type of the messages
+ */
+public interface ActionStream<O> extends Iterator<O>, Iterable<O>, AutoCloseable {
+  /**
+   * Waits for the next message.
+   *
+   * @return false once the turn has committed, or the stream is closed
+   * @throws CallException if the call fails
+   * @throws java.util.concurrent.CancellationException if the thread is interrupted, which closes the stream
+   */
+  @Override
+  boolean hasNext();
+
+  @Override
+  default Iterator<O> iterator() {
+    return this;
+  }
+
+  /** Cancels the action, unless it has ended. Any thread may close the stream of a client. */
+  @Override
+  void close();
+}

@@ -1,0 +1,43 @@
+package io.callboard.sdk.internal;
+
+import io.callboard.sdk.ActorDefinition;
+import io.callboard.sdk.Codec;
+import io.callboard.sdk.Context;
+import io.callboard.sdk.Reply;
+import io.callboard.sdk.StreamingHandler;
+import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.type.v1.Payload;
+
+/**
+ * Runs a streaming action as one that replies no value.
+ *
+ * @param output how its messages are encoded
+ * @param handler the user's code
+ * @param <A> the class of the object that runs it
+ * @param <S> the type of the state
+ * @param <I> the type of the argument
+ * @param <O> the type of the messages
+ */
+public record Streaming<A, S, I, O>(Codec<O> output, StreamingHandler.Of<A, ? super Context<S>, I, O> handler)
+    implements ActorDefinition.Handler<A, S, I, O> {
+  @Override
+  public Reply<O> handle(A actor, Context<S> context, I argument) throws Exception {
+    handler.handle(actor, context, argument, message -> emit(((TurnContext<S>) context).openInput(), message));
+    // An action that caught its cancellation has not sent all that it meant to.
+    context.cancellation().throwIfCancelled();
+    return Reply.of(null);
+  }
+
+  private void emit(TurnInput input, O message) {
+    input.token().throwIfCancelled();
+    if (input.turn().getWindowBytes() == 0) {
+      return;
+    }
+    Payload payload = message == null ? Payload.getDefaultInstance() : ValueRefusal.encode(output, message, "message");
+    int limit = input.payloadBytesMax();
+    if (limit > 0 && payload.getData().size() > limit) {
+      throw ResultLimits.overLimit("PAYLOAD_TOO_LARGE", "message", payload.getData().size(), limit);
+    }
+    input.replies().send(payload);
+  }
+}

@@ -1,0 +1,107 @@
+package io.callboard.sdk.internal;
+
+import io.callboard.gateway.v1.InvokeResponse;
+import io.callboard.gateway.v1.StreamActionResponse;
+import io.callboard.sdk.Action;
+import io.callboard.sdk.ActionStream;
+import io.callboard.sdk.ActorId;
+import io.callboard.sdk.CallOptions;
+import java.util.NoSuchElementException;
+import java.util.concurrent.CancellationException;
+
+/**
+ * The items of a streaming call as users read them, from a node or from a test kit.
+ *
+ * @param <O> the type of the messages
+ */
+public final class TypedStream<O> implements ActionStream<O> {
+  /** Where the items come from. */
+  public interface Source {
+    /**
+     * Waits for an item, or throws what the call failed with.
+     *
+     * @return a message, or the end
+     * @throws InterruptedException if the thread is interrupted
+     */
+    StreamActionResponse take() throws InterruptedException;
+
+    /** Cancels the call, unless it has ended. Whoever waits gets an exception. */
+    void close();
+  }
+
+  private final Source source;
+  private final ActorId target;
+  private final Action<?, O> action;
+  private final CallOptions options;
+  private InvokeResponse ahead;
+  private RuntimeException failure;
+  private volatile boolean closed;
+
+  /**
+   * Reads a call.
+   *
+   * @param source its items
+   * @param target who was called
+   * @param action which action
+   * @param options who hears of reply metadata
+   */
+  public TypedStream(Source source, ActorId target, Action<?, O> action, CallOptions options) {
+    this.source = source;
+    this.target = target;
+    this.action = action;
+    this.options = options;
+  }
+
+  @Override
+  public boolean hasNext() {
+    try {
+      while (ahead == null && !closed) {
+        take(source.take());
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      fail(new CancellationException("interrupted while waiting for " + target + " " + action.name()));
+    } catch (RuntimeException e) {
+      fail(e);
+    }
+    if (failure != null) {
+      throw failure;
+    }
+    return !closed;
+  }
+
+  private void take(StreamActionResponse item) {
+    if (item.hasMessage()) {
+      ahead = item.getMessage();
+      Replies.tell(options, ahead.getMetadataMap());
+    } else if (item.hasEnd()) {
+      Replies.tell(options, item.getEnd().getMetadataMap());
+      close();
+    }
+  }
+
+  private void fail(RuntimeException error) {
+    if (!closed) {
+      failure = error;
+      close();
+    }
+  }
+
+  @Override
+  public O next() {
+    if (ahead == null && !hasNext()) {
+      throw new NoSuchElementException("the stream has ended");
+    }
+    InvokeResponse message = ahead;
+    ahead = null;
+    return Replies.decode(target, action, message.getPayload());
+  }
+
+  @Override
+  public void close() {
+    if (!closed) {
+      closed = true;
+      source.close();
+    }
+  }
+}

@@ -1,0 +1,114 @@
+package io.callboard.sdk.testkit;
+
+import io.callboard.gateway.v1.InvokeResponse;
+import io.callboard.gateway.v1.StreamActionResponse;
+import io.callboard.host.v1.Turn;
+import io.callboard.sdk.internal.TurnReplies;
+import io.callboard.sdk.internal.TurnToken;
+import io.callboard.sdk.internal.TypedStream;
+import io.callboard.type.v1.Payload;
+import java.util.Map;
+import java.util.concurrent.Semaphore;
+import java.util.function.Function;
+
+/**
+ * The test as the reader of a streaming action. An endless action needs a thread of its own; that runs only while the test's
+ * waits for it, so that the kit still sees one thread at a time.
+ */
+final class KitStream implements TypedStream.Source, Recipient {
+  private final Semaphore actionMayRun = new Semaphore(0);
+  private final Semaphore testMayRun = new Semaphore(0);
+  private final Thread thread;
+  private volatile TurnToken token;
+  private volatile boolean closed;
+  private TurnReplies replies;
+  private Map<String, String> lastMetadata = Map.of();
+  private StreamActionResponse item;
+  private Throwable failure;
+
+  /** Makes the call when its first message is asked for. */
+  KitStream(Function<Recipient, Payload> call) {
+    thread = new Thread(() -> run(call), "callboard-test-stream");
+    thread.setDaemon(true);
+  }
+
+  private void run(Function<Recipient, Payload> call) {
+    try {
+      Payload reply = call.apply(this);
+      if (!reply.getContentType().isEmpty()) {
+        handOver(reply, Map.of());
+      }
+      item = StreamActionResponse.newBuilder().setEnd(InvokeResponse.newBuilder().putAllMetadata(lastMetadata)).build();
+    } catch (RuntimeException | Error e) {
+      failure = e;
+    }
+    testMayRun.release();
+  }
+
+  private void handOver(Payload payload, Map<String, String> metadata) {
+    InvokeResponse.Builder message = InvokeResponse.newBuilder().setPayload(payload).putAllMetadata(metadata);
+    item = StreamActionResponse.newBuilder().setMessage(message).build();
+    testMayRun.release();
+    actionMayRun.acquireUninterruptibly();
+  }
+
+  @Override
+  public int windowBytes() {
+    return 1;
+  }
+
+  @Override
+  public TurnReplies replies(Turn turn, TurnToken ofTurn) {
+    token = ofTurn;
+    if (closed) {
+      token.cancel();
+    }
+    replies =
+        new TurnReplies(
+            turn,
+            token,
+            message -> {
+              handOver(message.getPayload(), message.getReplyMetadataMap());
+              token.throwIfCancelled();
+              // It is held back by the test, never by its window.
+              replies.grant(Integer.MAX_VALUE);
+            });
+    return replies;
+  }
+
+  @Override
+  public void replyMetadata(Map<String, String> entries) {
+    lastMetadata = entries;
+  }
+
+  @Override
+  public StreamActionResponse take() throws InterruptedException {
+    if (thread.getState() == Thread.State.NEW) {
+      thread.start();
+    } else {
+      actionMayRun.release();
+    }
+    testMayRun.acquire();
+    if (failure instanceof Error error) {
+      throw error;
+    }
+    if (failure instanceof RuntimeException error) {
+      throw error;
+    }
+    return item;
+  }
+
+  @Override
+  public void close() {
+    closed = true;
+    if (token != null && failure == null && (item == null || !item.hasEnd())) {
+      token.cancel();
+    }
+    actionMayRun.release();
+    try {
+      thread.join();
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
+  }
+}

@@ -1,0 +1,32 @@
+package io.callboard.sdk.internal;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.google.protobuf.DescriptorProtos.FileDescriptorSet;
+import io.callboard.matrix.streams.Streamed;
+import io.callboard.matrix.streams.Streams;
+import io.callboard.sdk.ActorDefinition;
+import io.callboard.sdk.ActorSettings;
+import io.callboard.sdk.Codecs;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+
+/** What the node needs to serve a type's own service. */
+class DescriptorsTest {
+  @Test
+  void customOptionsAreRegistered() throws Exception {
+    var files = FileDescriptorSet.parseFrom(Descriptors.set(List.of(Streams.getDescriptor()))).getFileList();
+    var tail = files.get(files.size() - 1).getService(0).getMethod(1);
+    assertTrue(tail.getOptions().getUnknownFields().hasField(Streamed.ROUTE_FIELD_NUMBER));
+    var key = files.get(files.size() - 2).getMessageType(0).getField(0);
+    assertEquals(1, key.getOptions().getUnknownFields().asMap().size(), "actor_id");
+  }
+
+  @Test
+  void commentsAreRegistered() {
+    var type = ActorDefinition.builder("T", Codecs.json(String.class)).comments("a.T", "One.", "a.T.Add", "Two.").build();
+    assertEquals(Map.of("a.T", "One.", "a.T.Add", "Two."), Wire.definition(type, ActorSettings.NONE).getCommentsMap());
+  }
+}
