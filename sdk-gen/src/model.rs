@@ -6,6 +6,7 @@
 //! [`Model::file_of`].
 
 mod build;
+mod comments;
 mod descriptor;
 mod features;
 mod options;
@@ -545,7 +546,7 @@ pub struct Method {
     pub output: String,
     /// The request is a stream. Never true for actor services.
     pub client_streaming: bool,
-    /// The reply is a stream. Never true for actor services.
+    /// The reply is a stream.
     pub server_streaming: bool,
     /// The standard option `idempotency_level`.
     pub idempotency: Idempotency,

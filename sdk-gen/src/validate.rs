@@ -160,17 +160,11 @@ fn check_actor(
 fn check_actions(service: &Service, language: &dyn Language, faults: &mut Vec<Diagnostic>) {
     let mut scope = Scope::new(language);
     for method in &service.methods {
-        let streams = match (method.client_streaming, method.server_streaming) {
-            (false, false) => None,
-            (true, false) => Some("takes a stream"),
-            (false, true) => Some("answers a stream"),
-            (true, true) => Some("takes and answers streams"),
-        };
-        if let Some(streams) = streams {
+        if method.client_streaming {
             faults.push(Diagnostic::new(
                 &method.position,
-                format!("action {} {streams}, which actors cannot", method.name),
-                "remove 'stream', or move the rpc to a service without the actor option",
+                format!("action {} takes a stream, which actors cannot", method.name),
+                "remove 'stream' from its request, or move the rpc to a service without the actor option",
             ));
         }
         let name = language.action_name(&method.name);

@@ -31,7 +31,7 @@ fn faults(text: &str) -> String {
 const ACTOR: &str = "service S { option (callboard.options.v1.actor) = {};";
 
 #[test]
-fn actions_do_not_stream() {
+fn actions_may_answer_streams_and_take_none() {
     let text = format!(
         "{ACTOR}
   rpc Up(stream M) returns (M);
@@ -41,11 +41,9 @@ fn actions_do_not_stream() {
     );
     insta::assert_snapshot!(faults(&text), @r#"
     t.proto:4:3: action Up takes a stream, which actors cannot
-      help: remove 'stream', or move the rpc to a service without the actor option
-    t.proto:5:3: action Down answers a stream, which actors cannot
-      help: remove 'stream', or move the rpc to a service without the actor option
-    t.proto:6:3: action Both takes and answers streams, which actors cannot
-      help: remove 'stream', or move the rpc to a service without the actor option
+      help: remove 'stream' from its request, or move the rpc to a service without the actor option
+    t.proto:6:3: action Both takes a stream, which actors cannot
+      help: remove 'stream' from its request, or move the rpc to a service without the actor option
     "#);
 }
 

@@ -25,15 +25,16 @@ pub(super) fn print(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printe
             printer.blank();
             unit.document(method, printer, &[]);
             let context = scope.sdk(if method.is_read_only() { "ReadContext" } else { "Context" });
-            let reply = scope.sdk("Reply");
+            let shape = scope.sdk(if method.server_streaming { "Emitter" } else { "Reply" });
             let exception = scope.lang("Exception");
+            let answer = format!("{shape}<{}>", scope.message(&method.output));
+            let (result, more) = match method.server_streaming {
+                true => ("void".to_owned(), format!(", {answer} emitter")),
+                false => (answer, String::new()),
+            };
+            printer.line(format!("protected abstract {result} {}(", names::method(&method.name)));
             printer.line(format!(
-                "protected abstract {reply}<{output}> {name}(",
-                output = scope.message(&method.output),
-                name = names::method(&method.name),
-            ));
-            printer.line(format!(
-                "    {context}<{state}> context, {input} request) throws {exception};",
+                "    {context}<{state}> context, {input} request{more}) throws {exception};",
                 input = scope.message(&method.input),
             ));
         }

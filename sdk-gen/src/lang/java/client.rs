@@ -94,24 +94,29 @@ pub(super) fn print_ref(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Pr
     });
 }
 
-/// Blocking and with a future, each with and without options.
+/// Blocking and with a future, or as a stream; each with and without options.
 fn calls(unit: &Unit<'_>, method: &Method, scope: &mut Scope<'_>, printer: &mut Printer) {
     let (input, output) = (scope.message(&method.input), scope.message(&method.output));
-    let future = scope.class("java.util.concurrent", "CompletableFuture");
     let options = scope.sdk("CallOptions");
     let name = names::method(&method.name);
     let constant = names::constant(&method.name);
     let def = unit.class("Def");
     let deprecated = scope.lang("Deprecated");
-    let variants = [
-        (name.clone(), output.clone(), "call", "Waits for the reply."),
-        (
-            format!("{name}Async"),
-            format!("{future}<{output}>"),
-            "callAsync",
-            "Completes with the reply.",
-        ),
-    ];
+    let variants = if method.server_streaming {
+        let stream = format!("{}<{output}>", scope.sdk("ActionStream"));
+        vec![(name, stream, "stream", "Its messages. Closing them early cancels the action.")]
+    } else {
+        let future = scope.class("java.util.concurrent", "CompletableFuture");
+        vec![
+            (name.clone(), output.clone(), "call", "Waits for the reply."),
+            (
+                format!("{name}Async"),
+                format!("{future}<{output}>"),
+                "callAsync",
+                "Completes with the reply.",
+            ),
+        ]
+    };
     for (name, result, call, what) in variants {
         for with_options in [false, true] {
             let (parameter, argument) = if with_options {

@@ -128,24 +128,39 @@ fn steps(unit: &Unit<'_>, scope: &mut Scope<'_>) -> Vec<String> {
         steps.push(".speculationOff(true)".to_owned());
     }
     for method in &unit.service.methods {
-        let add = if method.is_read_only() {
-            "readOnly"
+        let (unary, streaming) = if method.is_read_only() {
+            ("readOnly", "readOnlyStreaming")
         } else if method.speculation_off {
-            "committedAction"
+            ("committedAction", "committedStreaming")
         } else {
-            "action"
+            ("action", "streaming")
         };
+        let add = if method.server_streaming { streaming } else { unary };
         steps.push(format!(
             ".{add}({}, {actor}::{})",
             names::constant(&method.name),
             names::method(&method.name)
         ));
     }
+    steps.extend(comments(unit));
     steps.push(".build();".to_owned());
     steps
 }
 
-/// A string literal. Names of protos are ASCII, actor type names are any text.
+/// One call for all comments: the compiler's stack does not hold a chain of thousands.
+fn comments(unit: &Unit<'_>) -> Vec<String> {
+    let comments = unit.model.actor_comments(unit.service, unit.settings);
+    if comments.is_empty() {
+        return Vec::new();
+    }
+    let entries = comments.iter().enumerate().map(|(index, (name, text))| {
+        let end = if index + 1 == comments.len() { ')' } else { ',' };
+        format!("    {}, {}{end}", literal(name), literal(text))
+    });
+    std::iter::once(".comments(".to_owned()).chain(entries).collect()
+}
+
+/// A string literal. Names of protos are ASCII, actor type names and comments are any text.
 fn literal(text: &str) -> String {
     let mut result = String::from("\"");
     for unit in text.encode_utf16() {
@@ -154,6 +169,9 @@ fn literal(text: &str) -> String {
                 result.push('\\');
                 result.push(c);
             }
+            // Java reads Unicode escapes first, so that these two would end the line.
+            Some('\n') => result.push_str("\\n"),
+            Some('\r') => result.push_str("\\r"),
             Some(c @ ' '..='~') => result.push(c),
             _ => result.push_str(&format!("\\u{unit:04x}")),
         }

@@ -109,6 +109,9 @@ impl Actors<'_> {
             if method.speculation_off {
                 arguments.push("speculation_off=True".to_owned());
             }
+            if method.server_streaming {
+                arguments.push("streaming=True".to_owned());
+            }
             let name = constant(&service.name, &method.name);
             p.line(format!("{name} = {proto_action}({})", arguments.join(", ")));
         }
@@ -122,6 +125,9 @@ impl Actors<'_> {
         let def = self.sdk("ActorDef");
         let given = self.settings(settings);
         let state_class = self.state_class(settings);
+        let module = modules::import(self.file, self.file, "pb2").qualified();
+        let descriptor = self.imports.value(&module, "DESCRIPTOR", "_");
+        let comments = self.model.actor_comments(service, settings);
         let open = format!("{}Def: {def}[{state_class}] = {def}(", service.name);
         p.blank().block(open, ")", |p| {
             p.line(format!("name={},", literal(&settings.type_name)));
@@ -133,6 +139,14 @@ impl Actors<'_> {
             });
             p.line(format!("settings={given},"));
             p.line(format!("service={},", literal(&service.full_name)));
+            p.line(format!("file={descriptor},"));
+            if !comments.is_empty() {
+                p.block("comments={", "},", |p| {
+                    for (name, text) in &comments {
+                        p.line(format!("{}: {},", literal(name), literal(text)));
+                    }
+                });
+            }
         });
         super::doc(p, &empty(), false, &format!("What actor type {} is.", settings.type_name));
     }
@@ -243,7 +257,7 @@ impl Actors<'_> {
         let action = constant(&service.name, &method.name);
         let (def, options, reply, made) = match accepted {
             None => {
-                let call = self.sdk("Call");
+                let call = self.sdk(if method.server_streaming { "StreamingCall" } else { "Call" });
                 let made = format!("{call}(self._caller, self._id, {action}, request, options)");
                 ("def", self.sdk_type("CallOptions"), format!("{call}[{output}]"), made)
             }
@@ -325,12 +339,15 @@ impl Actors<'_> {
                 p.indent(|p| {
                     p.line(format!("self, ctx: {name}{suffix}, request: {input}, /"));
                 });
-                let answer = if method.is_read_only() {
-                    output
+                let answer = if method.server_streaming {
+                    let iterator = self.imports.type_only("collections.abc", "AsyncIterator", "_");
+                    format!("{iterator}[{output}]")
+                } else if method.is_read_only() {
+                    format!("{maybe}[{output}]")
                 } else {
-                    format!("{}[{input}, {output}]", self.sdk_type("Answer"))
+                    format!("{maybe}[{}[{input}, {output}]]", self.sdk_type("Answer"))
                 };
-                p.line(format!(") -> {maybe}[{answer}]:"));
+                p.line(format!(") -> {answer}:"));
                 p.indent(|p| {
                     doc(p, &method.comments, method.deprecated, "");
                     p.line("raise NotImplementedError");

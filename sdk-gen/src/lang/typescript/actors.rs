@@ -22,7 +22,7 @@ pub(super) fn print(model: &Model, modules: &Modules, file: &File) -> OutputFile
         }
     }
     // Names that the printed code declares or uses as they are.
-    for name in ["State", "Promise"] {
+    for name in ["State", "Promise", "AsyncIterable", "AsyncGenerator"] {
         imports.reserve(name);
     }
     let mut writer = Writer { model, modules, file, imports, out: Printer::new("  ") };
@@ -103,10 +103,14 @@ impl Writer<'_> {
         let symbol = FileNames::of(self.file).services[&service.full_name].clone();
         let descriptor = self.imports.value(&module, &symbol, SEPARATOR);
         let state = actor.state.map(|state| self.schema(state));
-        let action = self.sdk("protobufAction");
+        let comments = self.model.actor_comments(service, actor.settings);
         let mut actions = Printer::new("  ");
         for method in &service.methods {
             let (input, output) = (self.schema(&method.input), self.schema(&method.output));
+            let action = match method.server_streaming {
+                true => self.sdk("protobufStreamingAction"),
+                false => self.sdk("protobufAction"),
+            };
             let mut marks = Vec::new();
             if method.is_read_only() {
                 marks.push("readOnly: true");
@@ -141,6 +145,13 @@ impl Writer<'_> {
             out.block("actions: {", "},", |out| {
                 out.append(&actions);
             });
+            if !comments.is_empty() {
+                out.block("comments: {", "},", |out| {
+                    for (name, text) in &comments {
+                        out.line(format!("{}: {},", quoted(name), quoted(text)));
+                    }
+                });
+            }
         });
     }
 
@@ -165,7 +176,6 @@ impl Writer<'_> {
         let service = actor.service;
         let name = &service.name;
         let base = self.sdk("Actor");
-        let awaitable = self.sdk_type("Awaitable");
         let mut body = Printer::new("  ");
         body.line("/** What this class implements. */")
             .line(format!("static readonly def = {name}Def;"))
@@ -184,23 +194,14 @@ impl Writer<'_> {
         for method in &service.methods {
             let suffix = if method.is_read_only() { "ReadCtx" } else { "Ctx" };
             let request = self.message_type(&method.input);
-            let mut reply = self.init_type(&method.output);
-            if self.is_empty(&method.output) {
-                reply.push_str(" | void");
-            }
-            if !method.is_read_only() {
-                // A pipe or a forward that takes what this action gets, and answers what its caller expects.
-                let next = self.sdk_type("Next");
-                let answer = self.message_type(&method.output);
-                reply.push_str(&format!(" | {next}<{request}, {answer}>"));
-            }
+            let answer = self.answer(method, &request);
             let note = method.deprecated.then_some("@deprecated");
             body.blank()
                 .doc(CommentStyle::JsDoc, &method.comments, note)
                 .line(format!("abstract {}(", method_name(method)))
                 .line(format!("  ctx: {name}{suffix}{argument},"))
                 .line(format!("  request: {request},"))
-                .line(format!("): {awaitable}<{reply}>;"));
+                .line(format!("): {answer};"));
         }
         self.out.blank();
         let note = service.deprecated.then_some("@deprecated");
@@ -208,6 +209,24 @@ impl Writer<'_> {
         self.out.block(format!("export abstract class {head} {{"), "}", |out| {
             out.append(&body);
         });
+    }
+
+    /// What the method that runs an action returns.
+    fn answer(&mut self, method: &Method, request: &str) -> String {
+        let mut reply = self.init_type(&method.output);
+        if method.server_streaming {
+            return format!("AsyncIterable<{reply}>");
+        }
+        if self.is_empty(&method.output) {
+            reply.push_str(" | void");
+        }
+        if !method.is_read_only() {
+            // A pipe or a forward that takes what this action gets, and answers what its caller expects.
+            let next = self.sdk_type("Next");
+            let answer = self.message_type(&method.output);
+            reply.push_str(&format!(" | {next}<{request}, {answer}>"));
+        }
+        format!("{}<{reply}>", self.sdk_type("Awaitable"))
     }
 
     fn reference(&mut self, actor: &Actor<'_>) {
@@ -222,6 +241,10 @@ impl Writer<'_> {
                 true => " = {}",
                 false => "",
             };
+            let (result, call) = match method.server_streaming {
+                true => (format!("AsyncGenerator<{reply}, void, undefined>"), "$stream"),
+                false => (format!("Promise<{reply}>"), "$call"),
+            };
             let local = method_name(method);
             let note = method.deprecated.then_some("@deprecated");
             body.blank()
@@ -229,9 +252,9 @@ impl Writer<'_> {
                 .line(format!("{local}("))
                 .line(format!("  request: {init}{default},"))
                 .line(format!("  options?: {options},"))
-                .block(format!("): Promise<{reply}> {{"), "}", |out| {
+                .block(format!("): {result} {{"), "}", |out| {
                     out.line(format!(
-                        "return this.$call({name}Def.actions.{local}, request, options);"
+                        "return this.{call}({name}Def.actions.{local}, request, options);"
                     ));
                 });
         }
