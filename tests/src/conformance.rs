@@ -4,6 +4,7 @@
 //! agree on a mistake. A scenario is an async function that gets a [`stage::Stage`] and answers a [`check::Check`]; each
 //! starts its own program and its own fake server, so that none can disturb another.
 
+pub mod action_stream;
 pub mod calls;
 pub mod channels;
 pub mod check;
@@ -22,6 +23,7 @@ mod client_channels;
 mod client_failover;
 mod client_limits;
 mod client_retries;
+mod client_streams;
 mod client_tools;
 mod cluster;
 mod control;
@@ -29,6 +31,7 @@ mod handshake;
 mod lifecycle;
 mod nested;
 mod settings;
+mod streams;
 mod turns;
 mod typed;
 mod values;
@@ -91,6 +94,7 @@ pub fn all() -> Vec<Scenario> {
         versions::SCENARIOS,
         blame::SCENARIOS,
         alive::SCENARIOS,
+        streams::SCENARIOS,
         lifecycle::SCENARIOS,
         cluster::SCENARIOS,
         client_calls::SCENARIOS,
@@ -98,6 +102,7 @@ pub fn all() -> Vec<Scenario> {
         client_failover::SCENARIOS,
         client_limits::SCENARIOS,
         client_channels::SCENARIOS,
+        client_streams::SCENARIOS,
         client_tools::SCENARIOS,
     ]
     .concat()

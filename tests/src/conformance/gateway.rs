@@ -27,6 +27,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use super::{
+    action_stream::IncomingStream,
     channels::{IncomingPublication, IncomingSubscription},
     check::json,
     tools::ControlCall,
@@ -64,6 +65,8 @@ pub enum Event {
     Publication(Box<IncomingPublication>),
     /// A stream of a subscription was opened.
     Subscription(Box<IncomingSubscription>),
+    /// A call came over `StreamAction`.
+    Stream(Box<IncomingStream>),
     /// A control method was called.
     Control(Box<ControlCall>),
 }
@@ -147,7 +150,8 @@ impl IncomingCall {
         }
     }
 
-    async fn respond(self, outcome: Result<InvokeResponse, CallError>) {
+    /// Answers with exactly this.
+    pub async fn respond(self, outcome: Result<InvokeResponse, CallError>) {
         match self.answer {
             Answer::Stream { stream_id, send } => {
                 let outcome = Some(match outcome {
@@ -275,9 +279,13 @@ impl GatewayService for FakeGateway {
 
     async fn stream_action(
         &self,
-        _: Request<StreamActionRequest>,
+        request: Request<StreamActionRequest>,
     ) -> Result<Response<Self::StreamActionStream>, Status> {
-        Err(Status::unimplemented("not part of the suite"))
+        let (send, receive) = mpsc::channel(REPLIES_MAX);
+        let stream =
+            IncomingStream { request: request.into_inner().call.unwrap_or_default(), send };
+        self.events.send(Event::Stream(Box::new(stream))).await.map_err(|_| over())?;
+        Ok(Response::new(ReceiverStream::new(receive)))
     }
 
     type InvokeStreamStream =

@@ -13,6 +13,7 @@ use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
     gateway,
+    program::HOST_VERSION,
     server::Outgoing,
     session::{reply, run, turn},
     settings,
@@ -23,7 +24,8 @@ use super::{
 const REFUSED: Duration = Duration::from_secs(10);
 
 /// What a host program registers.
-const TYPES: [&str; 4] = ["Conformance", "ConformanceMoved", "ConformancePool", "ConformanceTyped"];
+const TYPES: [&str; 5] =
+    ["Conformance", "ConformanceMoved", "ConformancePool", "ConformanceStream", "ConformanceTyped"];
 
 /// What the conformance type offers, in the order of the names, and whether it only reads.
 pub(super) const ACTIONS: [(&str, bool); 18] = [
@@ -67,6 +69,7 @@ async fn hello(stage: Stage) -> Check {
     ensure(hello.sdk_name.starts_with("callboard-"), format!("sdk_name {:?}", hello.sdk_name))?;
     ensure(!hello.sdk_version.is_empty(), "sdk_version is empty")?;
     ensure(!hello.runtime.is_empty(), "runtime is empty")?;
+    same("the label version", hello.labels.get("version").map(String::as_str), Some(HOST_VERSION))?;
     Uuid::parse_str(&hello.instance_id)
         .map_err(|error| Failure::of(&format!("instance_id {:?}", hello.instance_id), error))?;
     let mut session = host.session;

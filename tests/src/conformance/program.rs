@@ -17,6 +17,8 @@ use tokio::{
 
 use super::check::{Check, Failure};
 
+/// The version of every host program, by its environment.
+pub const HOST_VERSION: &str = "v-conformance";
 /// How long a result of a client program may take beyond what the scenario expects.
 const RESULT_PATIENCE: Duration = Duration::from_secs(60);
 /// How many lines of the program's standard error a failure shows.
@@ -136,6 +138,7 @@ impl Program {
             .args(arguments)
             .env("CALLBOARD_SERVER", addresses)
             .env("CALLBOARD_CONFORMANCE", role)
+            .env("CALLBOARD_HOST_VERSION", HOST_VERSION)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

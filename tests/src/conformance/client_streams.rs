@@ -1,0 +1,137 @@
+//! How a client reads streaming actions, and reply metadata.
+
+use callboard_proto::{
+    gateway::v1::InvokeResponse,
+    types::v1::{CallError, Retry},
+};
+use serde_json::{Value, json};
+use tonic::Status;
+
+use super::{
+    Scenario,
+    action_stream::{IncomingStream, entries},
+    calls::{Client, server_error},
+    check::{Check, Failure, ensure, same},
+    gateway::{Event, Transport, status},
+    stage::Stage,
+};
+
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client streaming":
+    "messages are handed out as they come, with their metadata" => as_they_come,
+    "a reader that leaves early cancels its call" => leaves,
+    "a stream is tried again before its first message, and never after it" => retries,
+    "callers read reply metadata, of errors too" => metadata,
+];
+
+async fn open(client: &mut Client, mut more: Value) -> Result<(u64, IncomingStream), Failure> {
+    more["op"] = json!("stream");
+    let id = client.invoke(Transport::Stream, more).await?;
+    Ok((id, attempt(client).await?))
+}
+
+async fn attempt(client: &mut Client) -> Result<IncomingStream, Failure> {
+    match client.event().await? {
+        Event::Stream(stream) => Ok(*stream),
+        other => Err(Failure(format!("expected a call over StreamAction, got {other:?}"))),
+    }
+}
+
+/// The next line of a command has this member.
+async fn prints(client: &mut Client, id: u64, member: &str, value: Value) -> Check {
+    same("the next line", client.outcome(id).await?, json!({"id": id, member: value}))
+}
+
+async fn as_they_come(stage: Stage) -> Check {
+    let mut client = Client::start(&stage).await?;
+    let (id, stream) = open(&mut client, json!({"metadata": {"a": "b"}})).await?;
+    same("the action", stream.request.action.as_str(), "add")?;
+    same("the metadata", &stream.request.metadata, &entries(&[("a", "b")]))?;
+    stream.message(&json!(1), &[("first", "yes")]).await;
+    prints(&mut client, id, "reply_metadata", json!({"first": "yes"})).await?;
+    prints(&mut client, id, "message", json!(1)).await?;
+    stream.message(&json!(2), &[]).await;
+    stream.end(&[("last", "yes")]).await;
+    prints(&mut client, id, "message", json!(2)).await?;
+    prints(&mut client, id, "reply_metadata", json!({"last": "yes"})).await?;
+    client.ok(id).await?;
+
+    let (id, empty) = open(&mut client, json!({"timeout_ms": 90_000})).await?;
+    let timeout = empty.request.timeout_ms;
+    ensure((30_001..=90_000).contains(&timeout), format!("timeout_ms {timeout}"))?;
+    empty.end(&[]).await;
+    client.ok(id).await?;
+    client.no_more_calls().await
+}
+
+async fn leaves(stage: Stage) -> Check {
+    let mut client = Client::start(&stage).await?;
+    let (id, stream) = open(&mut client, json!({"take": 1})).await?;
+    stream.message(&json!(1), &[]).await;
+    prints(&mut client, id, "message", json!(1)).await?;
+    client.ok(id).await?;
+    stream.left().await?;
+    for messages in 0..=1 {
+        let (id, stream) = open(&mut client, json!({})).await?;
+        for n in 0..messages {
+            stream.message(&json!(n), &[]).await;
+            prints(&mut client, id, "message", json!(n)).await?;
+        }
+        client.program.commands(&[json!({"op": "cancel", "id": id})]).await?;
+        same("reason", client.failed(id).await?["reason"].as_str(), Some("CANCELLED"))?;
+        stream.left().await?;
+    }
+    client.no_more_calls().await
+}
+
+async fn retries(stage: Stage) -> Check {
+    let mut client = Client::start(&stage).await?;
+    let busy = || status(&server_error("MAILBOX_FULL", 8, Retry::Safe));
+    let (id, mut stream) = open(&mut client, json!({})).await?;
+    let request_id = stream.request.request_id.clone();
+    for failure in [busy(), Status::unavailable("the connection broke")] {
+        stream.fail(failure).await;
+        stream = attempt(&mut client).await?;
+        same("the request id", &stream.request.request_id, &request_id)?;
+    }
+    // All at once: an error does not overtake the messages before it.
+    for n in 1..=40 {
+        stream.message(&json!(n), &[]).await;
+    }
+    stream.fail(busy()).await;
+    for n in 1..=40 {
+        prints(&mut client, id, "message", json!(n)).await?;
+    }
+    same("reason", client.failed(id).await?["reason"].as_str(), Some("MAILBOX_FULL"))?;
+
+    // Without its end nobody knows whether the turn has committed.
+    let (id, stream) = open(&mut client, json!({})).await?;
+    stream.message(&json!(1), &[]).await;
+    drop(stream);
+    prints(&mut client, id, "message", json!(1)).await?;
+    same("reason", client.failed(id).await?["reason"].as_str(), Some("CONNECTION_LOST"))?;
+    client.no_more_calls().await
+}
+
+async fn metadata(stage: Stage) -> Check {
+    let mut client = Client::start(&stage).await?;
+    let attached = entries(&[("etag", "7")]);
+    let refusal = CallError {
+        from_actor: true,
+        reply_metadata: attached.clone(),
+        ..server_error("STALE", 9, Retry::Never)
+    };
+    for transport in [Transport::Stream, Transport::Unary] {
+        let id = client.invoke(transport, json!({})).await?;
+        let response = InvokeResponse { metadata: attached.clone(), ..Default::default() };
+        client.call().await?.respond(Ok(response)).await;
+        prints(&mut client, id, "reply_metadata", json!(attached)).await?;
+        client.ok(id).await?;
+    }
+    // A status has no room for them.
+    let id = client.invoke(Transport::Stream, json!({})).await?;
+    client.call().await?.error(refusal).await;
+    let error = client.failed(id).await?;
+    same("the error's reply metadata", &error["reply_metadata"], &json!(attached))?;
+    same("the error's own metadata", &error["metadata"], &json!({}))?;
+    client.no_more_calls().await
+}

@@ -1,0 +1,162 @@
+//! Streaming actions and reply metadata on a host: messages, the window, cancellation, time.
+
+use std::time::Duration;
+
+use callboard_proto::host::v1::{
+    CancelTurn, TurnMessage, TurnRun, TurnWindow, host_frame, node_frame, turn_result,
+};
+use serde_json::{Value, json};
+
+use super::{
+    Scenario,
+    action_stream::entries,
+    check::{Check, Failure, ensure, read_json, same},
+    session::{Session, error, is_cancelled, run, state, turn},
+    settings,
+    stage::Stage,
+};
+
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["streaming":
+    "messages come in order, and the state with the result" => in_order,
+    "no message leaves while the window is used up" => window,
+    "a cancelled stream cleans up and changes nothing, held back or not" => cancelled,
+    "an error or a message that is too large ends a stream and leaves the state" => failing,
+    "being held back does not count against a turn's time" alone => held_back,
+    "reply metadata goes with replies and with errors" => metadata,
+];
+
+const TYPE: &str = "ConformanceStream";
+const WIDE: u32 = 1 << 20;
+/// What a message takes from the window beside its data.
+const MESSAGE_COST: u32 = 64;
+
+/// A run of one turn, of an actor of its own.
+fn one(turn_id: u64, action: &str, argument: &Value, window_bytes: u32) -> TurnRun {
+    let mut run = run(&format!("k{turn_id}"), None, [turn(turn_id, action, argument)]);
+    TYPE.clone_into(&mut run.actor.get_or_insert_default().r#type);
+    run.turns[0].window_bytes = window_bytes;
+    run
+}
+
+/// The next message, which must be this number of this turn.
+async fn message(session: &mut Session, turn_id: u64, n: u64) -> Result<TurnMessage, Failure> {
+    let message = session
+        .take("a message", |frame| match frame {
+            host_frame::Frame::Message(message) => Some(message.clone()),
+            _ => None,
+        })
+        .await?;
+    same("the message's turn", message.turn_id, turn_id)?;
+    same("the message", read_json("a message", message.payload.as_ref())?, json!(n.to_string()))?;
+    Ok(message)
+}
+
+async fn grant(session: &Session, turn_id: u64, bytes: u32) {
+    session.send([node_frame::Frame::Window(TurnWindow { turn_id, bytes })]).await;
+}
+
+/// Fails if something comes while the host runs a whole turn of another actor.
+async fn silent(session: &mut Session, other_turn: u64) -> Check {
+    session.works(other_turn).await?;
+    session.ping().await?;
+    ensure(session.left_over().is_empty(), format!("unasked: {:?}", session.left_over()))
+}
+
+async fn in_order(stage: Stage) -> Check {
+    let mut host = stage.host().await?;
+    let session = &mut host.session;
+    let (_, register) = session.handshake().await?;
+    for action in &settings::definition(&register, TYPE)?.actions {
+        same(&format!("{} streams", action.name), action.streaming, action.name == "count")?;
+    }
+    session.run(one(1, "count", &json!({"to": 3}), WIDE)).await;
+    let first = message(session, 1, 1).await?;
+    same("the first metadata", first.reply_metadata, entries(&[("first", "yes")]))?;
+    for n in 2..=3 {
+        same("later metadata", message(session, 1, n).await?.reply_metadata, entries(&[]))?;
+    }
+    let result = session.result(1).await?;
+    same("the state", state(&result)?, Some(json!({"total": 3})))?;
+    same("the outcome", result.outcome, Some(turn_result::Outcome::Reply(Default::default())))?;
+    same("the last metadata", result.reply_metadata, entries(&[("last", "yes")]))?;
+
+    session.run(one(2, "count", &json!({"to": 5}), 0)).await;
+    let unread = session.result(2).await?;
+    same("the state where nobody reads", state(&unread)?, Some(json!({"total": 5})))?;
+    same("its metadata", unread.reply_metadata, entries(&[("first", "yes"), ("last", "yes")]))?;
+    silent(session, 3).await
+}
+
+async fn window(stage: Stage) -> Check {
+    // One digit between quotes.
+    const EACH: u32 = 3 + MESSAGE_COST;
+    let mut host = stage.ready().await?;
+    let session = &mut host.session;
+    session.run(one(1, "count", &json!({"to": 3}), EACH + 1)).await;
+    message(session, 1, 1).await?;
+    message(session, 1, 2).await?;
+    silent(session, 2).await?;
+    grant(session, 1, EACH - 1).await;
+    silent(session, 3).await?;
+    grant(session, 1, 1).await;
+    message(session, 1, 3).await?;
+    same("the state", state(&session.result(1).await?)?, Some(json!({"total": 3})))?;
+    grant(session, 1, WIDE).await;
+    silent(session, 4).await
+}
+
+async fn cancelled(stage: Stage) -> Check {
+    let mut host = stage.ready().await?;
+    let session = &mut host.session;
+    for (turn_id, window_bytes) in [(1, 1), (2, 0)] {
+        session.run(one(turn_id, "count", &json!({"to": 1_u64 << 50}), window_bytes)).await;
+        stage.log().says(&format!("count of k{turn_id} begins")).await?;
+        if window_bytes > 0 {
+            message(session, turn_id, 1).await?;
+        }
+        session.send([node_frame::Frame::Cancel(CancelTurn { turn_id })]).await;
+        let result = session.result(turn_id).await?;
+        ensure(is_cancelled(&result) && result.state.is_none(), format!("{result:?}"))?;
+        stage.log().says(&format!("count of k{turn_id} cleans up")).await?;
+    }
+    silent(session, 3).await
+}
+
+async fn failing(stage: Stage) -> Check {
+    let mut host = stage.ready().await?;
+    let session = &mut host.session;
+    session.run(one(1, "count", &json!({"to": 1, "fail": true}), WIDE)).await;
+    message(session, 1, 1).await?;
+    let result = session.result(1).await?;
+    same("the reason", error(&result)?.reason.as_str(), "ON_PURPOSE")?;
+    same("the metadata", result.reply_metadata, entries(&[("last", "yes")]))?;
+    session.run(one(2, "count", &json!({"to": 1, "pad": WIDE}), WIDE)).await;
+    same("the reason", error(&session.result(2).await?)?.reason.as_str(), "PAYLOAD_TOO_LARGE")?;
+    silent(session, 3).await
+}
+
+async fn held_back(stage: Stage) -> Check {
+    let mut host = stage.ready().await?;
+    let session = &mut host.session;
+    session.works(2).await?;
+    let mut run = one(1, "count", &json!({"to": 2}), 1);
+    run.turns[0].timeout_ms = 1_000;
+    session.run(run).await;
+    message(session, 1, 1).await?;
+    // The reader's slowness is the subject here.
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    grant(session, 1, WIDE).await;
+    message(session, 1, 2).await?;
+    same("the state", state(&session.result(1).await?)?, Some(json!({"total": 2})))
+}
+
+async fn metadata(stage: Stage) -> Check {
+    let mut host = stage.ready().await?;
+    for (turn_id, fail) in [(1, false), (2, true)] {
+        host.session.run(one(turn_id, "attach", &json!({"fail": fail}), 0)).await;
+        let result = host.session.result(turn_id).await?;
+        same("it failed", error(&result).is_ok(), fail)?;
+        same("the metadata", result.reply_metadata, entries(&[("last", "yes")]))?;
+    }
+    Ok(())
+}
