@@ -22,7 +22,7 @@ from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
 from callboard.protocol.callboard.type.v1.type_pb2 import NodeAddress
 from cart import Cart
 from certificates import Certificates
-from fake_node import FakeNode, json_payload
+from fake_node import NOBODY, FakeNode, json_payload
 
 SECRET = "cb_s3cret"
 
@@ -170,7 +170,7 @@ async def a_host_whose_token_cannot_be_had_ends_with_the_reason() -> None:
     def token() -> str:
         raise PermissionError("the vault is locked")
 
-    async with Host(Cart, server="127.0.0.1:1", token=token) as host:
+    async with Host(Cart, server=NOBODY, token=token) as host:
         with pytest.raises(HostError, match="no token: PermissionError: the vault is locked"):
             await host.ready()
 
@@ -275,18 +275,18 @@ def a_file_that_cannot_do_is_named_with_its_option(
     ]
     for options, said in cases:
         with pytest.raises(ValueError, match=said) as refused:
-            Client("https://127.0.0.1:1", **options)
+            Client(f"https://{NOBODY}", **options)
         assert "PRIVATE KEY" not in str(refused.value)
     monkeypatch.setenv("CALLBOARD_CA", "nowhere.pem")
     with pytest.raises(ValueError, match="CALLBOARD_CA: cannot read"):
-        Client("127.0.0.1:1")
+        Client(NOBODY)
 
 
 @pytest.mark.parametrize("token", [f"{SECRET}\n{SECRET}", f"{SECRET}\0", f"{SECRET}é", "Bearer "])
 async def a_token_that_no_header_can_have_is_refused_and_not_shown(token: str) -> None:
-    async with Client("127.0.0.1:1", token=lambda: token) as client:
+    async with Client(NOBODY, token=lambda: token) as client:
         asked: list[Callable[[], object]] = [
-            lambda: Client("127.0.0.1:1", token=token),
+            lambda: Client(NOBODY, token=token),
             client.subscribe("c").__aenter__,
         ]
         for ask in asked:

@@ -24,7 +24,7 @@ from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
 )
 from callboard.protocol.callboard.type.v1 import type_pb2
 from callboard.transport import Nodes
-from fake_node import FakeNode, json_payload
+from fake_node import NOBODY, FakeNode, json_payload
 
 
 async def _echo(request: InvokeRequest) -> InvokeResponse:
@@ -117,7 +117,7 @@ async def a_cancelled_task_cancels_its_call_and_no_other() -> None:
 
 
 async def a_client_without_a_server_says_so_when_the_timeout_is_over() -> None:
-    async with Client("127.0.0.1:1") as client:
+    async with Client(NOBODY) as client:
         with pytest.raises(CallError) as failed:
             await client.call("T", "k", "a", timeout=0.3)
     assert failed.value.reason == "DEADLINE_EXCEEDED"
@@ -151,7 +151,7 @@ async def an_asynchronous_call_answers_whether_it_is_durable() -> None:
 
 
 async def a_timeout_must_be_positive() -> None:
-    async with Client("127.0.0.1:1") as client:
+    async with Client(NOBODY) as client:
         with pytest.raises(ValueError, match="positive"):
             await client.call("T", "k", "a", timeout=0)
 
@@ -307,7 +307,7 @@ async def a_call_is_a_coroutine_that_begins_when_it_is_awaited() -> None:
 
 
 async def a_call_that_no_node_takes_is_refused_at_once_by_its_size() -> None:
-    async with Client("127.0.0.1:1") as client:
+    async with Client(NOBODY) as client:
         large = "x" * 5_000_000
         for attempt in (
             client.call("T", "k", "a", large),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from types import TracebackType
 from typing import Any
@@ -34,6 +35,11 @@ from callboard.protocol.callboard.host.v1.host_pb2 import (
 from callboard.protocol.callboard.type.v1.type_pb2 import ActorId, CallError, Payload
 
 Answer = Callable[[InvokeRequest], Awaitable[InvokeResponse | CallError]]
+
+_HELD = socket.socket()
+_HELD.bind(("127.0.0.1", 0))
+#: An address that refuses connections: this process holds its port, and does not listen.
+NOBODY = f"127.0.0.1:{_HELD.getsockname()[1]}"
 
 
 class FakeSession:

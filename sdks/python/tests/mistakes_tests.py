@@ -16,6 +16,7 @@ from pydantic import BaseModel, ConfigDict
 
 from callboard import CallError, Client, Context, Host, JsonActor, When, action
 from callboard.testing import TestKit
+from fake_node import NOBODY
 
 
 @dataclass
@@ -100,7 +101,7 @@ def _named_in_brackets() -> object:
 @pytest.mark.parametrize(
     ("define", "advice"),
     [
-        (_generator, "returns one reply"),
+        (_generator, "streaming action with async def"),
         (_no_context, "def add"),
         (_by_name, "without the"),
         (_two_arguments, "make one, two the members of one dataclass"),
@@ -157,7 +158,7 @@ async def a_schedule_takes_a_zone_by_its_name_or_itself() -> None:
 
 async def an_idempotency_key_that_is_no_text_is_refused_with_what_to_write() -> None:
     key: Any = UUID(int=7)
-    async with Client("127.0.0.1:1") as client:
+    async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
             with pytest.raises(TypeError, match=r"write str\(00000000-"):
                 await caller.call("sit", idempotency_key=key)
@@ -165,7 +166,7 @@ async def an_idempotency_key_that_is_no_text_is_refused_with_what_to_write() -> 
 
 async def an_option_that_no_call_has_is_refused_and_not_passed_over() -> None:
     options: Any = {"request_id": "order-17"}
-    async with Client("127.0.0.1:1") as client:
+    async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
             with pytest.raises(TypeError, match="no option 'request_id' here; known are idem"):
                 await caller.call("sit", **options)
@@ -173,7 +174,7 @@ async def an_option_that_no_call_has_is_refused_and_not_passed_over() -> None:
 
 async def a_delay_is_refused_where_calls_are_made_at_once() -> None:
     options: Any = {"delay": 60}
-    async with Client("127.0.0.1:1") as client:
+    async with Client(NOBODY) as client:
         for attempt in (
             lambda: TestKit(Sitter).ref.call("sit", **options),
             lambda: TestKit(Sitter).call("sit", **options),
@@ -186,7 +187,7 @@ async def a_delay_is_refused_where_calls_are_made_at_once() -> None:
 
 
 async def an_empty_idempotency_key_is_refused_and_not_taken_for_none() -> None:
-    async with Client("127.0.0.1:1") as client:
+    async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
             with pytest.raises(ValueError, match="leave an empty one out"):
                 await caller.call("sit", idempotency_key="")
@@ -211,7 +212,7 @@ async def the_log_says_of_an_action_named_setup_that_it_runs_by_itself(
         @action
         async def init(self, ctx: Context[dict[str, str]], title: str | None) -> None: ...
 
-    async with Host(Hall, House, server="127.0.0.1:1"):
+    async with Host(Hall, House, server=NOBODY):
         told = [one.getMessage() for one in caplog.records if "runs by itself" in one.getMessage()]
     assert len(told) == 1
     assert "Hall: the action setup" in told[0]

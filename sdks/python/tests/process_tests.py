@@ -13,7 +13,7 @@ import pytest
 from callboard import Client
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, InvokeResponse
 from callboard.signals import heard
-from fake_node import FakeNode
+from fake_node import NOBODY, FakeNode
 
 
 async def _echo(request: InvokeRequest) -> InvokeResponse:
@@ -97,8 +97,8 @@ async def a_signal_reaches_the_host_and_who_listened_before() -> None:
 async def a_proxy_of_the_environment_does_not_stand_before_this_machine(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
-    monkeypatch.setenv("grpc_proxy", "http://127.0.0.1:1")
+    monkeypatch.setenv("http_proxy", f"http://{NOBODY}")
+    monkeypatch.setenv("grpc_proxy", f"http://{NOBODY}")
     async with FakeNode() as node:
         node.answer = _echo
         for address in (node.address, f"localhost:{node.port}", f"LocalHost:{node.port}"):
