@@ -30,7 +30,7 @@ impl Model {
         let mut seen = BTreeSet::new();
         while let Some(name) = waiting.pop_front() {
             // Built-in files have other comments with each compiler, and the output must not depend on that.
-            if !seen.insert(name) || self.file_of(name).is_none_or(is_built_in) {
+            if !seen.insert(name) || self.file_of(name).is_none_or(File::is_provided) {
                 continue;
             }
             if let Some(message) = self.message(name) {
@@ -45,19 +45,13 @@ impl Model {
                 }
             } else if let Some(item) = self.enumeration(name) {
                 found.add(name.clone(), &item.comments);
-                // Protobuf names values beside their enum, not inside it.
-                let scope = name.strip_suffix(&item.name).unwrap_or_default();
                 for value in &item.values {
-                    found.add(format!("{scope}{}", value.name), &value.comments);
+                    found.add(format!("{name}.{}", value.name), &value.comments);
                 }
             }
         }
         found.comments
     }
-}
-
-fn is_built_in(file: &File) -> bool {
-    file.is_provided() || file.path.starts_with("google/api/")
 }
 
 #[derive(Default)]

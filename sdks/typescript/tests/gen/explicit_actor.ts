@@ -19,6 +19,9 @@ export const GaugeDef = {
   actions: {
     set: protobufAction("Set", ReadingSchema, ReadingSchema),
   },
+  comments: {
+    "editions.Reading.id": "Which gauge.",
+  },
 } as const;
 
 /** The context of Gauge's actions that may change state. */

@@ -42,16 +42,16 @@ public final class TransferDef {
               "callboard.examples.bank.v1.ExecuteResponse", "How the transfer ended.",
               "callboard.examples.bank.v1.ExecuteResponse.reason", "Why the money was not moved: the reason that the account gave. Empty if it was.",
               "callboard.examples.bank.v1.ExecuteResponse.status", "How.",
-              "callboard.examples.bank.v1.TRANSFER_STATUS_DONE", "The money was moved.",
-              "callboard.examples.bank.v1.TRANSFER_STATUS_REFUNDED", "The other account refused, and the money went back to the paying one.",
-              "callboard.examples.bank.v1.TRANSFER_STATUS_REFUSED", "The paying account refused. Nothing was moved.",
-              "callboard.examples.bank.v1.TRANSFER_STATUS_UNSPECIFIED", "Never answered.",
               "callboard.examples.bank.v1.Transfer", "One transfer per key. It remembers how it ended, so that asking again answers the same.",
               "callboard.examples.bank.v1.Transfer.Execute", "Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any\nrequest id: what was done already is not done twice.",
               "callboard.examples.bank.v1.TransferState", "A transfer, from its first execution on.",
               "callboard.examples.bank.v1.TransferState.order", "What was asked for.",
               "callboard.examples.bank.v1.TransferState.outcome", "How it ended.",
-              "callboard.examples.bank.v1.TransferStatus", "How a transfer ended.")
+              "callboard.examples.bank.v1.TransferStatus", "How a transfer ended.",
+              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_DONE", "The money was moved.",
+              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_REFUNDED", "The other account refused, and the money went back to the paying one.",
+              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_REFUSED", "The paying account refused. Nothing was moved.",
+              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_UNSPECIFIED", "Never answered.")
           .build();
 
   private TransferDef() {}

@@ -3,7 +3,9 @@ package io.callboard.sdk.internal;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.api.AnnotationsProto;
 import com.google.protobuf.DescriptorProtos.FileDescriptorSet;
+import io.callboard.matrix.routes.Routes;
 import io.callboard.matrix.streams.Streamed;
 import io.callboard.matrix.streams.Streams;
 import io.callboard.sdk.ActorDefinition;
@@ -22,6 +24,13 @@ class DescriptorsTest {
     assertTrue(tail.getOptions().getUnknownFields().hasField(Streamed.ROUTE_FIELD_NUMBER));
     var key = files.get(files.size() - 2).getMessageType(0).getField(0);
     assertEquals(1, key.getOptions().getUnknownFields().asMap().size(), "actor_id");
+  }
+
+  @Test
+  void httpRulesAreRegistered() throws Exception {
+    var files = FileDescriptorSet.parseFrom(Descriptors.set(List.of(Routes.getDescriptor()))).getFileList();
+    var method = files.get(files.size() - 1).getService(0).getMethod(0);
+    assertTrue(method.getOptions().getUnknownFields().hasField(AnnotationsProto.HTTP_FIELD_NUMBER));
   }
 
   @Test
