@@ -189,6 +189,12 @@ impl ScriptedHost {
         self.send(vec![host_frame::Frame::Drain(Drain { permanent: true })]).await;
     }
 
+    /// Ends the session, and returns once the node knows it: a host that is only dropped may still be handed a turn.
+    pub async fn close(mut self) {
+        self.session.finish();
+        while self.next().await.is_some() {}
+    }
+
     /// Lets a function answer every turn from now on, given the state before it, until the session ends. Returns the
     /// number of turns answered so far, as it grows.
     pub fn answer_all(

@@ -238,7 +238,7 @@ async fn a_caller_hears_that_no_connected_host_has_the_action() {
     let node = LocalNode::start().await;
     let newer = definition("Counter", Durability::Durable, &["add", "total?", "reset"]);
     node.host(counter_type()).await.answer_all(counter);
-    drop(node.host(newer).await);
+    node.host(newer).await.close().await;
     let caller = node.caller().await;
     let short = InvokeRequest { timeout_ms: 300, ..call("Counter", "a", "reset", "") };
     let error = caller.invoke(short).await.expect_err("nobody runs it");
@@ -299,7 +299,7 @@ async fn a_host_never_has_more_turns_than_its_credits() {
 #[tokio::test]
 async fn without_a_host_calls_wait_and_then_say_so() {
     let node = LocalNode::start().await;
-    drop(node.host(counter_type()).await);
+    node.host(counter_type()).await.close().await;
     let caller = node.caller().await;
     let mut short = add("a");
     short.timeout_ms = 300;
