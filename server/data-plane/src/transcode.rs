@@ -4,9 +4,10 @@
 //! their digits as text; a `google.protobuf.Value` has those that a double cannot hold as strings.
 
 use callboard_proto::json::Json;
+use callboard_schema::wire;
 use callboard_types::{CallError, ErrorKind};
 use prost::Message;
-use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions};
 use prost_types::Value;
 
 use crate::{call::Payload, catalog::TypeRuntime};
@@ -31,7 +32,7 @@ pub fn argument(actor_type: &TypeRuntime, action: &str, json: Value) -> Result<P
     let json = Json::from_value(json).map_err(invalid)?;
     match actor_type.input_type(action) {
         None => Ok(text_payload(json.to_string())),
-        Some(input) => message_from_json(actor_type, input, json),
+        Some(input) => Ok(encoded(&message_from_json(&message(actor_type, input)?, json)?)),
     }
 }
 
@@ -46,11 +47,15 @@ pub fn argument_text(
 ) -> Result<Payload, CallError> {
     match actor_type.input_type(action) {
         None => checked_text(text),
-        Some(input) => message_from_json(actor_type, input, parsed(&text)?),
+        Some(input) => Ok(encoded(&message_from_text(&message(actor_type, input)?, &text)?)),
     }
 }
 
-fn parsed(text: &str) -> Result<Json, CallError> {
+/// Reads JSON text.
+///
+/// # Errors
+/// `InvalidArgument` says where it is none.
+pub fn parsed(text: &str) -> Result<Json, CallError> {
     Json::parse(text).map_err(|error| invalid(format!("the text is no JSON: {error}")))
 }
 
@@ -81,35 +86,93 @@ pub fn text(actor_type: &TypeRuntime, payload: &Payload) -> Result<Option<String
     } else if is(content_type, PROTOBUF)
         && let Ok(descriptor) = message(actor_type, &payload.type_url)
     {
-        let message = DynamicMessage::decode(descriptor, payload.data.clone())
-            .map_err(|error| unreadable(&error))?;
-        let options = SerializeOptions::new().skip_default_fields(false);
-        let mut text = Vec::new();
-        message
-            .serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options)
-            .map_err(|error| unreadable(&error))?;
-        text
+        message_text(&decoded(descriptor, payload)?)?
     } else {
         return Ok(None);
     };
     String::from_utf8(text).map(Some).map_err(|error| unreadable(&error))
 }
 
-fn message_from_json(
-    actor_type: &TypeRuntime,
-    input: &str,
+/// The message in a reply or a state.
+///
+/// # Errors
+/// `Internal` if the bytes are no such message.
+pub fn decoded(
+    descriptor: MessageDescriptor,
+    payload: &Payload,
+) -> Result<DynamicMessage, CallError> {
+    DynamicMessage::decode(descriptor, payload.data.clone()).map_err(|error| unreadable(&error))
+}
+
+/// A message as ProtoJSON, with the fields that have their default.
+///
+/// # Errors
+/// `Internal` if it holds what JSON cannot say.
+pub fn message_text(message: &DynamicMessage) -> Result<Vec<u8>, CallError> {
+    let options = SerializeOptions::new().skip_default_fields(false);
+    let mut text = Vec::new();
+    message
+        .serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options)
+        .map_err(|error| unreadable(&error))?;
+    Ok(text)
+}
+
+/// A message from ProtoJSON text.
+///
+/// # Errors
+/// `InvalidArgument` says where the text is no JSON, or no such message.
+pub fn message_from_text(
+    descriptor: &MessageDescriptor,
+    text: &str,
+) -> Result<DynamicMessage, CallError> {
+    // Most texts have no number that a double would change, and need no tree that keeps the digits.
+    let mut runs = text.as_bytes().split(|byte| !matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E'));
+    let is_exact = |run: &[u8]| {
+        let has_exponent = |pair: &[u8]| pair[0].is_ascii_digit() && pair[1].is_ascii_alphabetic();
+        run.len() <= f64::DIGITS as usize && !run.windows(2).any(has_exponent)
+    };
+    if runs.all(is_exact) && text.trim_start().starts_with('{') {
+        let mut reader = serde_json::Deserializer::from_str(text);
+        if let Ok(message) = DynamicMessage::deserialize(descriptor.clone(), &mut reader)
+            && reader.end().is_ok()
+        {
+            return Ok(message);
+        }
+    }
+    message_from_json(descriptor, parsed(text)?)
+}
+
+/// A message from ProtoJSON.
+///
+/// # Errors
+/// `InvalidArgument` says what does not fit, and in which member.
+pub fn message_from_json(
+    descriptor: &MessageDescriptor,
     json: Json,
-) -> Result<Payload, CallError> {
-    let descriptor = message(actor_type, input)?;
+) -> Result<DynamicMessage, CallError> {
     // "No argument at all" is the empty message.
     let json = if json.is_null() { Json::Object(Default::default()) } else { json };
-    let message = DynamicMessage::deserialize(descriptor, json.into_proto_json())
-        .map_err(|error| invalid(format!("the argument is not a {input}: {error}")))?;
-    Ok(Payload {
-        content_type: PROTOBUF.into(),
-        type_url: input.to_owned(),
-        data: message.encode_to_vec().into(),
+    let json = json.into_proto_json();
+    let read = |json: &serde_json::Value| DynamicMessage::deserialize(descriptor.clone(), json);
+    read(&json).map_err(|error| {
+        let mut members = json.as_object().into_iter().flatten();
+        let wrong =
+            members.find(|(name, value)| read(&serde_json::json!({ *name: value })).is_err());
+        let place = wrong.map(|(name, _)| format!(", at {name:?}")).unwrap_or_default();
+        invalid(format!("the argument is not a {}: {error}{place}", descriptor.full_name()))
     })
+}
+
+/// A message as an argument. The same message has the same bytes each time, so that a repeated call is known again.
+#[must_use]
+pub fn encoded(message: &DynamicMessage) -> Payload {
+    let (descriptor, mut data) = (message.descriptor(), message.encode_to_vec());
+    wire::sort_maps(&descriptor, &mut data);
+    Payload {
+        content_type: PROTOBUF.into(),
+        type_url: descriptor.full_name().to_owned(),
+        data: data.into(),
+    }
 }
 
 /// JSON as text, whoever is to read it.
@@ -148,7 +211,7 @@ pub fn heard(actor_type: &TypeRuntime, action: &str, said: &Payload) -> Result<P
         Some(input) if is(&said.content_type, JSON) => {
             let text =
                 std::str::from_utf8(&said.data).map_err(|error| invalid(error.to_string()))?;
-            message_from_json(actor_type, input, parsed(text)?)
+            Ok(encoded(&message_from_text(&message(actor_type, input)?, text)?))
         }
         _ => {
             check(actor_type, action, said)?;

@@ -4,3 +4,4 @@ pub mod compat;
 pub mod descriptors;
 pub mod editions;
 pub mod registration;
+pub mod wire;
