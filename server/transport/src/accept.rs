@@ -3,8 +3,8 @@
 //! One [`Acceptor`] per listener takes connections, checks the caps, and hands them round-robin to N lanes: bounded
 //! queues, one per runtime that serves connections. Each [`Incoming`] is such a lane and fits
 //! `tonic::transport::Server::serve_with_incoming`. With certificates the connections speak TLS. One that does not send the
-//! HTTP/2 preface in time, or sends something else, is closed. A permit lives in each connection, so that the caps count
-//! what is really open.
+//! HTTP/2 preface in time, or the beginning of HTTP/1 where that is served, is closed. A permit lives in each connection, so
+//! that the caps count what is really open.
 
 mod caps;
 mod connection;
@@ -52,6 +52,8 @@ pub struct Options {
     pub keepalive: Duration,
     /// The certificates to speak TLS with. None is plain text.
     pub tls: Option<Tls>,
+    /// True if HTTP/1 is served too. The time for its headers is limited by the server that reads them.
+    pub http1: bool,
 }
 
 impl Default for Options {
@@ -62,6 +64,7 @@ impl Default for Options {
             preface_timeout: Duration::from_secs(5),
             keepalive: Duration::from_secs(60),
             tls: None,
+            http1: false,
         }
     }
 }
@@ -82,6 +85,7 @@ pub struct Acceptor {
 pub struct Incoming {
     accepted: mpsc::Receiver<Accepted>,
     preface_timeout: Duration,
+    http1: bool,
     tls: Option<Tls>,
     refusals: Arc<Refusals>,
 }
@@ -121,6 +125,7 @@ pub fn listen(
     let incoming = receivers.into_iter().map(|accepted| Incoming {
         accepted,
         preface_timeout: options.preface_timeout,
+        http1: options.http1,
         tls: options.tls.as_ref().map(Tls::for_lane),
         refusals: Arc::clone(&refusals),
     });
@@ -212,8 +217,7 @@ impl Stream for Incoming {
             let Some(accepted) = ready!(self.accepted.poll_recv(cx)) else {
                 return Poll::Ready(None);
             };
-            let refusals = Arc::clone(&self.refusals);
-            match Connection::new(accepted, self.preface_timeout, self.tls.as_ref(), refusals) {
+            match Connection::new(accepted, &self) {
                 Ok(connection) => return Poll::Ready(Some(Ok(connection))),
                 // An error would end some servers' accept loop; this concerns one connection only.
                 Err(error) => tracing::warn!(%error, "a connection could not be registered"),

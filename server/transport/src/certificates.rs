@@ -56,7 +56,7 @@ pub struct PeerCertificate {
     pub expires_at: Millis,
 }
 
-/// The settings of a listener that speaks HTTP/2 over TLS 1.2 and 1.3.
+/// The settings of a listener that speaks HTTP over TLS 1.2 and 1.3.
 ///
 /// # Errors
 /// A file is empty, broken, expired, or belongs to none of the others.
@@ -76,7 +76,7 @@ pub fn server_config(files: Files<'_>, now: Millis) -> Result<ServerConfig, Faul
     };
     let resolver = SingleCertAndKey::from(CertifiedKey::new(chain, key));
     let mut config = builder.with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = vec![b"h2".to_vec()];
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     // Connections last, so that resuming them gains little; without it each one shows its certificate anew.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

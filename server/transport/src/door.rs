@@ -3,32 +3,27 @@
 //! It looks at headers only, before a body is read. What a method needs stands in the protocol; what a request
 //! is about is known to its handler, which has the [`Visitor`] that the door left among the request's extensions checked.
 
+mod guarded;
 mod methods;
 mod revoked;
 pub mod secret;
 pub mod tokens;
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use arc_swap::ArcSwap;
 use callboard_types::{
     Access, CallError, Caller, ClusterClock, ClusterView, ErrorKind, Millis, Permission, Target,
     access::{KeyHash, Principal, unknown},
 };
-use futures::future::{BoxFuture, Either, Ready, ready};
-use http::{HeaderMap, Request, Response, header::AUTHORIZATION};
+use futures::future::BoxFuture;
+use http::{HeaderMap, Request, header::AUTHORIZATION};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tonic::{Code, Status, body::Body, transport::server::TcpConnectInfo};
-use tower::{Layer, Service};
+use tonic::transport::server::TcpConnectInfo;
 
-use crate::{
-    accept::ConnectInfo, certificates::PeerCertificate, metrics::REQUESTS_DENIED, status::to_status,
-};
+use crate::{accept::ConnectInfo, certificates::PeerCertificate, metrics::REQUESTS_DENIED};
+pub use guarded::Guarded;
 use methods::{Method, Needs};
 use tokens::Tokens;
 
@@ -60,13 +55,6 @@ pub struct Keys {
     pub root: Option<KeyHash>,
     /// Tokens of an issuer.
     pub tokens: Option<Arc<Tokens>>,
-}
-
-/// A service behind the door.
-#[derive(Clone, Debug)]
-pub struct Guarded<S> {
-    inner: S,
-    door: Door,
 }
 
 /// Whoever made a request, and what its method needs.
@@ -215,6 +203,51 @@ impl Door {
         }
     }
 
+    /// Who made a request that is for none of Callboard's own methods, if it has any role at all. It comes to call; the
+    /// audit log has `protocol` in the place of a method.
+    ///
+    /// # Errors
+    /// `Unauthenticated` or `PermissionDenied`.
+    pub fn let_in<B>(
+        &self,
+        request: &Request<B>,
+        protocol: &'static str,
+    ) -> Result<Visitor, CallError> {
+        if !self.0.asks {
+            return Ok(Visitor::TRUSTED);
+        }
+        let visitor = self
+            .visitor(request, Method { path: protocol, needs: Needs::Anything, streams: true })?;
+        Ok(Visitor { needs: Permission::Call, ..visitor })
+    }
+
+    /// Ends, with the reason, when a visitor may no longer have its stream.
+    #[must_use]
+    pub fn until_unwelcome(&self, visitor: Visitor) -> BoxFuture<'static, CallError> {
+        if !self.0.asks {
+            return Box::pin(std::future::pending());
+        }
+        let method =
+            Method { path: visitor.method, needs: Needs::One(visitor.needs), streams: true };
+        Box::pin(revoked::until_unwelcome(self.clone(), visitor, method))
+    }
+
+    fn visitor<B>(&self, request: &Request<B>, method: Method) -> Result<Visitor, CallError> {
+        let connection = request.extensions().get::<ConnectInfo>();
+        let certificate = connection.and_then(ConnectInfo::certificate);
+        let admitted = self.caller(request.headers(), certificate).and_then(|caller| {
+            self.admit(&self.0.access.load(), &caller, method)?;
+            Ok(caller)
+        });
+        let caller = admitted.inspect_err(|error| deny(request, error))?;
+        let needs = match method.needs {
+            Needs::One(permission) => permission,
+            Needs::Nothing | Needs::Anything => Permission::Admin,
+        };
+        let holds = method.streams.then(Arc::<Held>::default);
+        Ok(Visitor { caller, needs, method: method.path, holds })
+    }
+
     fn now(&self) -> Millis {
         self.0.clock.now()
     }
@@ -290,78 +323,8 @@ impl Door {
     }
 }
 
-impl<S> Layer<S> for Door {
-    type Service = Guarded<S>;
-
-    fn layer(&self, inner: S) -> Guarded<S> {
-        Guarded { inner, door: self.clone() }
-    }
-}
-
 fn refused(why: &str) -> CallError {
     CallError::new(ErrorKind::Unauthenticated, format!("{why}; nothing was run"))
-}
-
-// === impl Guarded ===
-
-type Answer<E> = Result<Response<Body>, E>;
-
-impl<S, B> Service<Request<B>> for Guarded<S>
-where
-    S: Service<Request<B>, Response = Response<Body>>,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    /// Most calls are the service's own future; only what is watched afterwards is boxed.
-    type Future =
-        Either<S::Future, Either<Ready<Answer<S::Error>>, BoxFuture<'static, Answer<S::Error>>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        if !self.door.0.asks {
-            request.extensions_mut().insert(Visitor::TRUSTED);
-            return Either::Left(self.inner.call(request));
-        }
-        let method = methods::of(request.uri().path());
-        let connection = request.extensions().get::<ConnectInfo>();
-        let certificate = connection.and_then(ConnectInfo::certificate);
-        let caller = self.door.caller(request.headers(), certificate);
-        let admitted = caller.and_then(|caller| {
-            self.door.admit(&self.door.0.access.load(), &caller, method)?;
-            Ok(caller)
-        });
-        let caller = match admitted {
-            Ok(caller) => caller,
-            Err(error) => {
-                deny(&request, &error);
-                return Either::Right(Either::Left(ready(Ok(to_status(&error).into_http()))));
-            }
-        };
-        let needs = match method.needs {
-            Needs::One(permission) => permission,
-            Needs::Nothing | Needs::Anything => Permission::Admin,
-        };
-        let holds = method.streams.then(Arc::<Held>::default);
-        let visitor = Visitor { caller, needs, method: method.path, holds };
-        request.extensions_mut().insert(visitor.clone());
-        if !method.streams && !method.is_administrative() {
-            return Either::Left(self.inner.call(request));
-        }
-        let path = request.uri().path().to_owned();
-        let (door, answer) = (self.door.clone(), self.inner.call(request));
-        Either::Right(Either::Right(Box::pin(async move {
-            let answer = answer.await?;
-            if method.is_administrative() {
-                record(&visitor.caller, &path, &answer);
-            }
-            Ok(if method.streams { revoked::watch(answer, door, visitor, method) } else { answer })
-        })))
-    }
 }
 
 /// Tells the log and the metrics who was sent away.
@@ -372,19 +335,6 @@ fn deny<B>(request: &Request<B>, error: &CallError) {
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
     let (method, reason) = (request.uri().path(), error.reason());
     tracing::info!(target: AUDIT, outcome = "denied", principal, method, reason, remote);
-}
-
-/// Tells the log who changed something, or tried to.
-fn record(caller: &Caller, method: &str, answer: &Response<Body>) {
-    let Caller::Known(who) = caller else { return };
-    let status = Status::from_header_map(answer.headers());
-    if status.as_ref().is_some_and(|status| status.code() == Code::PermissionDenied) {
-        // It was told when it was refused.
-        return;
-    }
-    let outcome = status.map_or("done".to_owned(), |status| format!("{:?}", status.code()));
-    let about = who.about.get().map_or("", String::as_str);
-    tracing::info!(target: AUDIT, outcome, principal = who.name, method, about);
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One accepted connection: a TCP stream, in plain text or with TLS, that must begin with the HTTP/2 preface, soon.
+//! One accepted connection: a TCP stream, in plain text or with TLS, that must begin to speak HTTP, soon.
 
 use std::{
     future::Future,
@@ -7,7 +7,6 @@ use std::{
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use tokio::{
@@ -18,10 +17,10 @@ use tokio::{
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::{
-    Accepted,
+    Accepted, Incoming,
     caps::Permit,
     refusal::{Refusal, Refusals},
-    tls::{Binding, HANDSHAKE_RECORD, Pipe, Secured, Tls, Wire},
+    tls::{Binding, HANDSHAKE_RECORD, Pipe, Secured, Wire},
 };
 use crate::certificates::PeerCertificate;
 
@@ -52,6 +51,7 @@ pub struct ConnectInfo {
 #[derive(Debug)]
 struct Waiting {
     seen: usize,
+    http1: bool,
     deadline: Pin<Box<Sleep>>,
 }
 
@@ -87,22 +87,18 @@ impl ConnectInfo {
 // === impl Connection ===
 
 impl Connection {
-    pub(super) fn new(
-        accepted: Accepted,
-        preface_timeout: Duration,
-        tls: Option<&Tls>,
-        refusals: Arc<Refusals>,
-    ) -> io::Result<Self> {
+    pub(super) fn new(accepted: Accepted, lane: &Incoming) -> io::Result<Self> {
         Ok(Self {
-            wire: Wire::new(TcpStream::from_std(accepted.stream)?, tls),
+            wire: Wire::new(TcpStream::from_std(accepted.stream)?, lane.tls.as_ref()),
             remote_address: accepted.remote_address,
             local_address: accepted.local_address,
             secured: Arc::default(),
             waiting: Some(Waiting {
                 seen: 0,
-                deadline: Box::pin(tokio::time::sleep(preface_timeout)),
+                deadline: Box::pin(tokio::time::sleep(lane.preface_timeout)),
+                http1: lane.http1,
             }),
-            refusals,
+            refusals: Arc::clone(&lane.refusals),
             _permit: accepted.permit,
         })
     }
@@ -153,11 +149,15 @@ impl Connected for Connection {
 }
 
 impl Waiting {
-    /// Compares what arrived with the rest of the preface. True if it is complete.
+    /// Compares what arrived with the rest of the preface. True if it is complete, or none is to come.
     fn check(&mut self, arrived: &[u8]) -> Result<bool, Refusal> {
         let rest = &PREFACE[self.seen..];
         let length = arrived.len().min(rest.len());
         if arrived[..length] != rest[..length] {
+            // A method, which has no more than "PR" in common with the preface.
+            if self.http1 && self.seen <= 2 && arrived[0].is_ascii_uppercase() {
+                return Ok(true);
+            }
             return Err(match arrived {
                 [HANDSHAKE_RECORD, ..] if self.seen == 0 => Refusal::Tls,
                 _ if arrived.windows(7).any(|part| part == b"HTTP/1.") => Refusal::Http1,

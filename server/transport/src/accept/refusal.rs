@@ -84,14 +84,14 @@ impl fmt::Display for Refusal {
                  (listen.tls_cert)",
             ),
             Self::Http1 => f.write_str(
-                "it speaks HTTP/1.1, and this port is for gRPC: health and metrics are at listen.admin, and a proxy in \
-                 between must speak HTTP/2",
+                "it speaks HTTP/1.1, and this port is for other nodes: callers go to listen.gateway, health and metrics \
+                 are at listen.admin",
             ),
-            Self::Garbage => f.write_str("it does not speak HTTP/2"),
+            Self::Garbage => f.write_str("it does not speak HTTP"),
             Self::Handshake(error) => write!(
                 f,
                 "TLS failed: {error}. A caller must know the CA of this node's certificate (CALLBOARD_CA); this node \
-                 must know the CA of a caller's (listen.tls_client_ca)"
+                 must know the CA of a caller's (listen.tls_client_ca); between nodes, cluster.tls_ca"
             ),
             Self::Nameless(reason) => {
                 write!(f, "its certificate does not say who it is: {reason}. Give it another one")

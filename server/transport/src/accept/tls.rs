@@ -216,8 +216,6 @@ fn first_byte(stream: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<u8>> 
 
 fn failure(error: io::Error) -> Refusal {
     match error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>()) {
-        // The client's list has no HTTP/2.
-        Some(rustls::Error::NoApplicationProtocol) => Refusal::Http1,
         Some(_) => Refusal::Handshake(error),
         None => Refusal::Gone(error),
     }

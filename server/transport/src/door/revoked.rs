@@ -37,7 +37,7 @@ pub(super) fn watch(
     })
 }
 
-async fn until_unwelcome(door: Door, visitor: Visitor, method: Method) -> CallError {
+pub(super) async fn until_unwelcome(door: Door, visitor: Visitor, method: Method) -> CallError {
     let mut view = door.0.view.clone();
     let expires_at = match &visitor.caller {
         Caller::Known(who) if who.expires_at.0 != 0 => Some(who.expires_at),

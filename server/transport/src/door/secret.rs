@@ -15,7 +15,8 @@ pub fn draw() -> String {
 }
 
 /// True if the text is an API key and nothing else, whether anybody knows it or not.
-pub(super) fn is_key(text: &str) -> bool {
+#[must_use]
+pub fn is_key(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 

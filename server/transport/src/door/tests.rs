@@ -1,5 +1,6 @@
 use callboard_types::access::{ApiKey, Effect, Role, Rule};
-use http::HeaderValue;
+use http::{HeaderValue, Response};
+use tonic::{Status, body::Body};
 
 use super::*;
 
