@@ -44,12 +44,21 @@ async fn join_over(
     credits: u32,
     types: Vec<ActorTypeDefinition>,
 ) -> Result<Session, Error> {
+    let register =
+        Register { register_id: 1, system: system.to_owned(), types, ..Register::default() };
+    offer(channel, credits, register).await
+}
+
+/// The same for any registration.
+pub(crate) async fn offer(
+    channel: Channel,
+    credits: u32,
+    register: Register,
+) -> Result<Session, Error> {
     let client = HostServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let mut session = Session::open(client, hello("callboard-bench", credits)).await?;
-    let register =
-        Register { register_id: 1, system: system.to_owned(), types, ..Register::default() };
     session.register(register).await?;
     Ok(session)
 }

@@ -14,6 +14,7 @@ mod tls;
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use callboard_api::Origins;
 use serde::{Deserialize, Serialize};
 
 pub use access::AccessConfig;
@@ -82,6 +83,8 @@ pub struct ListenConfig {
     pub tls_client_ca: PathBuf,
     /// True to listen beyond loopback although something is open to everybody there.
     pub insecure: bool,
+    /// The web pages that may call, for example `https://shop.example`; `*` for all.
+    pub cors_origins: Vec<String>,
     /// Connections open at a time.
     pub connections_max: usize,
     /// Connections open at a time from one IP address.
@@ -153,6 +156,7 @@ impl Default for ListenConfig {
             tls_key: PathBuf::new(),
             tls_client_ca: PathBuf::new(),
             insecure: false,
+            cors_origins: Vec::new(),
             connections_max: 16_384,
             connections_per_ip_max: 4_096,
         }
@@ -204,6 +208,7 @@ impl Config {
             )));
         }
         self.access.check()?;
+        self.origins()?;
         self.store.read_encryption_keys()?;
         for (key, given) in [
             ("listen.advertise", &listen.advertise),
@@ -221,6 +226,13 @@ impl Config {
             return Err(Error::Invalid("node.host_ping_ms must be at least 1".to_owned()));
         }
         Ok(())
+    }
+
+    /// Which web pages may call.
+    pub(crate) fn origins(&self) -> Result<Origins, Error> {
+        let is_local = self.listen.gateway.ip().is_loopback() && !self.access.required;
+        let origins = Origins::new(&self.listen.cors_origins, is_local);
+        origins.map_err(|why| Error::Invalid(format!("listen.cors_origins: {why}")))
     }
 
     /// How many shard workers there are.

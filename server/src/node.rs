@@ -20,6 +20,7 @@ mod secrets;
 use std::{net::SocketAddr, sync::Arc, thread::JoinHandle, time::Duration};
 
 use async_recursion::async_recursion as boxed;
+use callboard_api::Front;
 use callboard_control_plane::{ControlPlane, Handle as ControlHandle};
 use callboard_data_plane::plane::{DataPlane, Handle as DataHandle, Options as DataOptions};
 use callboard_statestore_sql::SqlStore;
@@ -198,6 +199,8 @@ impl Node {
         let process = process::Process::new(&config.log.filter, control_handle.view(), identity);
         let door = door_of(config, &control_handle, background).await?;
         let (health, routes) = gateway::routes(&data, &control_handle, process).await;
+        let origins = config.origins().map_err(|error| settings(&error))?;
+        let front = Front::new(data.gateway.clone(), door, routes, origins);
         // The store's tasks go beside the first worker.
         let mut store_tasks = plane.store_tasks;
         let closing = stop.child_token();
@@ -206,7 +209,7 @@ impl Node {
             let alarm = Alarm(alarm.clone());
             let beside = std::mem::take(&mut store_tasks);
             let ends = gateway::Ends { closing: closing.clone(), stop: stop.clone() };
-            let served = gateway::Served { incoming, door: door.clone(), routes: routes.clone() };
+            let served = gateway::Served { incoming, front: front.clone() };
             let serving = gateway::serve(worker, beside, served, ends, alarm);
             threads::spawn(format!("worker-{number}"), move || serving)
         });
@@ -395,6 +398,7 @@ impl Listeners {
             connections_max: config.listen.connections_max,
             connections_per_ip_max: config.listen.connections_per_ip_max,
             tls: certificates.as_ref().map(Certificates::tls),
+            http1: true,
             ..accept::Options::default()
         };
         let wrong = |address| move |error| Error::Listen { address, error };

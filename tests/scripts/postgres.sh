@@ -27,21 +27,6 @@ programs() {
     return 1
 }
 
-install_server() {
-    local become=()
-    if [ "$(id -u)" -ne 0 ]; then
-        command -v sudo >/dev/null || die "there is no PostgreSQL, and installing it takes root or sudo"
-        become=(sudo -n)
-    fi
-    command -v apt-get >/dev/null || die "there is no PostgreSQL; install it (Debian calls it postgresql)"
-    local options=(-y -qq -o DPkg::Lock::Timeout=600)
-    {
-        "${become[@]}" apt-get "${options[@]}" update || true
-        DEBIAN_FRONTEND=noninteractive "${become[@]}" apt-get "${options[@]}" install \
-            --no-install-recommends postgresql
-    } >&2 || die "installing postgresql failed"
-}
-
 # Runs a program as the user that owns the server.
 as_owner() {
     if [ "$(id -u)" -eq 0 ]; then
@@ -121,7 +106,7 @@ fresh() {
     echo "$folder"
 }
 
-BIN=$(programs) || { install_server; BIN=$(programs) || die "PostgreSQL was installed and is not found"; }
+BIN=$(programs) || { "$(dirname "$0")/tools.sh" debian postgresql; BIN=$(programs) || die "PostgreSQL was installed and is not found"; }
 
 case "${1:-}" in
 start)

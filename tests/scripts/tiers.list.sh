@@ -26,14 +26,14 @@ test_tiers=(
   rust
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together
+  examples_typescript examples_python examples_together web
   crash deploys sim chaos demo docker
 )
 # Most of these keep one processor busy, and the others wait a lot: side by side they need two thirds of the time.
 test_beside=(
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together
+  examples_typescript examples_python examples_together web
   demo docker
 )
 
@@ -93,6 +93,9 @@ tier_examples_python() {
 
 # The example whose hosts are in three languages.
 tier_examples_together() { tests/scripts/order-saga.sh test; }
+
+# Users' own services over gRPC, Connect and HTTP/JSON, and in Chromium.
+tier_web() { tests/scripts/web.sh; }
 
 # One node on its own disk: kills and, where this user may mount disks, power cuts under load; then the test of the test,
 # which must find losses.

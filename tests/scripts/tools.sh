@@ -4,6 +4,7 @@
 #   tests/scripts/tools.sh grpcurl            the gRPC command line, built from source with Go
 #   tests/scripts/tools.sh venv NAME PATH...  a Python environment with the given projects or requirement files
 #   tests/scripts/tools.sh node FOLDER        the packages of a Node program there, and the program built; prints nothing
+#   tests/scripts/tools.sh debian PACKAGE     a package of the system, which takes root or sudo; prints nothing
 set -euo pipefail
 
 GRPCURL_VERSION=v1.9.3
@@ -69,9 +70,22 @@ node() {
   npm run --silent build
 }
 
+debian() {
+  local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o DPkg::Lock::Timeout=600)
+  command -v apt-get >/dev/null || fail "install what Debian calls $1"
+  if [ "$(id -u)" -ne 0 ]; then
+    command -v sudo >/dev/null || fail "there is no $1, and installing it takes root or sudo"
+    apt=(sudo -n "${apt[@]}")
+  fi
+  one_at_a_time debian
+  "${apt[@]}" update || true
+  "${apt[@]}" install --no-install-recommends "$1" || fail "installing $1 failed"
+}
+
 case ${1:-} in
+  debian) [ $# -eq 2 ] || fail "usage: $0 debian PACKAGE"; debian "$2" >&2 ;;
   grpcurl) grpcurl ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE" ;;
 esac

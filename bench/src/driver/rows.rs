@@ -8,6 +8,7 @@ mod resting;
 mod schedules;
 mod sdk;
 mod secure;
+mod services;
 mod start;
 mod talk;
 mod volatile;
@@ -29,6 +30,8 @@ enum Kind {
     Router,
     Volatile,
     Secure,
+    Services,
+    Listeners,
     DurableThroughput,
     DurableLatency,
     HotKey,
@@ -56,6 +59,8 @@ pub(crate) const GROUPS: &[Group] = &[
         kind: Kind::Volatile,
     },
     Group { rows: &["secure"], kind: Kind::Secure },
+    Group { rows: &["services"], kind: Kind::Services },
+    Group { rows: &["listeners"], kind: Kind::Listeners },
     Group { rows: &["durable-latency-1"], kind: Kind::DurableLatency },
     Group { rows: &["durable-hot-key-64"], kind: Kind::HotKey },
     Group {
@@ -88,6 +93,8 @@ impl Group {
             Kind::Router => volatile::measure_router(bench).await,
             Kind::Volatile => volatile::measure(bench, wanted).await,
             Kind::Secure => secure::measure(bench).await,
+            Kind::Services => services::measure(bench).await,
+            Kind::Listeners => services::measure_listeners(bench).await,
             Kind::DurableThroughput => durable::measure_throughput(bench).await,
             Kind::DurableLatency => durable::measure_latency(bench).await,
             Kind::HotKey => durable::measure_hot_key(bench).await,

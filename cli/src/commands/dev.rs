@@ -81,6 +81,7 @@ fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
     let Ready { address, admin_address, data, started_in_ms, .. } = ready;
     let data = if ephemeral { "temporary".into() } else { data.display().to_string() };
     let scheme = if has_tls { "https://" } else { "" };
+    let web = if has_tls { "https" } else { "http" };
     let server = match address.port() {
         7070 if !has_tls => String::new(),
         _ => format!("CALLBOARD_SERVER={scheme}{address} "),
@@ -89,6 +90,7 @@ fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
         "Callboard {version} is ready after {started_in_ms} ms
 
   gateway  {scheme}{address}
+  OpenAPI  {web}://{address}/openapi.json
   metrics  http://{admin_address}/metrics
   data     {data}
 

@@ -179,7 +179,7 @@ impl Router {
         let system = convert::system_or_default(&actor.system);
         let actor_type = catalog
             .require(system, &actor.r#type)
-            .map_err(|unknown| if self.lease.holds_at(Tick::now()) { unknown } else { behind() })?;
+            .map_err(|unknown| self.unless_behind(unknown))?;
         if actor_type.definition.kind == Kind::Pooled {
             let seat = self.seat(asks, actor_type, &actor.key)?;
             return Ok(self.to(actor_type, seat.key(), Some(seat)));
@@ -243,10 +243,13 @@ impl Router {
         if system == convert::DEFAULT_SYSTEM || catalog.view.has_system(system) {
             return Ok(());
         }
-        if !self.lease.holds_at(Tick::now()) {
-            return Err(behind());
-        }
-        catalog.require(system, "").map(|_| ())
+        catalog.require(system, "").map(|_| ()).map_err(|unknown| self.unless_behind(unknown))
+    }
+
+    /// That something does not exist, if this node can know it; otherwise, to ask again.
+    #[must_use]
+    pub fn unless_behind(&self, unknown: CallError) -> CallError {
+        if self.lease.holds_at(Tick::now()) { unknown } else { behind() }
     }
 
     /// How many queues calls go to: one per worker, and one into custody.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use callboard_api::Front;
 use callboard_control_plane::{
     Handle as ControlHandle,
     grpc::{
@@ -16,7 +17,6 @@ use callboard_control_plane::{
 };
 use callboard_data_plane::{plane::Handle as DataHandle, worker::Worker};
 use callboard_proto::{
-    FILE_DESCRIPTOR_SET,
     control::v1::{
         access_service_server::AccessServiceServer,
         actor_types_service_server::ActorTypesServiceServer,
@@ -30,7 +30,7 @@ use callboard_proto::{
     gateway::v1::gateway_service_server::GatewayServiceServer,
     host::v1::host_service_server::HostServiceServer,
 };
-use callboard_transport::{accept, door::Door, server::configure};
+use callboard_transport::{accept, server::configure};
 use callboard_types::limits;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -71,20 +71,19 @@ pub(super) struct Ends {
 /// A share of the connections, and what answers them.
 pub(super) struct Served {
     pub(super) incoming: accept::Incoming,
-    pub(super) door: Door,
-    pub(super) routes: Routes,
+    pub(super) front: Front,
 }
 
 /// What a worker's thread does: runs the worker with what goes beside it, and serves its share of the connections.
 pub(super) async fn serve(
     worker: Worker,
     beside: Vec<BoxFuture<'static, ()>>,
-    Served { incoming, door, routes }: Served,
+    Served { incoming, front }: Served,
     Ends { closing, stop }: Ends,
     alarm: Alarm,
 ) {
-    let server = configure(Server::builder()).layer(door).add_routes(routes);
-    let serving = server.serve_with_incoming_shutdown(incoming, closing.cancelled_owned());
+    let server = configure(Server::builder()).accept_http1(true);
+    let serving = server.serve_with_incoming_shutdown(front, incoming, closing.cancelled_owned());
     let serving = tokio::task::spawn_local(serving);
     for task in beside {
         // Its end, or its panic, ends the node: nobody else writes and reads.
@@ -114,7 +113,7 @@ pub(super) async fn accept_until(
     }
 }
 
-/// Every service of the gateway's port.
+/// Callboard's own services on the gateway's port.
 pub(super) async fn routes(
     data: &DataHandle,
     control: &ControlHandle,
@@ -122,14 +121,6 @@ pub(super) async fn routes(
 ) -> (HealthReporter, Routes) {
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter.set_service_status("liveness", ServingStatus::Serving).await;
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-            .include_reflection_service(true)
-    };
-    let v1 = reflection().build_v1().expect("the protocol's own descriptors are sound");
-    let v1alpha = reflection().build_v1alpha().expect("the protocol's own descriptors are sound");
     let view = control.view();
     let activity = {
         let data = data.clone();
@@ -162,8 +153,6 @@ pub(super) async fn routes(
     let prune = Arc::new(move |system, name| hosts.clone().prune(system, name));
     let most = limits::MESSAGE_BYTES_MAX;
     let routes = Routes::new(health)
-        .add_service(v1)
-        .add_service(v1alpha)
         .add_service(
             GatewayServiceServer::new(data.gateway.clone()).max_decoding_message_size(most),
         )

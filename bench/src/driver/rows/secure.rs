@@ -139,11 +139,11 @@ async fn callboard(node_bin: &Path, arguments: &[&str]) -> Result<String, Error>
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
+pub(super) fn median(mut figures: Vec<f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
     figures[figures.len() / 2]
 }
 
-fn ratio(share: f64) -> String {
+pub(super) fn ratio(share: f64) -> String {
     format!("{share:.2} x")
 }

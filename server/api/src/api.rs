@@ -1,0 +1,120 @@
+//! What every adapter needs of its node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_data_plane::{
+    budget::{Budget, Part},
+    gateway::{Gateway, Items},
+};
+use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse, stream_action_response::Item};
+use callboard_transport::door::{Door, Visitor};
+use callboard_types::{CallError, ErrorKind, Permission, limits};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http_body_util::BodyExt as _;
+use tonic::body::Body;
+
+use crate::{failure::invalid, services::Services};
+
+/// How long a caller may take to send the body of a request.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(crate) struct Api {
+    pub(crate) gateway: Gateway,
+    pub(crate) door: Door,
+    pub(crate) services: Services,
+}
+
+/// A body on its way in, which weighs as calls do.
+struct Arriving<'a> {
+    data: Vec<u8>,
+    weighed: i64,
+    memory: &'a Budget,
+}
+
+impl Drop for Arriving<'_> {
+    fn drop(&mut self) {
+        self.memory.note(Part::Calls, -self.weighed);
+    }
+}
+
+impl Api {
+    /// Sends away whoever may do nothing in a system, before an answer could tell what is there.
+    pub(crate) fn enter(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
+        visitor.check_within(&self.gateway.router().catalog().view.access, system)
+    }
+
+    /// True if the visitor may know which services a system has.
+    pub(crate) fn describes(&self, visitor: &Visitor, system: &str) -> bool {
+        let access = &self.gateway.router().catalog().view.access;
+        Permission::ALL.into_iter().any(|any| access.has_within(&visitor.caller, any, system))
+    }
+
+    /// Reads the body of a request, within the limits of size, time and memory.
+    pub(crate) async fn read(&self, mut body: Body) -> Result<Bytes, CallError> {
+        let memory = self.gateway.router().budget();
+        let mut arriving = Arriving { data: Vec::new(), weighed: 0, memory };
+        let reading = async {
+            while let Some(frame) = body.frame().await {
+                let frame = frame.map_err(|_| invalid("the request broke off; nothing was run"))?;
+                let Some(data) = frame.data_ref() else { continue };
+                if arriving.data.len() + data.len() > limits::MESSAGE_BYTES_MAX {
+                    return Err(too_large());
+                }
+                arriving.data.extend_from_slice(data);
+                if arriving.data.len() >= limits::MEMORY_WEIGHED_BYTES_MIN {
+                    memory.admit()?;
+                    let more = i64::try_from(data.len()).unwrap_or_default();
+                    memory.note(Part::Calls, more);
+                    arriving.weighed += more;
+                }
+            }
+            Ok(())
+        };
+        let late = "the body of the request did not arrive in time; nothing was run";
+        let read = tokio::time::timeout(BODY_TIMEOUT, reading).await;
+        read.map_err(|_| CallError::new(ErrorKind::DeadlineExceeded, late))??;
+        Ok(std::mem::take(&mut arriving.data).into())
+    }
+
+    /// The same bytes, which weigh until the caller has read them.
+    pub(crate) fn hold(&self, reply: impl Into<Bytes>) -> Bytes {
+        self.gateway.router().budget().hold(Part::Replies, reply.into())
+    }
+
+    /// Calls a streaming action: what came with its first item, for the headers, and its messages. So an action that fails
+    /// at once has a status of its own in every protocol.
+    pub(crate) async fn stream(
+        &self,
+        visitor: Visitor,
+        call: InvokeRequest,
+    ) -> Result<(InvokeResponse, Items<InvokeResponse>), CallError> {
+        let items = self.gateway.stream(&visitor, call).await?;
+        let mut items = self.while_welcome(visitor, items);
+        let first = items.try_next().await?;
+        let head = first.as_ref().map(|(Item::Message(one) | Item::End(one))| one.clone());
+        let messages = stream::iter(first.map(Ok)).chain(items).try_filter_map(|item| {
+            std::future::ready(Ok(if let Item::Message(one) = item { Some(one) } else { None }))
+        });
+        Ok((head.unwrap_or_default(), messages.boxed()))
+    }
+
+    /// The same items, which end with an error once the visitor's key or right is gone.
+    pub(crate) fn while_welcome<T: Send + 'static>(
+        &self,
+        visitor: Visitor,
+        items: Items<T>,
+    ) -> Items<T> {
+        let mut items = items.take_until(self.door.until_unwelcome(visitor));
+        Box::pin(stream::poll_fn(move |cx| {
+            items.poll_next_unpin(cx).map(|item| item.or_else(|| items.take_result().map(Err)))
+        }))
+    }
+}
+
+pub(crate) fn too_large() -> CallError {
+    let most = limits::MESSAGE_BYTES_MAX;
+    let text = format!("the body of a request has at most {most} bytes; nothing was run");
+    CallError::new(ErrorKind::PayloadTooLarge, text).with("limit", most)
+}

@@ -1,0 +1,141 @@
+//! Errors as each protocol tells them. All say what `callboard_transport::status` says.
+
+use std::sync::LazyLock;
+
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
+};
+use callboard_data_plane::transcode;
+use callboard_transport::status::{to_proto, to_status};
+use callboard_types::{CallError, ErrorKind, Retry};
+use connectrpc::{ConnectError, ErrorCode, ErrorDetail};
+use http::{
+    HeaderValue, Response, StatusCode,
+    header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE},
+};
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage};
+use serde_json::{Value, json};
+use tonic::body::Body;
+use tonic_types::pb as rpc;
+
+use crate::{headers::Attached, rest::response};
+
+/// The fact of an error that lists the HTTP methods which a path has.
+pub(crate) const ALLOWED: &str = "allowed";
+
+/// The details of `google.rpc`.
+pub(crate) static STANDARD_DETAILS: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    let mut pool = DescriptorPool::global();
+    pool.decode_file_descriptor_set(rpc::FILE_DESCRIPTOR_SET).expect("they are sound");
+    pool
+});
+
+pub(crate) fn invalid(message: impl Into<String>) -> CallError {
+    CallError::new(ErrorKind::InvalidArgument, message)
+}
+
+fn status(error: &CallError) -> rpc::Status {
+    let mut status = rpc::Status::decode(to_status(error).details()).unwrap_or_default();
+    // An action that gives no reason has its own contract with its callers: they get its details, and no other.
+    let own = error.from_actor.as_ref().filter(|own| own.reason == ErrorKind::ActionError.reason());
+    if error.retry() == Retry::Never
+        && to_proto(error).metadata.is_empty()
+        && !error.is_crash()
+        && own.is_some_and(|own| own.details.len() + 1 == status.details.len())
+    {
+        status.details.remove(0);
+    }
+    status
+}
+
+fn code(error: &CallError) -> ErrorCode {
+    ErrorCode::from_grpc_code(error.code().unsigned_abs()).unwrap_or(ErrorCode::Unknown)
+}
+
+fn attached(error: &CallError) -> Attached {
+    let mut attached = Attached::new(&to_proto(error).reply_metadata);
+    if error.retry() != Retry::Never {
+        attached.headers.insert(RETRY_AFTER, error.retry_after_ms.div_ceil(1_000).max(1).into());
+    }
+    attached
+}
+
+/// For gRPC, gRPC-Web and Connect.
+pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
+    let (status, Attached { headers, trailers }) = (status(error), attached(error));
+    let mut told = match error.kind {
+        ErrorKind::UnknownAction => {
+            ConnectError::unimplemented(status.message).with_http_status(StatusCode::NOT_FOUND)
+        }
+        _ => ConnectError::new(code(error), status.message),
+    };
+    told.details.extend(status.details.iter().map(|detail| ErrorDetail {
+        type_url: name_in(&detail.type_url).to_owned(),
+        value: Some(STANDARD_NO_PAD.encode(&detail.value)),
+        debug: shown(&STANDARD_DETAILS, &detail.type_url, &detail.value),
+    }));
+    told.with_headers(headers).with_trailers(trailers)
+}
+
+/// As a `google.rpc.Status` in JSON. Details that neither `google.rpc` nor the service's protos describe stay in base64.
+pub(crate) fn as_json(error: &CallError, protos: Option<&DescriptorPool>) -> Value {
+    let status = status(error);
+    let details = status.details.iter().map(|detail| {
+        let mut pools = [&*STANDARD_DETAILS].into_iter().chain(protos);
+        let mut json = match pools.find_map(|pool| shown(pool, &detail.type_url, &detail.value)) {
+            Some(members @ Value::Object(_)) => members,
+            Some(value) => json!({ "value": value }),
+            None => json!({ "value": STANDARD.encode(&detail.value) }),
+        };
+        json["@type"] = detail.type_url.as_str().into();
+        json
+    });
+    json!({ "code": status.code, "message": status.message, "details": details.collect::<Value>() })
+}
+
+fn shown(pool: &DescriptorPool, type_url: &str, data: &[u8]) -> Option<Value> {
+    let message =
+        DynamicMessage::decode(pool.get_message_by_name(name_in(type_url))?, data).ok()?;
+    serde_json::from_slice(&transcode::message_text(&message).ok()?).ok()
+}
+
+fn name_in(type_url: &str) -> &str {
+    type_url.rsplit('/').next().unwrap_or_default()
+}
+
+/// An error of HTTP/JSON.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) status: StatusCode,
+    pub(crate) error: CallError,
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        let status = match error.kind {
+            ErrorKind::PayloadTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            ErrorKind::MetadataTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            _ => code(&error).http_status(),
+        };
+        Self { status, error }
+    }
+}
+
+impl Failure {
+    pub(crate) fn response(&self, protos: Option<&DescriptorPool>) -> Response<Body> {
+        let mut headers = attached(&self.error).into_headers();
+        if self.status == StatusCode::UNAUTHORIZED {
+            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        if self.status == StatusCode::METHOD_NOT_ALLOWED {
+            let allowed = self.error.metadata.get(ALLOWED).and_then(|list| list.parse().ok());
+            headers.extend(allowed.map(|list| (ALLOW, list)));
+        }
+        let text = format!("{}\n", as_json(&self.error, protos));
+        let mut response = response::whole(transcode::JSON, headers, text.into());
+        *response.status_mut() = self.status;
+        response
+    }
+}

@@ -1,0 +1,127 @@
+//! Which adapter a request at the gateway's port is for.
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use callboard_data_plane::gateway::Gateway;
+use callboard_transport::door::{Door, Guarded};
+use connectrpc::Protocol;
+use futures::future::{BoxFuture, Either};
+use http::{
+    Method, Request, Response, Version,
+    header::{CONTENT_TYPE, ORIGIN},
+};
+use tonic::{body::Body, service::Routes};
+use tonic_web::GrpcWebLayer;
+use tower::{Layer as _, Service, ServiceExt as _, service_fn};
+
+use crate::{
+    Origins, api::Api, failure::Failure, headers, reflection, rest, rpc::Rpc, services::Services,
+};
+
+/// How the paths of Callboard's own methods begin.
+const OWN: [&str; 4] = ["/callboard.gateway.", "/callboard.host.", "/callboard.control.", "/grpc."];
+
+type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+/// Everything that the gateway's port serves. Cheap to clone.
+#[derive(Clone)]
+pub struct Front(Arc<Adapters>);
+
+struct Adapters {
+    own: Guarded<Routes>,
+    api: Arc<Api>,
+    rpc: Rpc,
+    origins: Origins,
+}
+
+impl Front {
+    /// Callboard's `own` gRPC services, those of users, and reflection of both, all behind the door.
+    #[must_use]
+    pub fn new(gateway: Gateway, door: Door, own: Routes, origins: Origins) -> Self {
+        let services = Services::new(gateway.router().catalog_reader());
+        let api = Arc::new(Api { gateway, door, services });
+        let own = api.door.layer(reflection::add(own, &api).prepare());
+        Self(Arc::new(Adapters { own, rpc: Rpc::new(&api), api, origins }))
+    }
+
+    /// Lets in the web pages that may call.
+    fn admit(&self, request: Request<Body>) -> Answer {
+        if let Err(error) = self.0.origins.check(&request) {
+            return Box::pin(std::future::ready(Ok(Failure::from(error).response(None))));
+        }
+        if !request.headers().contains_key(ORIGIN) {
+            return self.route(request);
+        }
+        let front = self.clone();
+        let route = service_fn(move |request| front.route(request));
+        Box::pin(Origins::cors().layer(route).oneshot(request))
+    }
+
+    fn route(&self, request: Request<Body>) -> Answer {
+        let adapters = Arc::clone(&self.0);
+        let spoken = Protocol::detect(request.headers());
+        match spoken {
+            Some(spoken) if spoken.protocol != Protocol::Connect && is_own(&request) => {
+                Box::pin(GrpcWebLayer::new().layer(adapters.own.clone()).oneshot(request))
+            }
+            // gRPC-Web in base64 is the one form that connectrpc does not read: it becomes gRPC first.
+            Some(spoken) if spoken.is_text_mode => {
+                let rpc = service_fn(move |request| Arc::clone(&adapters).rpc(request));
+                Box::pin(GrpcWebLayer::new().layer(rpc).oneshot(request))
+            }
+            _ if is_rpc(&request) => adapters.rpc(request),
+            _ => Box::pin(async move { Ok(rest::serve(&adapters.api, request).await) }),
+        }
+    }
+}
+
+impl Adapters {
+    fn rpc(self: Arc<Self>, request: Request<Body>) -> Answer {
+        Box::pin(async move { Ok(self.rpc.serve(request).await) })
+    }
+}
+
+impl Service<Request<Body>> for Front {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    /// What SDKs send goes to Callboard's own services without a further box.
+    type Future = Either<<Guarded<Routes> as Service<Request<Body>>>::Future, Answer>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let headers = request.headers();
+        let is_web = headers::text(headers, CONTENT_TYPE).starts_with("application/grpc-web");
+        let is_page = is_web || headers.contains_key(ORIGIN) || request.method() != Method::POST;
+        if request.version() == Version::HTTP_2 && !is_page && is_own(&request) {
+            return Either::Left(self.0.own.clone().call(request));
+        }
+        Either::Right(self.admit(request))
+    }
+}
+
+fn is_own(request: &Request<Body>) -> bool {
+    OWN.iter().any(|start| request.uri().path().starts_with(start))
+}
+
+/// True for gRPC, gRPC-Web and Connect. A unary call of Connect need not say that it is one: then its path tells.
+fn is_rpc(request: &Request<Body>) -> bool {
+    let content_type = headers::text(request.headers(), CONTENT_TYPE);
+    if ["application/grpc", "application/connect+"].iter().any(|it| content_type.starts_with(it))
+        || request.headers().contains_key("connect-protocol-version")
+    {
+        return true;
+    }
+    let is_name = |name: &str| name.starts_with(|first: char| first.is_ascii_uppercase());
+    let names = request.uri().path().trim_start_matches('/').split_once('/');
+    names.is_some_and(|(service, method)| {
+        service.rsplit_once('.').is_some_and(|(_, name)| is_name(name))
+            && method.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    })
+}

@@ -1,0 +1,152 @@
+//! What headers say about a call, and what a reply says in them: the same in every protocol.
+
+use std::{borrow::Cow, collections::HashMap};
+
+use callboard_data_plane::convert::DEFAULT_SYSTEM;
+use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse};
+use callboard_types::CallError;
+use http::{HeaderMap, HeaderName, HeaderValue, header::AsHeaderName};
+use percent_encoding::percent_decode;
+
+use crate::failure::invalid;
+
+pub(crate) const SYSTEM: &str = "callboard-system";
+pub(crate) const ACTOR_KEY: &str = "callboard-actor-key";
+pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+const TIMEOUT: &str = "callboard-timeout";
+const REQUEST_ID: &str = "callboard-request-id";
+pub(crate) const REVISION: &str = "callboard-revision";
+
+/// A header as text; empty if it is missing, or is none.
+pub(crate) fn text(headers: &HeaderMap, name: impl AsHeaderName) -> &str {
+    let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+    std::str::from_utf8(value).unwrap_or_default().trim()
+}
+
+/// Text in percent-encoding.
+pub(crate) fn decoded<'a>(what: &str, encoded: &'a [u8]) -> Result<Cow<'a, str>, CallError> {
+    percent_decode(encoded).decode_utf8().map_err(|_| invalid(format!("{what} is not in UTF-8")))
+}
+
+/// A header that says whom a call is for, or which call it is. A mistake in it must not pass for its absence.
+fn single<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, CallError> {
+    let mut values = headers.get_all(name).iter();
+    let Some(first) = values.next() else { return Ok(None) };
+    if values.any(|other| other != first) {
+        return Err(invalid(format!("the request has the header {name} twice")));
+    }
+    let value = std::str::from_utf8(first.as_bytes());
+    Ok(Some(value.map_err(|_| invalid(format!("the header {name} is not in UTF-8")))?.trim()))
+}
+
+pub(crate) fn system(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> {
+    let named = single(headers, SYSTEM)?.filter(|name| !name.is_empty());
+    decoded(SYSTEM, named.unwrap_or(DEFAULT_SYSTEM).as_bytes())
+}
+
+pub(crate) fn actor_key(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> {
+    decoded(ACTOR_KEY, single(headers, ACTOR_KEY)?.unwrap_or_default().as_bytes())
+}
+
+/// A call with the request id, the time and the metadata of these headers.
+pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
+    // The header's specification has the key in quotes; most callers leave them out.
+    let request_id = single(headers, IDEMPOTENCY_KEY)?.map(|key| key.trim_matches('"'));
+    if request_id == Some("") {
+        return Err(invalid("Idempotency-Key is empty, so that a retry would be applied again"));
+    }
+    let timeout = single(headers, TIMEOUT)?.map(humantime::parse_duration).transpose();
+    let timeout = timeout.map_err(|_| invalid(format!("{TIMEOUT} is a time like 500ms or 2m")))?;
+    let mut metadata = HashMap::<String, String>::new();
+    for (name, value) in headers.iter().filter(|(name, _)| is_metadata(name.as_str())) {
+        let value = String::from_utf8_lossy(value.as_bytes());
+        let entry = metadata.entry(name.as_str().to_owned());
+        entry.and_modify(|all| all.extend([", ", &value])).or_insert_with(|| value.into_owned());
+    }
+    Ok(InvokeRequest {
+        request_id: request_id.unwrap_or_default().to_owned(),
+        timeout_ms: timeout
+            .map_or(0, |time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)),
+        metadata,
+        ..InvokeRequest::default()
+    })
+}
+
+/// False for what belongs to the connection, the protocol or the door. Metadata may be stored, so credentials stay out.
+fn is_metadata(name: &str) -> bool {
+    const NAMES: [&str; 23] = [
+        "accept",
+        "accept-encoding",
+        "authorization",
+        "connection",
+        "content-encoding",
+        "content-length",
+        "content-type",
+        "cookie",
+        "expect",
+        "host",
+        IDEMPOTENCY_KEY,
+        "keep-alive",
+        "origin",
+        "prefer",
+        "priority",
+        "referer",
+        "te",
+        "trailer",
+        "transfer-encoding",
+        "upgrade",
+        "user-agent",
+        "x-grpc-web",
+        "x-user-agent",
+    ];
+    const STARTS: [&str; 6] =
+        ["access-control-", "callboard-", "connect-", "grpc-", "proxy-", "sec-"];
+    !NAMES.contains(&name) && !STARTS.iter().any(|start| name.starts_with(start))
+}
+
+/// What an action attached to its reply.
+#[derive(Debug, Default)]
+pub(crate) struct Attached {
+    pub(crate) headers: HeaderMap,
+    pub(crate) trailers: HeaderMap,
+}
+
+impl Attached {
+    /// Leaves out what can be no header, and what is not the action's to say.
+    pub(crate) fn new(metadata: &HashMap<String, String>) -> Self {
+        let mut attached = Self::default();
+        for (name, value) in metadata {
+            let name = name.to_ascii_lowercase();
+            let (name, to) = match name.strip_prefix("trailer-") {
+                Some(name) => (name, &mut attached.trailers),
+                None => (name.as_str(), &mut attached.headers),
+            };
+            if is_metadata(name)
+                && let (Ok(name), Ok(value)) = (HeaderName::try_from(name), value.parse())
+            {
+                to.append(name, value);
+            }
+        }
+        attached
+    }
+
+    /// The same with what the node says about the call.
+    pub(crate) fn to(reply: &InvokeResponse) -> Self {
+        let mut attached = Self::new(&reply.metadata);
+        if let Ok(mut id) = HeaderValue::try_from(&reply.request_id) {
+            // It never comes again, and would only push others out of HTTP/2's table of headers.
+            id.set_sensitive(true);
+            attached.headers.insert(REQUEST_ID, id);
+        }
+        if reply.revision > 0 {
+            attached.headers.insert(REVISION, reply.revision.into());
+        }
+        attached
+    }
+
+    /// All as headers: plain HTTP clients do not show trailers.
+    pub(crate) fn into_headers(mut self) -> HeaderMap {
+        self.headers.extend(self.trailers);
+        self.headers
+    }
+}

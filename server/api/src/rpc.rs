@@ -1,0 +1,243 @@
+//! `package.Service/Method` over gRPC, gRPC-Web and Connect. The protocols are connectrpc's; binary messages pass through.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use callboard_data_plane::{gateway::shorter, transcode};
+use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse};
+use callboard_transport::door::Visitor;
+use callboard_types::{CallError, ErrorKind, limits};
+use connectrpc::{
+    CodecFormat, CompressionPolicy, ConnectError, ConnectRpcService, Dispatcher, EncodedBody,
+    EncodedStream, Limits, MethodDescriptor, Payload, Protocol, RequestContext,
+    dispatcher::{RequestStream, StreamingResult, UnaryResult},
+};
+use futures::{StreamExt as _, TryFutureExt as _};
+use http::{HeaderValue, Request, Response, header::CONTENT_TYPE};
+use http_body_util::{BodyExt as _, Full};
+use tonic::body::Body;
+use tower::ServiceExt as _;
+
+use crate::{
+    api::Api,
+    failure::{for_rpc, invalid},
+    headers::{self, Attached},
+    rest::request::json_text,
+    services::{Method, System},
+};
+
+/// The library asks for the kind of a method by its path alone, which means another method in each system. So the method
+/// is found first, and there is a service for each kind.
+pub(crate) struct Rpc {
+    api: Arc<Api>,
+    unary: ConnectRpcService<Methods>,
+    reading: ConnectRpcService<Methods>,
+    streaming: ConnectRpcService<Methods>,
+}
+
+/// All methods of a kind.
+struct Methods(MethodDescriptor);
+
+/// Who calls what. Travels among the extensions of the request.
+#[derive(Clone)]
+struct Asked {
+    api: Arc<Api>,
+    visitor: Visitor,
+    method: Arc<Method>,
+}
+
+// === impl Rpc ===
+
+impl Rpc {
+    pub(crate) fn new(api: &Arc<Api>) -> Self {
+        let most = limits::MESSAGE_BYTES_MAX;
+        let limits = Limits::default().with_max_request_body_size(most).with_max_message_size(most);
+        // Compressing replies would take the time of the threads that run actors.
+        let service = |kind| {
+            let service = ConnectRpcService::new(Methods(kind)).with_limits(limits);
+            service.with_compression_policy(CompressionPolicy::disabled())
+        };
+        Self {
+            api: Arc::clone(api),
+            unary: service(MethodDescriptor::unary(false)),
+            reading: service(MethodDescriptor::unary(true)),
+            streaming: service(MethodDescriptor::server_streaming()),
+        }
+    }
+
+    pub(crate) async fn serve(&self, request: Request<Body>) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        let mut head = Request::from_parts(head, ());
+        // What `curl -d` and `fetch` call their JSON.
+        let said = headers::text(head.headers(), CONTENT_TYPE);
+        if ["application/x-www-form-urlencoded", "text/plain"]
+            .iter()
+            .any(|it| transcode::is(said, it))
+        {
+            head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(transcode::JSON));
+        }
+        let read =
+            async { Ok::<_, CallError>((self.asked(&head).await?, self.api.read(body).await?)) };
+        let mut response = match read.await {
+            Err(error) => for_rpc(&error).into_http_response(head.headers()),
+            Ok((asked, body)) => {
+                let service = match &asked.method {
+                    method if method.descriptor.is_server_streaming() => &self.streaming,
+                    method if method.read_only => &self.reading,
+                    _ => &self.unary,
+                };
+                head.extensions_mut().insert(asked);
+                let Ok(response) = service.clone().oneshot(head.map(|()| Full::new(body))).await;
+                response
+            }
+        };
+        // The library tells a failure in headers and trailers. Clients that find it in the former do not wait for its details.
+        if response.headers_mut().remove("grpc-status").is_some() {
+            response.headers_mut().remove("grpc-message");
+        }
+        let api = Arc::clone(&self.api);
+        response.map(|body| {
+            Body::new(body.map_frame(move |frame| frame.map_data(|data| api.hold(data))))
+        })
+    }
+
+    async fn asked(&self, head: &Request<()>) -> Result<Asked, CallError> {
+        let visitor = self.api.door.let_in(head, "rpc")?;
+        let system = headers::system(head.headers())?;
+        self.api.enter(&visitor, &system)?;
+        let path = head.uri().path().trim_start_matches('/');
+        let (service, name) = path.split_once('/').unwrap_or((path, ""));
+        let look = |system: &System| system.services.get(service)?.methods.get(name).cloned();
+        let Some(method) = self.api.services.find(&system, look).await else {
+            let text = format!(
+                "no host registered the method {path:?} in system {system:?}; start its host, check the name, or name its \
+                 system in the header {}",
+                headers::SYSTEM
+            );
+            return Err(self
+                .api
+                .gateway
+                .router()
+                .unless_behind(CallError::new(ErrorKind::UnknownAction, text)));
+        };
+        let is_unary = || Protocol::detect(head.headers()).is_some_and(|it| !it.is_streaming);
+        if method.descriptor.is_server_streaming() && is_unary() {
+            let actor_type = &method.view.name;
+            return Err(invalid(format!(
+                "{path} answers a stream: use a client of gRPC or Connect, or POST /v1/{system}/{actor_type}/KEY/{name}"
+            )));
+        }
+        Ok(Asked { api: Arc::clone(&self.api), visitor, method })
+    }
+}
+
+// === impl Asked ===
+
+impl Asked {
+    fn of(context: &mut RequestContext) -> Self {
+        context.extensions_mut().remove().expect("`serve` has put it there")
+    }
+
+    fn call(
+        &self,
+        context: &RequestContext,
+        body: Bytes,
+        format: CodecFormat,
+    ) -> Result<InvokeRequest, CallError> {
+        let data = if format == CodecFormat::Json {
+            let text = json_text(&body).map_err(|failure| failure.error)?;
+            transcode::encoded(&transcode::message_from_text(&self.method.input, text)?).data
+        } else {
+            body
+        };
+        let mut call = self.method.call(context.headers(), None, data)?;
+        call.timeout_ms = shorter(call.timeout_ms, context.time_remaining());
+        Ok(call)
+    }
+
+    fn response(
+        &self,
+        reply: InvokeResponse,
+        format: CodecFormat,
+    ) -> Result<EncodedBody, CallError> {
+        let data: Bytes = if format == CodecFormat::Json {
+            transcode::message_text(&self.method.message(reply)?)?.into()
+        } else {
+            self.method.response(reply)?.data
+        };
+        Ok(data.into())
+    }
+}
+
+// === impl Methods ===
+
+impl Dispatcher for Methods {
+    fn lookup(&self, _: &str) -> Option<MethodDescriptor> {
+        Some(self.0)
+    }
+
+    fn call_unary(
+        &self,
+        _: &str,
+        mut context: RequestContext,
+        request: Payload,
+        format: CodecFormat,
+    ) -> UnaryResult {
+        let asked = Asked::of(&mut context);
+        let call = asked.call(&context, request.bytes().clone(), format);
+        let answer = async move {
+            let reply = asked.api.gateway.call(&asked.visitor, call?).await?;
+            Ok(response(Attached::to(&reply), asked.response(reply, format)?))
+        };
+        Box::pin(answer.map_err(|error: CallError| for_rpc(&error)))
+    }
+
+    fn call_server_streaming(
+        &self,
+        _: &str,
+        mut context: RequestContext,
+        request: Bytes,
+        format: CodecFormat,
+    ) -> StreamingResult {
+        let asked = Asked::of(&mut context);
+        let call = asked.call(&context, request, format);
+        let answer = async move {
+            let (head, messages) = asked.api.stream(asked.visitor.clone(), call?).await?;
+            let messages: EncodedStream = Box::pin(messages.map(move |message| {
+                message
+                    .and_then(|reply| asked.response(reply, format))
+                    .map_err(|error| for_rpc(&error))
+            }));
+            Ok(response(Attached::to(&head), messages))
+        };
+        Box::pin(answer.map_err(|error: CallError| for_rpc(&error)))
+    }
+
+    fn call_client_streaming(
+        &self,
+        _: &str,
+        _: RequestContext,
+        _: RequestStream,
+        _: CodecFormat,
+    ) -> UnaryResult {
+        Box::pin(async { Err(one_request()) })
+    }
+
+    fn call_bidi_streaming(
+        &self,
+        _: &str,
+        _: RequestContext,
+        _: RequestStream,
+        _: CodecFormat,
+    ) -> StreamingResult {
+        Box::pin(async { Err(one_request()) })
+    }
+}
+
+fn response<B>(Attached { headers, trailers }: Attached, body: B) -> connectrpc::Response<B> {
+    connectrpc::Response { body, headers, trailers, compress: None }
+}
+
+fn one_request() -> ConnectError {
+    ConnectError::unimplemented("an action takes one request")
+}

@@ -1,0 +1,193 @@
+//! The services that hosts registered, by the names and paths under which callers ask for them.
+//!
+//! Reading descriptors takes time and memory. So the index is made when somebody first asks, on a thread that serves no
+//! calls, and callers of services that did not change do not wait for the next one.
+
+mod method;
+pub(crate) mod rule;
+pub(crate) mod template;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use arc_swap::ArcSwap;
+use callboard_data_plane::catalog::{Catalog, CatalogReader, TypeRuntime};
+use callboard_types::TypeView;
+use prost_reflect::ServiceDescriptor;
+use tokio::{
+    sync::{Mutex, OwnedMutexGuard},
+    task::JoinHandle,
+};
+
+pub(crate) use method::Method;
+use rule::Rule;
+
+#[derive(Debug)]
+pub(crate) struct Services {
+    catalog: CatalogReader,
+    index: Arc<ArcSwap<Index>>,
+    /// Held while the next index is made.
+    making: Arc<Mutex<()>>,
+}
+
+#[derive(Debug, Default)]
+struct Index {
+    /// Of the view that it was made from.
+    version: u64,
+    /// The types that name a service, the oldest first.
+    types: Vec<Arc<TypeView>>,
+    systems: HashMap<Arc<str>, Arc<System>>,
+}
+
+/// The services of one system. Of types that claim the same name or path, the oldest has it.
+#[derive(Debug, Default)]
+pub(crate) struct System {
+    /// By the name of their type.
+    pub(crate) types: BTreeMap<Arc<str>, Arc<Service>>,
+    /// By their own full name.
+    pub(crate) services: BTreeMap<String, Arc<Service>>,
+    /// The most specific first.
+    pub(crate) rules: Vec<Arc<Rule>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Service {
+    view: Arc<TypeView>,
+    pub(crate) descriptor: ServiceDescriptor,
+    pub(crate) methods: BTreeMap<String, Arc<Method>>,
+    pub(crate) rules: Vec<Arc<Rule>>,
+    /// What is wrong with the HTTP rules that are left out.
+    pub(crate) faults: Vec<String>,
+}
+
+// === impl Services ===
+
+impl Services {
+    pub(crate) fn new(catalog: CatalogReader) -> Self {
+        Self { catalog, index: Arc::default(), making: Arc::default() }
+    }
+
+    /// The services of a system, with all that this node has heard of.
+    pub(crate) async fn of(&self, system: &str) -> Arc<System> {
+        let version = self.catalog.load().view.version;
+        if self.index.load().version < version {
+            let making = Arc::clone(&self.making).lock_owned().await;
+            if self.index.load().version < version {
+                let _ = self.renew(making).await;
+            }
+        }
+        self.index.load().systems.get(system).cloned().unwrap_or_default()
+    }
+
+    /// Looks for a method of a system, or for something that leads to one.
+    pub(crate) async fn find<T: AsRef<Method>>(
+        &self,
+        system: &str,
+        look: impl Fn(&System) -> Option<T>,
+    ) -> Option<T> {
+        match self.find_unchanged(system, &look) {
+            Some(found) => Some(found),
+            None => look(&*self.of(system).await),
+        }
+    }
+
+    fn find_unchanged<T: AsRef<Method>>(
+        &self,
+        system: &str,
+        look: impl Fn(&System) -> Option<T>,
+    ) -> Option<T> {
+        let (index, catalog) = (self.index.load(), self.catalog.load());
+        let found = look(index.systems.get(system)?)?;
+        if index.version >= catalog.view.version {
+            return Some(found);
+        }
+        if let Ok(making) = Arc::clone(&self.making).try_lock_owned() {
+            drop(self.renew(making));
+        }
+        let known = &found.as_ref().view;
+        is_same(known, catalog.view.type_of(system, &known.name)?).then_some(found)
+    }
+
+    fn renew(&self, making: OwnedMutexGuard<()>) -> JoinHandle<()> {
+        let (index, catalog) = (Arc::clone(&self.index), self.catalog.load_full());
+        tokio::task::spawn_blocking(move || {
+            index.store(Arc::new(index.load_full().next(&catalog)));
+            drop(making);
+        })
+    }
+}
+
+/// True if a type has the same service as before, wherever its shards are.
+fn is_same(before: &TypeView, now: &TypeView) -> bool {
+    before.id == now.id
+        && before.descriptor_hash == now.descriptor_hash
+        && before.definition.service == now.definition.service
+}
+
+// === impl Index ===
+
+impl Index {
+    fn next(&self, catalog: &Catalog) -> Self {
+        let typed = catalog.types().iter().filter(|one| !one.definition.service.is_empty());
+        let mut typed: Vec<_> = typed.collect();
+        typed.sort_by_key(|one| one.view.id);
+        let types: Vec<_> = typed.iter().map(|one| Arc::clone(&one.view)).collect();
+        let version = catalog.view.version;
+        let mut pairs = self.types.iter().zip(&types);
+        if self.types.len() == types.len() && pairs.all(|(before, now)| is_same(before, now)) {
+            return Self { version, types, systems: self.systems.clone() };
+        }
+        let mut systems = HashMap::<_, System>::new();
+        for one in typed {
+            let Some(service) = self.service(one) else { continue };
+            let system = systems.entry(Arc::clone(&one.view.system)).or_default();
+            system.services.entry(one.definition.service.clone()).or_insert_with(|| {
+                system.rules.extend(service.rules.iter().cloned());
+                Arc::clone(&service)
+            });
+            system.types.insert(Arc::clone(&one.view.name), service);
+        }
+        let systems = systems.into_iter().map(|(name, mut system)| {
+            system.rules.sort_by_cached_key(|rule| rule.template.rank());
+            (name, Arc::new(system))
+        });
+        Self { version, types, systems: systems.collect() }
+    }
+
+    fn service(&self, of: &TypeRuntime) -> Option<Arc<Service>> {
+        let view = &of.view;
+        let known = self.systems.get(&view.system).and_then(|system| system.types.get(&view.name));
+        if let Some(known) = known.filter(|known| is_same(&known.view, view)) {
+            return Some(Arc::clone(known));
+        }
+        let pool = of.descriptors().ok()?;
+        Some(Arc::new(Service::new(view, pool.get_service_by_name(&view.definition.service)?)))
+    }
+}
+
+// === impl Service ===
+
+impl Service {
+    fn new(view: &Arc<TypeView>, descriptor: ServiceDescriptor) -> Self {
+        let (mut methods, mut rules, mut faults) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for method in descriptor.methods().filter(|method| !method.is_client_streaming()) {
+            let served = Arc::new(Method::new(view, &method));
+            for rule in rule::of(&served) {
+                match rule {
+                    Ok(rule) => rules.push(Arc::new(rule)),
+                    Err(why) => faults.push(format!(
+                        "an HTTP rule of {} is not served: {why}",
+                        method.full_name()
+                    )),
+                }
+            }
+            methods.insert(method.name().to_owned(), served);
+        }
+        for fault in &faults {
+            tracing::warn!(system = ?view.system, "{fault}");
+        }
+        Self { view: Arc::clone(view), descriptor, methods, rules, faults }
+    }
+}

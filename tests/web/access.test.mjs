@@ -1,0 +1,105 @@
+// The door stands before every protocol.
+import assert from "node:assert/strict";
+import { generateKeyPairSync, sign } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { after, test } from "node:test";
+
+import { events, run, stage } from "./stage.mjs";
+
+const ADMIN = "the-key-of-the-admin-of-this-test";
+const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+const keys = [{ ...publicKey.export({ format: "jwk" }), kid: "k", alg: "RS256" }];
+const issuer = createServer((_, response) => response.end(JSON.stringify({ keys })));
+await once(issuer.listen(0, "127.0.0.1"), "listening");
+after(() => issuer.close());
+const iss = `http://127.0.0.1:${issuer.address().port}`;
+await run("callboard", "certs", "build/certs", "--host", "127.0.0.1");
+const secure = await stage(
+  { CALLBOARD__LISTEN__TLS_CERT: "build/certs/server.pem", CALLBOARD__LISTEN__TLS_KEY: "build/certs/server.key" },
+  { ca: "build/certs/ca.pem" },
+);
+const { address, ok, answered, refused, send } = await stage(
+  {
+    CALLBOARD__ACCESS__REQUIRED: "true",
+    CALLBOARD__ACCESS__ADMIN_KEY: ADMIN,
+    CALLBOARD__ACCESS__JWT_ISSUER: iss,
+    CALLBOARD__ACCESS__JWT_KEYS: `${iss}/keys`,
+    CALLBOARD__ACCESS__JWT_AUDIENCE: "callboard",
+    CALLBOARD__LISTEN__CORS_ORIGINS: "https://Shop.example/",
+  },
+  { token: ADMIN },
+);
+const callboard = (line) => run("callboard", "--server", address, "--token", ADMIN, "-q", "-o", "name", ...line.split(" "));
+const key = async (line) => ({ authorization: `Bearer ${(await callboard(`keys create ${line}`)).trim()}` });
+
+const CALLS = [
+  ["POST /v1/default/Shelf/s/List"],
+  ["GET /v1/shelves/s/books"],
+  ["DELETE /v1/shelves/s/books"],
+  ["POST /library.v1.Shelf/List", { shelf: "s" }],
+  ["POST /v1/default/Counter/s/add"],
+  ["GET /v1/default/Counter/s"],
+  ["GET /v1/channels/news"],
+  ["POST /v1/channels/news"],
+];
+
+test("strangers and callers of another system get nothing, and do not learn what exists", async () => {
+  const other = await key("other --role caller --system other");
+  for (const [line, body] of [...CALLS, ["GET /openapi.json"], ["GET /v1/default/None/s"], ["POST /no.Such/Method", {}]]) {
+    await answered(401, line, body);
+    await answered(401, line, body, { authorization: "Bearer cb_wrong" });
+    await answered(403, line, body, other);
+  }
+  assert.doesNotMatch(await run("grpcurl", "-plaintext", "-H", `authorization: ${other.authorization}`, address, "list"), /Shelf/);
+});
+
+test("a rule about keys holds wherever the key stands, and states are for viewers", async () => {
+  const ann = await key("ann --role caller --on Shelf/ann-*");
+  for (const [line, body] of CALLS) {
+    await answered(403, line, body, { ...ann, "callboard-actor-key": "ann-1" });
+  }
+  await ok("POST /v1/shelves/ann-1/books", { title: "A" }, ann);
+  await ok("POST /library.v1.Shelf/List", { shelf: "ann-1" }, ann);
+  await refused(403, /viewer/, "GET /v1/default/Shelf/ann-1", undefined, ann);
+  await ok("GET /v1/default/Shelf/ann-1", undefined, await key("support --role viewer"));
+});
+
+test("a listener whose key is revoked hears that, and no more", async () => {
+  const heard = events(await send("GET /v1/channels/news", undefined, await key("web --role caller")));
+  await heard.next();
+  await callboard("keys revoke web");
+  const { event, data } = (await heard.next()).value;
+  assert.deepEqual([event, data.code, (await heard.next()).done], ["error", 16, true]);
+});
+
+test("EventSource may have a token in its URL, but no key", async () => {
+  const parts = [{ alg: "RS256", kid: "k" }, { iss, aud: "callboard", sub: "ben", exp: Math.floor(Date.now() / 1_000) + 3_600 }];
+  const said = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  const token = `${said}.${sign("sha256", Buffer.from(said), privateKey).toString("base64url")}`;
+  await callboard("access allow jwt:ben caller #news");
+  const accept = { accept: "text/event-stream" };
+  const heard = events(await send(`GET /v1/channels/news?access_token=${token}`, undefined, accept));
+  assert.equal((await heard.next()).value.event, "subscribed");
+  await heard.return();
+  await refused(400, /end up in logs/, `GET /v1/channels/news?access_token=${ADMIN}`, undefined, accept);
+});
+
+test("listed pages may ask without a key, and read why they are refused", async () => {
+  const origin = "https://shop.example";
+  const asking = { "access-control-request-method": "PUT", "access-control-request-headers": "authorization" };
+  const allowed = await send("OPTIONS /v1/shelves/s/books/A", undefined, { origin, ...asking });
+  assert.deepEqual([allowed.ok, allowed.headers.get("access-control-allow-headers")], [true, "authorization"]);
+  const unknown = await send("GET /v1/shelves/s/books", undefined, { origin });
+  assert.deepEqual([unknown.status, unknown.headers.get("access-control-allow-origin")], [401, origin]);
+  for (const other of ["http://shop.example", "https://shop.example:8443", "http://localhost:5173"]) {
+    await refused(403, /cors_origins/, "OPTIONS /v1/shelves/s/books/A", undefined, { origin: other, ...asking });
+  }
+});
+
+test("both versions of HTTP are spoken over TLS", async () => {
+  for (const version of ["1.1", "2"]) {
+    const flags = ["-sS", "--noproxy", "*", "--cacert", "build/certs/ca.pem", `--http${version}`, "-w", "%{http_version}"];
+    assert.equal(await run("curl", ...flags, `${secure.url}/v1/shelves/s/books`), `[]\n${version}`);
+  }
+});

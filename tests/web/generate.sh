@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Generates the actors by `callboard gen`, and the browser's clients by protobuf-es's own tool, from the same proto.
+set -euo pipefail
+cd "$(dirname "$0")"
+rm -rf build
+mkdir -p build/es
+callboard gen -q --lang typescript -I proto --out build/gen proto/library.proto
+../scripts/protoc.sh -I proto -I ../../proto -I ../../sdk-gen/proto --es_out=build/es --es_opt=target=js \
+  library.proto google/api/{annotations,http,httpbody}.proto \
+  callboard/{type/v1/type,options/v1/options,options/v1/permission,gateway/v1/gateway}.proto
+bundle=(esbuild --bundle --format=esm --log-level=warning)
+"${bundle[@]}" --packages=external --outdir=build actors=actors.mjs incrementor=../../examples/incrementor/typescript/src/incrementor.ts
+"${bundle[@]}" --outdir=build page.mjs
