@@ -13,6 +13,7 @@ const FILES: &[&str] = &[
     "callboard/control/v1/node.proto",
     "callboard/control/v1/quotas.proto",
     "callboard/control/v1/schedules.proto",
+    "callboard/peer/v1/forward.proto",
     "callboard/peer/v1/peer.proto",
     "callboard/options/v1/options.proto",
     "callboard/options/v1/permission.proto",
