@@ -1,9 +1,9 @@
 //! Data folders of earlier versions are taken over with all that is in them.
 //!
-//! `upgrade/` has one for each version of the control plane's commands, written by the version that knew no later one and
+//! `upgrade/` names them by the version of the control plane's commands. Each was written by one that knew no later, and
 //! killed at last. In each are two counters, an accepted call, a dead letter, a delayed call and three schedules; the
 //! control plane's snapshot has some of that, and its log the rest. `commands-5` also removed a type and set a reminder
-//! anew.
+//! anew. `commands-10` went on from there with keys and a quota, `commands-11` with a policy and a rollout.
 
 use std::{
     io::Write as _,
@@ -17,8 +17,12 @@ use tempfile::TempDir;
 
 use crate::shell::Shell;
 
-const FOLDERS: [&[u8]; 2] =
-    [include_bytes!("upgrade/commands-4.tar.gz"), include_bytes!("upgrade/commands-5.tar.gz")];
+const FOLDERS: [&[u8]; 4] = [
+    include_bytes!("upgrade/commands-4.tar.gz"),
+    include_bytes!("upgrade/commands-5.tar.gz"),
+    include_bytes!("upgrade/commands-10.tar.gz"),
+    include_bytes!("upgrade/commands-11.tar.gz"),
+];
 
 fn unpacked(archive: &[u8]) -> TempDir {
     let folder = tempfile::tempdir().expect("a folder");
@@ -55,4 +59,16 @@ async fn a_data_folder_of_every_earlier_version_opens_with_all_that_is_in_it() {
         shell.host(counters).await.answer_all(counter);
         assert_eq!(shell.json(&["invoke", "Counter/a", "total"])["reply"], json!(15));
     }
+}
+
+#[test]
+fn keys_quotas_and_rollouts_of_earlier_versions_still_hold() {
+    let shells = [FOLDERS[2], FOLDERS[3]].map(|archive| Shell::on(unpacked(archive)));
+    for shell in &shells {
+        assert_eq!(listed(shell, &["keys", "list"], "name"), ["shop", "web"]);
+        assert_eq!(listed(shell, &["quotas", "list"], "system"), ["default"]);
+    }
+    let rollout = shells[1].run(&["rollout", "status", "Counter"]).1;
+    assert!(rollout.contains("v2") && rollout.contains("v3"), "{rollout}");
+    assert!(shells[1].run(&["types", "policy", "Counter"]).1.contains("strict"));
 }
