@@ -65,10 +65,13 @@ fn attached(error: &CallError) -> Attached {
 /// For gRPC, gRPC-Web and Connect.
 pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
     let (status, Attached { headers, trailers }) = (status(error), attached(error));
+    // The protocols have these two themselves, without details.
     let mut told = match error.kind {
         ErrorKind::UnknownAction => {
-            ConnectError::unimplemented(status.message).with_http_status(StatusCode::NOT_FOUND)
+            return ConnectError::unimplemented(status.message)
+                .with_http_status(StatusCode::NOT_FOUND);
         }
+        ErrorKind::DeadlineExceeded => return ConnectError::deadline_exceeded(status.message),
         _ => ConnectError::new(code(error), status.message),
     };
     told.details.extend(status.details.iter().map(|detail| ErrorDetail {
