@@ -43,6 +43,10 @@ export class Shelf extends ShelfActor {
     return query;
   }
 
+  update(ctx, { query }) {
+    return { ...query, path: ctx.self.key };
+  }
+
   scan(_, { page }) {
     return { contentType: page.contentType, data: page.data.toReversed() };
   }

@@ -35,7 +35,7 @@ test("JSON that does not fit is refused with the place", async () => {
     for (const [body, why] of [
       ['{"pth": 1}', /unrecognized field name 'pth'/],
       ['{"path": 1}', /expected a string.*"path"/],
-      ['{"like": {"pageCount": 2147483648}}', /"like"/],
+      ['{"like": {"pageCount": 2147483648}}', /"like.pageCount"/],
       ['{"ids": [9223372036854775808]}', /"ids"/],
       ['{"ids": [1.5]}', /"ids"/],
       ['{"genre": "PROSE"}', /PROSE/],

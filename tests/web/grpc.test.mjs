@@ -26,6 +26,14 @@ test("the key is the marked field, or else the header", async () => {
   assert.match(await call("library.v1.Shelf/Clear", { shelf: "a" }), /"A"\s*\}\s*\{\s*"title": "B"/);
 });
 
+test("a retry is known again in whatever order its client writes a map", async () => {
+  const book = { title: "A", notes: Object.fromEntries([..."abcdefghij"].map((name) => [name, name])) };
+  for (let attempt = 0; attempt < 3; attempt += 1) {
+    const added = await call("library.v1.Shelf/Add", { shelf: "again", book }, "-H", "idempotency-key: order-1");
+    assert.deepEqual(JSON.parse(added).books, [book]);
+  }
+});
+
 test("metadata goes both ways, and an error has its details", async () => {
   const add = () => call("library.v1.Shelf/Add", { shelf: "m", book: { title: "A" } }, "-v", "-H", "x-reader: ann");
   assert.match(await add(), /headers received:.*x-librarian: ann.*trailers received:\nx-stamp: red/s);

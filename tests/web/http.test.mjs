@@ -47,10 +47,12 @@ test("each binding of a rule fills the request, and the path counts before the b
   assert.deepEqual(await ok("GET /v1/default/Shelf/s"), { books });
   assert.deepEqual(await ok("GET /v1/shelves/other/books"), []);
   assert.equal((await ok("REPORT /v1/shelves/s", { path: "p" })).path, "p");
+  await refused(405, /POST/, "REPORT /v1/shelves/s:add");
+  assert.equal((await ok("PATCH /v1/rooms/7", { shelf: "other" })).path, "rooms/7", "the key may stand in an inner message");
 });
 
 test("wildcards and the query reach fields of every kind", async () => {
-  const query = "ids=1&ids=9007199254740993&genre=1&lent=false&since=2027-01-01T01:00:00+01:00&mask=a,bC";
+  const query = "ids=1&ids=9007199254740993&genre=1&lent=false&since=2027-01-01T01:00:00+01:00&mask=a_b,+bC";
   assert.deepEqual(await ok(`GET /v1/rooms/1/shelves/2/files/a/b%2Fc/d%20e?${query}&like.page_count=3&like.notes[a.b]=x+y`), {
     shelf: "rooms/1/shelves/2",
     path: "a/b%2Fc/d e",
@@ -58,7 +60,7 @@ test("wildcards and the query reach fields of every kind", async () => {
     genre: "POETRY",
     lent: false,
     since: "2027-01-01T00:00:00Z",
-    mask: "a,bC",
+    mask: "aB,bC",
     like: { title: "", pageCount: 3, notes: { "a.b": "x y" } },
   });
   const exact = await ok("REPORT /v1/shelves/s", '{"ids": [9007199254740993], "anything": 9007199254740993}');
@@ -87,9 +89,9 @@ test("headers are metadata both ways, but for credentials and those of the proto
     const added = await send("POST /v1/shelves/meta/books", { title: "A" }, { "x-reader": "ann" });
     assert.deepEqual([added.status, added.headers.get("x-librarian"), added.headers.get("x-stamp")], [status, "ann", "red"]);
   }
-  const headers = { "accept-language": "de", authorization: "Bearer x", cookie: "a=b", "callboard-timer": "t" };
+  const headers = { "accept-language": "de", "x-user": "Jürgen", authorization: "Bearer x", cookie: "a=b", "callboard-timer": "t" };
   const about = await send("GET /v1/default/Counter/a/about", undefined, headers);
-  assert.deepEqual((await about.json()).metadata, { "accept-language": "de" });
+  assert.deepEqual((await about.json()).metadata, { "accept-language": "de", "x-user": "Jürgen" });
   assert.deepEqual([about.headers.get("content-type"), about.headers.get("x-other")], ["application/json", null]);
 });
 
@@ -115,9 +117,10 @@ test("a stream is JSON lines or events, and its state commits at its end", async
 test("a listener that comes back hears what was said meanwhile", async () => {
   const first = events(await send("GET /v1/channels/news", undefined, EVENTS));
   assert.equal((await first.next()).value.event, "subscribed");
-  await ok("POST /v1/channels/news", '{\r\n\n  "text": "one\\n\\ndata: two"\n}');
+  await ok("POST /v1/channels/news", '{\r\n\n  "text": "one\\n\\ndata: two"\n}', { "idempotency-key": "m/1" });
   const { id, data } = (await first.next()).value;
   assert.deepEqual(data, { text: "one\n\ndata: two" });
+  assert.equal(id.split("/")[1], "m%2F1");
   await first.return();
   await ok("POST /v1/channels/news", { text: "meanwhile" });
   const again = events(await send("GET /v1/channels/news", undefined, { "last-event-id": id }));

@@ -55,6 +55,8 @@ async def a_call_of_an_actor_service_carries_key_system_token_and_metadata() -> 
         request = Request(text="callboard-actor-key callboard-system authorization trace")
         reply = await client.call(Scratch.WRITE, request, key="a/é 1%", metadata={"Trace": "7"})
         assert reply.text == "a/%C3%A9%201%25 shop Bearer t 7"
+        with pytest.raises(ValueError, match="'user'"):
+            await client.call(Scratch.WRITE, request, metadata={"user": "Jürgen"})
         with pytest.raises(CallError) as failed:
             await client.call(Plain.UNARY, request)
         assert failed.value.code == Code.UNIMPLEMENTED

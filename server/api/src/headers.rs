@@ -6,7 +6,7 @@ use callboard_data_plane::convert::DEFAULT_SYSTEM;
 use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse};
 use callboard_types::CallError;
 use http::{HeaderMap, HeaderName, HeaderValue, header::AsHeaderName};
-use percent_encoding::percent_decode;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode};
 
 use crate::failure::invalid;
 
@@ -16,6 +16,10 @@ pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 const TIMEOUT: &str = "callboard-timeout";
 const REQUEST_ID: &str = "callboard-request-id";
 pub(crate) const REVISION: &str = "callboard-revision";
+
+/// What is percent-encoded in a name.
+pub(crate) const ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A header as text; empty if it is missing, or is none.
 pub(crate) fn text(headers: &HeaderMap, name: impl AsHeaderName) -> &str {
@@ -59,7 +63,9 @@ pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
     let timeout = timeout.map_err(|_| invalid(format!("{TIMEOUT} is a time like 500ms or 2m")))?;
     let mut metadata = HashMap::<String, String>::new();
     for (name, value) in headers.iter().filter(|(name, _)| is_metadata(name.as_str())) {
-        let value = String::from_utf8_lossy(value.as_bytes());
+        // Browsers and Python send Latin-1.
+        let latin = |_| value.as_bytes().iter().copied().map(char::from).collect();
+        let value = std::str::from_utf8(value.as_bytes()).map_or_else(latin, Cow::Borrowed);
         let entry = metadata.entry(name.as_str().to_owned());
         entry.and_modify(|all| all.extend([", ", &value])).or_insert_with(|| value.into_owned());
     }

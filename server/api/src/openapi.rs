@@ -10,18 +10,18 @@ use std::{
 use bytes::Bytes;
 use callboard_data_plane::{convert::DEFAULT_SYSTEM, transcode::JSON};
 use callboard_types::{CallError, ClusterView, ErrorKind, Kind, TypeView};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::utf8_percent_encode;
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use crate::{
     api::Api,
-    headers,
+    headers::{self, ENCODED},
     rest::response::{BYTES, EVENTS, LINES},
     services::{
         Service, System,
-        rule::{Rule, held_by},
+        rule::{Rule, dotted, held_by},
         template::Segment,
     },
 };
@@ -32,8 +32,6 @@ const QUERY_FIELDS_MAX: usize = 256;
 /// What OpenAPI has operations for.
 const HTTP_METHODS: [&str; 8] =
     ["get", "put", "post", "delete", "options", "head", "patch", "trace"];
-/// What is encoded in a segment of a path.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A document may have megabytes: one is written at a time.
 static WRITING: Semaphore = Semaphore::const_new(1);
@@ -269,10 +267,6 @@ impl Document {
         }
         parameters
     }
-}
-
-fn dotted(path: &[FieldDescriptor]) -> String {
-    path.iter().map(FieldDescriptor::json_name).collect::<Vec<_>>().join(".")
 }
 
 fn parameter(place: &str, name: &str, required: bool, mut schema: Value) -> Value {

@@ -72,8 +72,13 @@ async fn route(asked: &Asked, body: Body) -> Answer {
     }
     let system = crate::headers::system(asked.head.headers())?;
     let look = |system: &System| {
-        let fits = |rule: &&Arc<Rule>| asked.is(&rule.http_method) && rule.template.fits(&encoded);
-        system.rules.iter().find(fits).cloned().map(Found)
+        let rule = system.rules_for(&encoded).find(|rule| asked.is(&rule.http_method)).cloned();
+        // The path of a service without a package does not look like a method's.
+        let plain = || match path[..] {
+            [service, method] if asked.is("POST") => system.method(service, method),
+            _ => None,
+        };
+        rule.or_else(|| Some(Arc::new(Rule::plain(plain()?, true)))).map(Found)
     };
     if api.describes(&asked.visitor, &system)
         && let Some(Found(rule)) = api.services.find(&system, look).await
@@ -95,7 +100,7 @@ async fn unrouted(asked: &Asked, system: &str, encoded: &[&str], path: &[&str]) 
     } else {
         Arc::default()
     };
-    let others = services.rules.iter().filter(|rule| rule.template.fits(encoded));
+    let others = services.rules_for(encoded);
     let others: Vec<&str> = others.map(|rule| rule.http_method.as_str()).collect();
     if !others.is_empty() {
         return not_allowed(&others);

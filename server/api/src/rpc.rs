@@ -107,7 +107,7 @@ impl Rpc {
         self.api.enter(&visitor, &system)?;
         let path = head.uri().path().trim_start_matches('/');
         let (service, name) = path.split_once('/').unwrap_or((path, ""));
-        let look = |system: &System| system.services.get(service)?.methods.get(name).cloned();
+        let look = |system: &System| system.method(service, name);
         let Some(method) = self.api.services.find(&system, look).await else {
             let text = format!(
                 "no host registered the method {path:?} in system {system:?}; start its host, check the name, or name its \
@@ -161,7 +161,7 @@ impl Asked {
         format: CodecFormat,
     ) -> Result<EncodedBody, CallError> {
         let data: Bytes = if format == CodecFormat::Json {
-            transcode::message_text(&self.method.message(reply)?)?.into()
+            self.method.json(reply)?.into()
         } else {
             self.method.response(reply)?.data
         };

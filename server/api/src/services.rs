@@ -167,13 +167,31 @@ impl Index {
     }
 }
 
+// === impl System ===
+
+impl System {
+    pub(crate) fn method(&self, service: &str, name: &str) -> Option<Arc<Method>> {
+        self.services.get(service)?.methods.get(name).cloned()
+    }
+
+    /// The rules that have a path, the most specific first. A `:verb` that one of them knows is no part of a name.
+    pub(crate) fn rules_for(&self, path: &[&str]) -> impl Iterator<Item = &Arc<Rule>> {
+        let mut fitting = self.rules.iter().filter(|rule| rule.template.fits(path)).peekable();
+        let verb = fitting.peek().copied().map(|first| &first.template.verb);
+        fitting.filter(move |rule| Some(&rule.template.verb) == verb)
+    }
+}
+
 // === impl Service ===
 
 impl Service {
     fn new(view: &Arc<TypeView>, descriptor: ServiceDescriptor) -> Self {
         let (mut methods, mut rules, mut faults) = (BTreeMap::new(), Vec::new(), Vec::new());
         for method in descriptor.methods().filter(|method| !method.is_client_streaming()) {
-            let served = Arc::new(Method::new(view, &method));
+            let drafts = rule::of(&Arc::new(Method::new(view, &method, &[])));
+            let bound: Vec<_> =
+                drafts.into_iter().flatten().flat_map(|rule| rule.variables).collect();
+            let served = Arc::new(Method::new(view, &method, &bound));
             for rule in rule::of(&served) {
                 match rule {
                     Ok(rule) => rules.push(Arc::new(rule)),

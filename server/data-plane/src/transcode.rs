@@ -153,14 +153,32 @@ pub fn message_from_json(
     // "No argument at all" is the empty message.
     let json = if json.is_null() { Json::Object(Default::default()) } else { json };
     let json = json.into_proto_json();
-    let read = |json: &serde_json::Value| DynamicMessage::deserialize(descriptor.clone(), json);
-    read(&json).map_err(|error| {
-        let mut members = json.as_object().into_iter().flatten();
-        let wrong =
-            members.find(|(name, value)| read(&serde_json::json!({ *name: value })).is_err());
-        let place = wrong.map(|(name, _)| format!(", at {name:?}")).unwrap_or_default();
+    DynamicMessage::deserialize(descriptor.clone(), &json).map_err(|error| {
+        let place = match wrong_member(descriptor, &json).join(".") {
+            place if place.is_empty() => place,
+            place => format!(", at {place:?}"),
+        };
         invalid(format!("the argument is not a {}: {error}{place}", descriptor.full_name()))
     })
+}
+
+/// The names that lead to what does not fit, as far as a few readings more find them.
+fn wrong_member<'a>(descriptor: &MessageDescriptor, json: &'a serde_json::Value) -> Vec<&'a str> {
+    const READINGS_MAX: usize = 4;
+    let step = |(descriptor, json): (MessageDescriptor, &'a serde_json::Value)| {
+        let (name, value) = json.as_object()?.iter().find(|(name, value)| {
+            DynamicMessage::deserialize(descriptor.clone(), serde_json::json!({ *name: value }))
+                .is_err()
+        })?;
+        let field =
+            descriptor.get_field_by_json_name(name).or_else(|| descriptor.get_field_by_name(name));
+        let inner = field.and_then(|field| field.kind().as_message().cloned());
+        let inner = inner.filter(|it| !it.is_map_entry() && it.package_name() != "google.protobuf");
+        Some((name.as_str(), inner.map(|inner| (inner, value))))
+    };
+    let steps =
+        std::iter::successors(step((descriptor.clone(), json)), |(_, inner)| step(inner.clone()?));
+    steps.take(READINGS_MAX).map(|(name, _)| name).collect()
 }
 
 /// A message as an argument. The same message has the same bytes each time, so that a repeated call is known again.

@@ -5,6 +5,9 @@ use std::ops::Range;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{Kind, MessageDescriptor};
 
+/// How deep maps are looked for: as deep as decoders go.
+const SORTED_DEPTH_MAX: usize = 100;
+
 /// One value of a field.
 struct Record {
     number: u32,
@@ -25,25 +28,40 @@ fn record_at(data: &[u8], start: usize) -> Option<Record> {
     Some(Record { number, whole: start..data.len() - rest.len(), content })
 }
 
-/// The value of a string field as every decoder reads it: the last one, or empty. `None` if the bytes are no message, or
-/// the field is no text.
+/// The value of a string field, after the numbers of the fields that lead to it, as every decoder reads it: the last one, or
+/// empty. `None` if the bytes are no message, or the field is no text.
 #[must_use]
-pub fn text_field(data: &[u8], number: u32) -> Option<&str> {
-    let (mut at, mut found) = (0, &[][..]);
-    while at < data.len() {
-        let record = record_at(data, at)?;
-        at = record.whole.end;
-        if record.number == number {
-            found = &data[record.content?..at];
-        }
-    }
+pub fn text_field<'a>(data: &'a [u8], path: &[u32]) -> Option<&'a str> {
+    let mut found = &[][..];
+    find_last(data, path, &mut found)?;
     std::str::from_utf8(found).ok()
 }
 
-/// Puts the entries of all maps in order: prost-reflect, which has just encoded the message, writes them in any.
+fn find_last<'a>(data: &'a [u8], path: &[u32], found: &mut &'a [u8]) -> Option<()> {
+    let Some((number, rest)) = path.split_first() else {
+        *found = data;
+        return Some(());
+    };
+    let mut at = 0;
+    while at < data.len() {
+        let record = record_at(data, at)?;
+        at = record.whole.end;
+        if record.number == *number {
+            find_last(&data[record.content?..at], rest, found)?;
+        }
+    }
+    Some(())
+}
+
+/// Puts the entries of all maps in order, which most encoders write in any. The message means the same as before.
 pub fn sort_maps(message: &MessageDescriptor, data: &mut [u8]) {
+    sort_within(message, data, SORTED_DEPTH_MAX);
+}
+
+fn sort_within(message: &MessageDescriptor, data: &mut [u8], depth: usize) {
+    let Some(deeper) = depth.checked_sub(1) else { return };
     let packed = (message.full_name() == "google.protobuf.Any").then(|| {
-        let name = text_field(data, 1)?.rsplit('/').next()?;
+        let name = text_field(data, &[1])?.rsplit('/').next()?;
         message.parent_pool().get_message_by_name(name)
     });
     let (mut at, mut entries) = (0, Vec::new());
@@ -54,7 +72,7 @@ pub fn sort_maps(message: &MessageDescriptor, data: &mut [u8]) {
         };
         match (&field.kind(), &packed) {
             (Kind::Message(inner), _) | (Kind::Bytes, Some(Some(inner))) => {
-                sort_maps(inner, &mut data[content..at]);
+                sort_within(inner, &mut data[content..at], deeper);
             }
             _ => {}
         }
@@ -62,10 +80,22 @@ pub fn sort_maps(message: &MessageDescriptor, data: &mut [u8]) {
             entries.push(record);
         }
     }
-    for map in entries.chunk_by(|one, next| one.number == next.number) {
-        let mut sorted: Vec<&[u8]> = map.iter().map(|entry| &data[entry.whole.clone()]).collect();
-        sorted.sort_unstable();
-        let sorted = sorted.concat();
-        data[map[0].whole.start..][..sorted.len()].copy_from_slice(&sorted);
+    let adjoin = |one: &Record, next: &Record| {
+        one.number == next.number && one.whole.end == next.whole.start
+    };
+    for map in entries.chunk_by_mut(adjoin).filter(|map| map.len() > 1) {
+        let start = map[0].whole.start;
+        // Stable, because of two entries with the same key the last counts.
+        map.sort_by_cached_key(|entry| key_of(data, entry));
+        let sorted =
+            map.iter().map(|entry| &data[entry.whole.clone()]).collect::<Vec<_>>().concat();
+        data[start..][..sorted.len()].copy_from_slice(&sorted);
     }
+}
+
+/// The encoded key of an entry of a map.
+fn key_of<'a>(data: &'a [u8], entry: &Record) -> Option<&'a [u8]> {
+    let entry = &data[entry.content?..entry.whole.end];
+    let records = std::iter::successors(record_at(entry, 0), |one| record_at(entry, one.whole.end));
+    records.filter(|record| record.number == 1).last().map(|key| &entry[key.whole])
 }

@@ -119,6 +119,10 @@ pub(super) async fn show(
             .talk()
             .note(&format!("no host of version {version} is connected: others run its actors"));
     }
+    let mut connected = rollout.versions.iter().filter(|it| it.hosts > 0).peekable();
+    if connected.peek().is_some() && connected.all(|it| it.percent == Some(0)) {
+        global.talk().note("only hosts with weight 0 are connected: they run all actors");
+    }
     Ok(global.printer().one(&rollout)?)
 }
 

@@ -107,7 +107,10 @@ class ServiceClient:
 
     def _headers(self, key: str | None, more: Mapping[str, str] | None) -> list[tuple[str, str]]:
         headers = {"callboard-system": self._system, **dict(self._access.metadata())}
-        headers.update((name.lower(), value) for name, value in (more or {}).items())
+        for name, value in (more or {}).items():
+            if not (value.isascii() and value.isprintable()):
+                raise ValueError(f"metadata {name!r}: gRPC takes printable ASCII only; encode it")
+            headers[name.lower()] = value
         if key is not None:
             headers["callboard-actor-key"] = quote(key, safe=_UNESCAPED)
         return list(headers.items())

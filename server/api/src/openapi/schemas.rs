@@ -89,6 +89,13 @@ pub(super) fn described(mut object: Value, file: &FileDescriptor, path: &[i32]) 
     let comment =
         place.and_then(|it| it.leading_comments.as_ref().or(it.trailing_comments.as_ref()));
     if let Some(comment) = comment {
+        // What stands between (-- and --) is for the owners of the proto.
+        let mut parts = comment.trim_start_matches('*').split("(--");
+        let public = parts
+            .next()
+            .into_iter()
+            .chain(parts.map(|it| it.split_once("--)").map_or(it, |(_, after)| after)));
+        let comment: String = public.collect();
         let lines = comment.lines().map(|line| line.strip_prefix(' ').unwrap_or(line));
         object["description"] = lines.collect::<Vec<_>>().join("\n").trim().into();
     }

@@ -13,7 +13,6 @@ use callboard_proto::{
 use callboard_types::{CallError, ErrorKind, Kind, Permission, TypeView};
 use futures::StreamExt as _;
 use http::{HeaderMap, Response, StatusCode, header::ACCEPT};
-use prost_reflect::Value;
 use serde_json::json;
 use tonic::body::Body;
 
@@ -89,7 +88,7 @@ pub(super) async fn call_typed(
     let method = Arc::clone(&rule.method);
     let mut message = fields::request(asked, &rule, values, asked.bytes(body).await?)?;
     if let (Some(field), Some(key)) = (&method.key, key) {
-        message.set_field(field, Value::String(key.to_owned()));
+        fields::set_text(&mut message, field, "", key.to_owned())?;
     }
     let call = method.call(asked.head.headers(), key, transcode::encoded(&message).data)?;
     drop(message);
@@ -153,7 +152,7 @@ fn in_terms_of_http(mut error: CallError) -> CallError {
 
 fn content(rule: Option<&Rule>, reply: InvokeResponse) -> Result<Content, CallError> {
     if let Some(rule) = rule {
-        return fields::response(rule, rule.method.message(reply)?);
+        return fields::response(rule, reply);
     }
     Ok(match reply.reply {
         Some(Reply::JsonText(text)) => Content::Json(text.into()),

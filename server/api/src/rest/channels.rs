@@ -13,6 +13,7 @@ use callboard_proto::{
 use callboard_types::Retry;
 use futures::{StreamExt as _, stream};
 use http::HeaderMap;
+use percent_encoding::utf8_percent_encode;
 use serde_json::json;
 use tonic::body::Body;
 
@@ -47,7 +48,7 @@ pub(super) async fn serve(asked: &Asked, channel: &str, body: Body) -> Answer {
 }
 
 fn listen(asked: &Asked, system: String, channel: String) -> Answer {
-    let resume_token = asked.header(LAST_EVENT_ID).to_owned();
+    let resume_token = asked.header(LAST_EVENT_ID).split('/').next().unwrap_or_default().to_owned();
     let request =
         SubscribeRequest { system, channels: vec![channel], resume_token, as_json_text: true };
     let heard = match asked.api.gateway.channels().subscribe(&asked.visitor, &request) {
@@ -91,7 +92,9 @@ async fn told(api: &Api, system: &str, heard: SubscribeResponse) -> Vec<u8> {
                 Some(channel_message::Body::Payload(payload)) => shown(api, system, payload).await,
                 Some(channel_message::Body::Json(_)) | None => Content::of(&json!(null)),
             };
-            event("", &message.resume_token, content)
+            // A page sees no other field, and needs the id to know a message that comes twice.
+            let id = utf8_percent_encode(&message.id, headers::ENCODED);
+            event("", &format!("{}/{id}", message.resume_token), content)
         }
         None => Vec::new(),
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use callboard_data_plane::transcode;
-use callboard_proto::json::Json;
+use callboard_proto::{gateway::v1::InvokeResponse, json::Json};
 use callboard_types::CallError;
 use http::header::CONTENT_TYPE;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, Value};
@@ -93,7 +93,7 @@ fn set(
 }
 
 /// The same from a URL; `key` is that of an entry of a map.
-fn set_text(
+pub(super) fn set_text(
     message: &mut DynamicMessage,
     path: &[FieldDescriptor],
     key: &str,
@@ -127,19 +127,35 @@ fn scalar(kind: &Kind, text: String) -> Json {
         (Kind::Bytes, _) | (_, Some("google.protobuf.Timestamp")) => {
             Json::String(text.replace(' ', "+"))
         }
+        (_, Some("google.protobuf.FieldMask")) => {
+            Json::String(in_camel_case(&text.replace(' ', "")))
+        }
         _ => Json::String(text),
     }
 }
 
+/// The query may name fields as the proto does, and so may a mask in it.
+fn in_camel_case(names: &str) -> String {
+    let mut words = names.split('_');
+    let first = words.next().unwrap_or_default().to_owned();
+    words.fold(first, |all, word| match word.split_at_checked(1) {
+        Some((initial, rest)) if word.starts_with(char::is_lowercase) => {
+            all + &initial.to_uppercase() + rest
+        }
+        _ => all + "_" + word,
+    })
+}
+
 /// The body of the response.
-pub(super) fn response(rule: &Rule, mut message: DynamicMessage) -> Result<Content, CallError> {
+pub(super) fn response(rule: &Rule, reply: InvokeResponse) -> Result<Content, CallError> {
     if rule.answers_bytes() {
+        let mut message = rule.method.message(reply)?;
         let body = within(&mut message, rule.response_body.as_slice());
         let data = body.get_field_by_name("data");
         let data = data.as_deref().and_then(Value::as_bytes).cloned().unwrap_or_default();
         return Ok(Content::Bytes(rule::text(body, "content_type"), data));
     }
-    let text = transcode::message_text(&message)?;
+    let text = rule.method.json(reply)?;
     let Some(field) = &rule.response_body else { return Ok(Content::Json(text)) };
     let members: HashMap<String, &RawValue> = serde_json::from_slice(&text).unwrap_or_default();
     let unset = if rule::held_by(field).is_some() { "{}" } else { "null" };

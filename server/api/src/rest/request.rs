@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use callboard_data_plane::transcode;
-use callboard_transport::door::{Visitor, secret};
+use callboard_transport::door::{AUDIT, Visitor, secret};
 use callboard_types::{CallError, limits};
 use connectrpc::{CompressionRegistry, ErrorCode};
 use http::{
@@ -41,6 +41,8 @@ impl Asked {
         if wants_events(&head) {
             for (_, token) in query.extract_if(.., |(name, _)| name == TOKEN) {
                 if secret::is_key(&token) || token.split('.').count() != 3 {
+                    let method = head.uri().path();
+                    tracing::info!(target: AUDIT, outcome = "denied", method, reason = "KEY_IN_URL");
                     return Err(invalid(
                         "access_token takes a JSON web token. URLs end up in logs: a key belongs in the header Authorization",
                     ));

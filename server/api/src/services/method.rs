@@ -11,13 +11,14 @@ use callboard_proto::{
     types::v1 as pb,
 };
 use callboard_schema::wire;
-use callboard_types::{CallError, ErrorKind, Kind, TypeView};
+use callboard_types::{CallError, ErrorKind, Kind, TypeView, limits};
 use http::HeaderMap;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, MessageDescriptor, MethodDescriptor,
     prost_types::method_options::IdempotencyLevel,
 };
 
+use super::rule::{FieldPath, dotted};
 use crate::{failure::invalid, headers};
 
 /// The options that mark the field with the actor's key.
@@ -30,20 +31,22 @@ pub(crate) struct Method {
     pub(crate) input: MessageDescriptor,
     pub(crate) output: MessageDescriptor,
     /// The field of the request that names the actor.
-    pub(crate) key: Option<FieldDescriptor>,
+    pub(crate) key: Option<FieldPath>,
     pub(crate) read_only: bool,
 }
 
 impl Method {
-    pub(super) fn new(view: &Arc<TypeView>, descriptor: &MethodDescriptor) -> Self {
+    /// `bound` are the fields in the paths of its HTTP rules. Only those may be the key from inside another message: a
+    /// request may also hold messages that are about other actors.
+    pub(super) fn new(
+        view: &Arc<TypeView>,
+        descriptor: &MethodDescriptor,
+        bound: &[FieldPath],
+    ) -> Self {
         let (input, output) = (descriptor.input(), descriptor.output());
-        let is_key = |field: &FieldDescriptor| {
-            let is_marked = field.options().extensions().any(|(option, value)| {
-                KEY_OPTIONS.contains(&option.full_name()) && value.as_bool() == Some(true)
-            });
-            is_marked && field.kind() == prost_reflect::Kind::String && !field.is_list()
-        };
-        let key = input.fields().find(is_key).filter(|_| view.definition.kind == Kind::Unnamed);
+        let own = input.fields().map(|field| vec![field]);
+        let key = own.chain(bound.iter().cloned()).find(|path| path.last().is_some_and(is_key));
+        let key = key.filter(|_| view.definition.kind == Kind::Unnamed);
         let options = descriptor.method_descriptor_proto().options.as_ref();
         let read_only =
             options.is_some_and(|it| it.idempotency_level() == IdempotencyLevel::NoSideEffects);
@@ -62,31 +65,40 @@ impl Method {
         &self,
         headers: &HeaderMap,
         key: Option<&str>,
-        data: Bytes,
+        mut data: Bytes,
     ) -> Result<InvokeRequest, CallError> {
         let key = match key {
             Some(key) => key.to_owned(),
             None => self.key_in(headers, &data)?,
         };
+        let call = headers::call(headers)?;
+        // A repeated call is known by its bytes, and its client encodes it anew.
+        if !call.request_id.is_empty() && data.len() <= limits::PAYLOAD_BYTES_MAX {
+            let mut sorted = Vec::from(data);
+            wire::sort_maps(&self.input, &mut sorted);
+            data = sorted.into();
+        }
         let (system, name) = (self.view.system.to_string(), self.view.name.to_string());
         let (content_type, type_url) = (transcode::PROTOBUF.into(), self.input.full_name().into());
         Ok(InvokeRequest {
             actor: Some(pb::ActorId { system, r#type: name, key }),
             action: self.descriptor.name().to_owned(),
             argument: Some(Argument::Payload(pb::Payload { content_type, type_url, data })),
-            ..headers::call(headers)?
+            ..call
         })
     }
 
     fn key_in(&self, headers: &HeaderMap, data: &[u8]) -> Result<String, CallError> {
-        let field = self.key.as_ref().map_or(Some(""), |key| wire::text_field(data, key.number()));
+        let field = self.key.as_ref().map_or(Some(""), |path| {
+            wire::text_field(data, &path.iter().map(FieldDescriptor::number).collect::<Vec<_>>())
+        });
         let key = match field {
             None => return Err(invalid(format!("the request is no {}", self.input.full_name()))),
             Some("") => headers::actor_key(headers)?.into_owned(),
             Some(key) => key.to_owned(),
         };
         if key.is_empty() && self.view.definition.kind == Kind::Unnamed {
-            let field = self.key.as_ref().map(|key| format!("the field {} or ", key.name()));
+            let field = self.key.as_ref().map(|key| format!("the field {} or ", dotted(key)));
             let (name, field) = (&self.view.name, field.unwrap_or_default());
             let text = format!(
                 "type {name} has an actor per key, and the call names none: set {field}the header {}",
@@ -113,6 +125,26 @@ impl Method {
 
     /// The same, decoded.
     pub(crate) fn message(&self, reply: InvokeResponse) -> Result<DynamicMessage, CallError> {
-        transcode::decoded(self.output.clone(), &self.response(reply)?)
+        transcode::decoded(self.output.clone(), &self.response(reply)?).map_err(ran)
     }
+
+    /// The same as JSON.
+    pub(crate) fn json(&self, reply: InvokeResponse) -> Result<Vec<u8>, CallError> {
+        transcode::message_text(&self.message(reply)?).map_err(ran)
+    }
+}
+
+/// Of a reply that cannot be shown: no retry would help.
+fn ran(CallError { message, .. }: CallError) -> CallError {
+    CallError::new(
+        ErrorKind::InvalidHostAnswer,
+        format!("the call ran, and only its reply is missing: {message}"),
+    )
+}
+
+fn is_key(field: &FieldDescriptor) -> bool {
+    let is_marked = field.options().extensions().any(|(option, value)| {
+        KEY_OPTIONS.contains(&option.full_name()) && value.as_bool() == Some(true)
+    });
+    is_marked && field.kind() == prost_reflect::Kind::String && !field.is_list()
 }

@@ -137,3 +137,8 @@ pub(crate) fn field_path(message: &MessageDescriptor, names: &str) -> Result<Fie
     }
     Ok(path)
 }
+
+/// A path as JSON names it.
+pub(crate) fn dotted(path: &[FieldDescriptor]) -> String {
+    path.iter().map(FieldDescriptor::json_name).collect::<Vec<_>>().join(".")
+}

@@ -80,7 +80,14 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
     for name in other.keys() {
         let request = GetActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
         let found = match connection.answer(connection.types().get_actor_type(request)).await {
-            Err(failure) if failure.exit() == Exit::NotFound => continue,
+            Err(failure) if failure.exit() == Exit::NotFound => {
+                // A first deploy looks the same as a mistyped system.
+                global.talk().note(&format!(
+                    "system {:?} has no type {name} to compare with",
+                    global.system
+                ));
+                continue;
+            }
             found => found?,
         };
         let known = evolution::get(&connection, &global.system, name).await?;
