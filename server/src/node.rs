@@ -206,11 +206,10 @@ impl Node {
         let closing = stop.child_token();
         let threads = plane.workers.into_iter().zip(listeners.gateway.1).enumerate();
         let threads = threads.map(|(number, (worker, incoming))| {
-            let alarm = Alarm(alarm.clone());
             let beside = std::mem::take(&mut store_tasks);
             let ends = gateway::Ends { closing: closing.clone(), stop: stop.clone() };
             let served = gateway::Served { incoming, front: front.clone() };
-            let serving = gateway::serve(worker, beside, served, ends, alarm);
+            let serving = gateway::serve(worker, beside, served, ends, Alarm(alarm.clone()));
             threads::spawn(format!("worker-{number}"), move || serving)
         });
         let threads = threads.collect::<Result<_, _>>().map_err(Error::Thread)?;

@@ -1,4 +1,5 @@
-//! gRPC reflection of Callboard's own services and of those that a system has now. tonic's knows only what it was built with.
+//! gRPC reflection of Callboard's own services and of those that a system has now. tonic's knows only what it was built
+//! with.
 
 use std::{
     collections::{BTreeSet, HashSet},

@@ -91,7 +91,8 @@ impl Rpc {
                 response
             }
         };
-        // The library tells a failure in headers and trailers. Clients that find it in the former do not wait for its details.
+        // The library tells a failure in headers and trailers. Clients that find it in the former do not wait for its
+        // details.
         if response.headers_mut().remove("grpc-status").is_some() {
             response.headers_mut().remove("grpc-message");
         }
