@@ -105,7 +105,8 @@ fn entry_of(entry: &MessageDescriptor, place: &[FieldDescriptor], hard: &str) ->
     let key = if is_key { hard } else { "k" };
     let value = match entry.map_entry_value_field().kind() {
         Kind::Message(inner) => Value::Message(message(&inner, &place[1..], hard)),
-        _ if is_key => Value::String("v".into()),
+        Kind::String if is_key => Value::String("v".into()),
+        other if is_key => Value::default_value(&other),
         _ => Value::String(hard.to_owned()),
     };
     Value::Map(HashMap::from([(MapKey::String(key.to_owned()), value)]))
