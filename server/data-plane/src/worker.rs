@@ -14,6 +14,7 @@ mod effects;
 mod epochs;
 mod moves;
 mod operate;
+mod outage;
 mod outbox;
 mod pressure;
 mod steady;
@@ -32,7 +33,7 @@ use std::{
 };
 
 use async_recursion::async_recursion as boxed;
-use callboard_types::{CallError, Durability, ErrorKind, Lease, Millis, NodeId, Tick, limits};
+use callboard_types::{CallError, ErrorKind, Lease, Millis, NodeId, Tick, limits};
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use unleased::{lease_lost, shutting_down};
@@ -113,8 +114,10 @@ pub struct Worker {
     touched: Vec<Slot>,
     busy: Vec<Slot>,
     local_calls: VecDeque<RoutedCall>,
-    /// Calls that wait for a claim, or for the view to catch up with the store.
+    /// Calls that wait for a claim, for the store to come back, or for the view to catch up with the store.
     waiting: HashMap<Place, Vec<RoutedCall>>,
+    /// True while some of them wait for the store.
+    in_outage: bool,
     /// Calls of this node's turns that came while the lease had lapsed.
     unleased: VecDeque<RoutedCall>,
     moves: Moves,
@@ -171,6 +174,7 @@ impl Worker {
             busy: Vec::new(),
             local_calls: VecDeque::new(),
             waiting: HashMap::new(),
+            in_outage: false,
             unleased: VecDeque::new(),
             moves: Moves::new(),
             walks: Walks::new(),
@@ -323,6 +327,7 @@ impl Worker {
         if !self.leased {
             return self.on_call_unleased(routed);
         }
+        let Some(routed) = self.wait_for_store(routed) else { return };
         if standing == Standing::Claims {
             return self.wait_for_claim(routed);
         }
@@ -372,18 +377,7 @@ impl Worker {
             );
             return Some(error.with("limit", limits::WORKER_IN_FLIGHT_MAX).retry_after(100));
         }
-        if let Some(error) = self.no_memory(routed) {
-            return Some(error);
-        }
-        let definition = &routed.actor_type.definition;
-        if definition.durability == Durability::Durable && self.outbox.store_is_down() {
-            return Some(CallError::new(
-                ErrorKind::StoreUnavailable,
-                "the state store cannot be written at the moment; the call was not run. Retry it with \
-                 the same request id",
-            ));
-        }
-        None
+        self.no_memory(routed)
     }
 
     fn refuse(&mut self, to: ReplyTo, error: CallError) {
@@ -489,6 +483,7 @@ impl Worker {
     }
 
     fn on_tick(&mut self) {
+        self.end_outage();
         self.expire_claims();
         self.claim_next_type();
         self.tell_again();

@@ -38,7 +38,7 @@ const RETRY_MS: (u64, u64) = (10, 500);
 const GROUP_JOBS_MIN: usize = 64;
 /// Messages of jobs that are taken from the queue at a time.
 const QUEUE_TAKES: usize = 64;
-/// Failures in a row after which new calls are refused instead of made to wait.
+/// Failures in a row after which new calls wait for the store instead of being run.
 const FAILURES_UNTIL_DOWN: u32 = 3;
 
 #[derive(Debug)]

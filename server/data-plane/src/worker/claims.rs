@@ -158,12 +158,12 @@ impl Worker {
         shard.next_sequence - 1
     }
 
-    /// Refuses calls that waited for a claim past their deadline.
+    /// Refuses calls that waited for a claim, or for the store, until their deadline.
     pub(super) fn expire_claims(&mut self) {
-        let now = self.now;
+        let until = self.too_late();
         let mut late = Vec::new();
         self.waiting.retain(|_, waiting| {
-            late.extend(waiting.extract_if(.., |routed| routed.call.deadline <= now));
+            late.extend(waiting.extract_if(.., |routed| routed.call.deadline <= until));
             !waiting.is_empty()
         });
         self.held = self.held.saturating_sub(late.len());
