@@ -12,7 +12,7 @@
 
 use sea_orm_migration::{
     prelude::*,
-    sea_orm::{ConnectionTrait, DatabaseConnection, DbErr, ExprTrait},
+    sea_orm::{ConnectionTrait, DbErr, ExprTrait},
 };
 
 mod dialect;
@@ -68,24 +68,35 @@ impl From<DbErr> for Refusal {
 ///
 /// # Errors
 /// [`Refusal::Newer`], with nothing changed, or what the database says.
-pub async fn migrate(db: &DatabaseConnection) -> Result<(), Refusal> {
-    if SchemaManager::new(db).has_table("store_meta").await? {
-        let minimum = version(db, "minimum_version").await?.unwrap_or(0);
-        let schema = version(db, "schema_version").await?.unwrap_or(0);
-        if minimum > SCHEMA_VERSION {
-            return Err(Refusal::Newer { schema, minimum });
-        }
-        if schema >= SCHEMA_VERSION {
-            return Ok(());
-        }
+pub async fn migrate<'a>(db: impl IntoSchemaManagerConnection<'a> + Copy) -> Result<(), Refusal> {
+    if is_current(db).await? {
+        return Ok(());
     }
     Migrator::up(db, None).await?;
-    record(db, "minimum_version", MINIMUM_VERSION).await?;
-    record(db, "schema_version", SCHEMA_VERSION).await?;
+    let db = db.into_database_executor();
+    record(&db, "minimum_version", MINIMUM_VERSION).await?;
+    record(&db, "schema_version", SCHEMA_VERSION).await?;
     Ok(())
 }
 
-async fn version(db: &DatabaseConnection, name: &str) -> Result<Option<i64>, DbErr> {
+/// True if [`migrate`] has nothing to do.
+///
+/// # Errors
+/// As there.
+pub async fn is_current<'a>(db: impl IntoSchemaManagerConnection<'a>) -> Result<bool, Refusal> {
+    let manager = SchemaManager::new(db);
+    if !manager.has_table("store_meta").await? {
+        return Ok(false);
+    }
+    let minimum = version(manager.get_connection(), "minimum_version").await?.unwrap_or(0);
+    let schema = version(manager.get_connection(), "schema_version").await?.unwrap_or(0);
+    if minimum > SCHEMA_VERSION {
+        return Err(Refusal::Newer { schema, minimum });
+    }
+    Ok(schema >= SCHEMA_VERSION)
+}
+
+async fn version(db: &SchemaManagerConnection<'_>, name: &str) -> Result<Option<i64>, DbErr> {
     let query = Query::select()
         .column(StoreMeta::Value)
         .from(StoreMeta::Table)
@@ -99,7 +110,7 @@ async fn version(db: &DatabaseConnection, name: &str) -> Result<Option<i64>, DbE
     text.parse().map(Some).map_err(wrong)
 }
 
-async fn record(db: &DatabaseConnection, name: &str, value: i64) -> Result<(), DbErr> {
+async fn record(db: &SchemaManagerConnection<'_>, name: &str, value: i64) -> Result<(), DbErr> {
     let replace = OnConflict::column(StoreMeta::Name).update_column(StoreMeta::Value).to_owned();
     let insert = Query::insert()
         .into_table(StoreMeta::Table)

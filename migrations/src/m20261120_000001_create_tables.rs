@@ -3,7 +3,7 @@
 use sea_orm_migration::{prelude::*, sea_orm::DbBackend};
 
 use crate::{
-    dialect::{Dialect, bytes, number},
+    dialect::{Dialect, number},
     tables::{
         Actors, Inbox, SPILL_TABLES, ShardFence, Spill, SpillSlot, StoreMeta, WriterEpoch,
         spill_table,
@@ -26,12 +26,20 @@ impl MigrationTrait for Migration {
 
     async fn up(&self, manager: &SchemaManager) -> Result<(), DbErr> {
         let dialect = Dialect(manager.get_database_backend());
-        for table in [dialect.actors(), dialect.inbox(), dialect.shard_fence(), spill_slot()] {
+        let tables = [
+            dialect.with_size(dialect.actors(), Actors::State),
+            dialect.with_size(dialect.inbox(), Inbox::Call),
+            dialect.shard_fence(),
+            spill_slot(dialect),
+        ];
+        for table in tables {
             manager.create_table(table).await?;
         }
         for slot in 0..SPILL_TABLES {
             manager.create_table(dialect.spill(slot)).await?;
-            manager.create_index(spill_index(slot)).await?;
+            if !dialect.is_mysql() {
+                manager.create_index(spill_index(slot)).await?;
+            }
         }
         manager.create_table(dialect.store_meta()).await?;
         if dialect.is_shared() {
@@ -59,9 +67,8 @@ impl Dialect {
         let mut key =
             Index::create().col(Actors::System).col(Actors::Type).col(Actors::Key).primary().take();
         // The large columns come last, so that comparing a revision does not read through them.
-        let mut table = Table::create()
+        let mut table = self
             .table(Actors::Table)
-            .if_not_exists()
             .col(self.name(Actors::System))
             .col(self.name(Actors::Type))
             .col(self.name(Actors::Key))
@@ -72,9 +79,9 @@ impl Dialect {
             .col(number(Actors::SpilledUntil))
             .col(self.foreign_text(Actors::ContentType))
             .col(self.foreign_text(Actors::TypeUrl).not_null())
-            .col(bytes(Actors::Tags))
-            .col(bytes(Actors::Outcomes))
-            .col(ColumnDef::new(Actors::State).blob())
+            .col(self.bytes(Actors::Tags))
+            .col(self.bytes(Actors::Outcomes))
+            .col(self.bytes_if_any(Actors::State))
             .primary_key(&mut key)
             .take();
         if self.0 == DbBackend::Postgres {
@@ -92,15 +99,13 @@ impl Dialect {
             .col(Inbox::Sequence)
             .primary()
             .take();
-        Table::create()
-            .table(Inbox::Table)
-            .if_not_exists()
+        self.table(Inbox::Table)
             .col(self.name(Inbox::System))
             .col(self.name(Inbox::Type))
             .col(number(Inbox::Shard))
             .col(number(Inbox::Sequence))
             .col(self.name(Inbox::Key))
-            .col(bytes(Inbox::Call))
+            .col(self.bytes(Inbox::Call))
             .primary_key(&mut key)
             .take()
     }
@@ -112,9 +117,8 @@ impl Dialect {
             .col(ShardFence::Shard)
             .primary()
             .take();
-        Table::create()
+        let mut table = self
             .table(ShardFence::Table)
-            .if_not_exists()
             .col(self.name(ShardFence::System))
             .col(self.name(ShardFence::Type))
             .col(number(ShardFence::Shard))
@@ -122,16 +126,22 @@ impl Dialect {
             .col(number(ShardFence::Node))
             .col(number(ShardFence::LowWater))
             .primary_key(&mut key)
-            .take()
+            .take();
+        if self.is_mysql() {
+            table.col(number(ShardFence::Writes).default(0));
+        }
+        table
     }
 
     fn spill(self, slot: usize) -> TableCreateStatement {
-        let mut table = Table::create();
-        table.table(Alias::new(spill_table(slot))).if_not_exists();
-        if self.0 != DbBackend::Postgres {
-            // These keep rows in the order of a key. PostgreSQL appends them anyway.
-            let mut id = ColumnDef::new(Spill::Id);
-            table.col(id.integer().not_null().primary_key());
+        let mut table = self.table(Alias::new(spill_table(slot)));
+        // Two of them keep rows in the order of a key. PostgreSQL appends them anyway.
+        if self.is_mysql() {
+            table
+                .col(number(Spill::Id).auto_increment().primary_key())
+                .index(&mut spill_index(slot));
+        } else if self.0 == DbBackend::Sqlite {
+            table.col(ColumnDef::new(Spill::Id).integer().not_null().primary_key());
         }
         table
             .col(number(Spill::KeyHash))
@@ -141,17 +151,17 @@ impl Dialect {
             .col(self.name(Spill::System))
             .col(self.name(Spill::Type))
             .col(self.name(Spill::Key))
-            .col(bytes(Spill::Data))
+            .col(self.bytes(Spill::Data))
             .take()
     }
 
     fn store_meta(self) -> TableCreateStatement {
-        Table::create()
-            .table(StoreMeta::Table)
-            .if_not_exists()
-            .col(self.name(StoreMeta::Name).primary_key())
-            .col(ColumnDef::new(StoreMeta::Value).text().not_null())
-            .take()
+        let mut value = ColumnDef::new(StoreMeta::Value).text().not_null().take();
+        if self.is_mysql() {
+            // In a database whose collation is binary, the driver would not read it as text.
+            value.extra("COLLATE utf8mb4_general_ci");
+        }
+        self.table(StoreMeta::Table).col(self.name(StoreMeta::Name).primary_key()).col(value).take()
     }
 }
 
@@ -179,10 +189,9 @@ fn spill_index(slot: usize) -> IndexCreateStatement {
         .take()
 }
 
-fn spill_slot() -> TableCreateStatement {
-    Table::create()
+fn spill_slot(dialect: Dialect) -> TableCreateStatement {
+    dialect
         .table(SpillSlot::Table)
-        .if_not_exists()
         .col(number(SpillSlot::Slot).primary_key())
         .col(number(SpillSlot::HoldsUntil))
         .take()

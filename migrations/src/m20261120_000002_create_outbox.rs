@@ -6,9 +6,12 @@
 use sea_orm_migration::{prelude::*, sea_orm::ExprTrait};
 
 use crate::{
-    dialect::{Dialect, bytes, number},
+    dialect::{Dialect, number},
     tables::{Actors, Broadcast, BroadcastDone, DeadLetter, History, Outbox},
 };
+
+/// Number and SQLSTATE of MySQL's error.
+const INDEX_EXISTS: &str = "1061 (42000)";
 
 #[derive(DeriveMigrationName)]
 pub(crate) struct Migration;
@@ -35,17 +38,21 @@ impl MigrationTrait for Migration {
             manager.alter_table(add).await?;
         }
         let tables = [
-            dialect.outbox(),
-            dialect.dead_letter(),
-            dialect.broadcast(),
+            dialect.with_size(dialect.outbox(), Outbox::Item),
+            dialect.with_size(dialect.dead_letter(), DeadLetter::Letter),
+            dialect.with_size(dialect.broadcast(), Broadcast::Item),
             dialect.broadcast_done(),
-            dialect.history(),
+            dialect.with_size(dialect.history(), History::State),
         ];
         for table in tables {
             manager.create_table(table).await?;
         }
-        for index in indexes() {
-            manager.create_index(index).await?;
+        for index in indexes(dialect) {
+            match manager.create_index(index).await {
+                // MySQL knows neither IF NOT EXISTS here nor transactions.
+                Err(error) if dialect.is_mysql() && error.to_string().contains(INDEX_EXISTS) => {}
+                made => made?,
+            }
         }
         Ok(())
     }
@@ -65,30 +72,26 @@ impl Dialect {
             .col(Outbox::Sequence)
             .primary()
             .take();
-        Table::create()
-            .table(Outbox::Table)
-            .if_not_exists()
+        self.table(Outbox::Table)
             .col(self.name(Outbox::System))
             .col(self.name(Outbox::Type))
             .col(number(Outbox::Shard))
             .col(number(Outbox::Sequence))
             .col(number(Outbox::DueAt))
             .col(self.name(Outbox::Key))
-            .col(bytes(Outbox::Item))
+            .col(self.bytes(Outbox::Item))
             .primary_key(&mut key)
             .take()
     }
 
     fn dead_letter(self) -> TableCreateStatement {
-        Table::create()
-            .table(DeadLetter::Table)
-            .if_not_exists()
+        self.table(DeadLetter::Table)
             .col(self.name(DeadLetter::Id).primary_key())
             .col(self.name(DeadLetter::System))
             .col(self.name(DeadLetter::Type))
             .col(self.name(DeadLetter::Key))
             .col(number(DeadLetter::DiedAt))
-            .col(bytes(DeadLetter::Letter))
+            .col(self.bytes(DeadLetter::Letter))
             .take()
     }
 
@@ -100,9 +103,7 @@ impl Dialect {
             .col(Broadcast::Id)
             .primary()
             .take();
-        Table::create()
-            .table(Broadcast::Table)
-            .if_not_exists()
+        self.table(Broadcast::Table)
             .col(self.name(Broadcast::System))
             .col(self.name(Broadcast::Type))
             .col(number(Broadcast::Shard))
@@ -110,7 +111,7 @@ impl Dialect {
             .col(number(Broadcast::Sequence))
             .col(number(Broadcast::CameAt))
             .col(self.name(Broadcast::Cursor))
-            .col(bytes(Broadcast::Item))
+            .col(self.bytes(Broadcast::Item))
             .primary_key(&mut key)
             .take()
     }
@@ -123,9 +124,7 @@ impl Dialect {
             .col(BroadcastDone::Id)
             .primary()
             .take();
-        Table::create()
-            .table(BroadcastDone::Table)
-            .if_not_exists()
+        self.table(BroadcastDone::Table)
             .col(self.name(BroadcastDone::System))
             .col(self.name(BroadcastDone::Type))
             .col(number(BroadcastDone::Shard))
@@ -143,9 +142,7 @@ impl Dialect {
             .col(History::Revision)
             .primary()
             .take();
-        Table::create()
-            .table(History::Table)
-            .if_not_exists()
+        self.table(History::Table)
             .col(self.name(History::System))
             .col(self.name(History::Type))
             .col(self.name(History::Key))
@@ -153,8 +150,8 @@ impl Dialect {
             .col(number(History::SettledAt))
             .col(self.foreign_text(History::ContentType))
             .col(self.foreign_text(History::TypeUrl).not_null())
-            .col(bytes(History::Tags))
-            .col(ColumnDef::new(History::State).blob())
+            .col(self.bytes(History::Tags))
+            .col(self.bytes_if_any(History::State))
             .primary_key(&mut key)
             .take()
     }
@@ -162,7 +159,19 @@ impl Dialect {
 
 /// PostgreSQL plans statements before it knows anything of a table, and may then take any index whose first columns a
 /// statement names. So no two indexes begin with the same columns where one of them would be read in vain.
-fn indexes() -> [IndexCreateStatement; 6] {
+fn indexes(dialect: Dialect) -> [IndexCreateStatement; 6] {
+    let mut due = index(Outbox::Table, "outbox_due")
+        .col(Outbox::System)
+        .col(Outbox::Type)
+        .col(Outbox::Shard)
+        .col(Outbox::DueAt)
+        .col(Outbox::Sequence)
+        .take();
+    // What is sent at once, nearly everything, is read by the primary key and pays for no other index, where there are
+    // partial ones.
+    if !dialect.is_mysql() {
+        due.and_where(Expr::col(Outbox::DueAt).gt(0));
+    }
     [
         // Of columns that never change, so that a row's next version needs no new entry. The shard comes first: nobody who
         // looks for an actor by its name takes this one for the primary key.
@@ -172,15 +181,7 @@ fn indexes() -> [IndexCreateStatement; 6] {
             .col(Actors::Type)
             .col(Actors::Key)
             .take(),
-        // What is sent at once, nearly everything, is read by the primary key and pays for no other index.
-        index(Outbox::Table, "outbox_due")
-            .col(Outbox::System)
-            .col(Outbox::Type)
-            .col(Outbox::Shard)
-            .col(Outbox::DueAt)
-            .col(Outbox::Sequence)
-            .and_where(Expr::col(Outbox::DueAt).gt(0))
-            .take(),
+        due,
         index(DeadLetter::Table, "dead_letter_system")
             .col(DeadLetter::System)
             .col(DeadLetter::Id)

@@ -220,6 +220,8 @@ pub enum ShardFence {
     Node,
     /// Outcomes of calls created before this time may be gone, Unix milliseconds.
     LowWater,
+    /// Only in MariaDB and MySQL: counted up where a lock has to reach other servers, which only hear of changes.
+    Writes,
 }
 
 /// One row: the process that may write. For databases that one process opens at a time.

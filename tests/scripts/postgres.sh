@@ -3,6 +3,7 @@
 #
 #   postgres.sh start          starts one in the background; prints its URL, then its folder
 #   postgres.sh run            the same in the foreground: ends when its standard input does, and removes the folder
+#                              after either: `tls` to offer it, or `standby URL` for a standby of that server
 #   postgres.sh stop FOLDER    stops it and removes the folder
 #   postgres.sh halt FOLDER    stops it and keeps the folder
 #   postgres.sh crash FOLDER   kills it as a power cut would
@@ -13,10 +14,9 @@
 # root: root hands it to the user postgres.
 set -euo pipefail
 
-USER_NAME=callboard
-PASSWORD=callboard
-
-die() { echo "postgres.sh: $*" >&2; exit 1; }
+OWNER=postgres
+# shellcheck source=tests/scripts/daemon.sh
+source "$(dirname "$0")/daemon.sh"
 
 programs() {
     local candidate
@@ -25,23 +25,6 @@ programs() {
         [ -x "$candidate/initdb" ] && [ -x "$candidate/pg_ctl" ] && { echo "$candidate"; return; }
     done
     return 1
-}
-
-# Runs a program as the user that owns the server.
-as_owner() {
-    if [ "$(id -u)" -eq 0 ]; then
-        setpriv --reuid=postgres --regid=postgres --clear-groups -- "$@"
-    else
-        "$@"
-    fi
-}
-
-free_port() {
-    local port
-    while :; do
-        port=$((20000 + (RANDOM * 32768 + RANDOM) % 12000))
-        (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || { echo "$port"; return; }
-    done
 }
 
 launch() {
@@ -59,32 +42,34 @@ launch() {
 
 create() {
     local folder=$1
-    if [ "$(id -u)" -eq 0 ]; then chown postgres "$folder"; fi
-    chmod 755 "$folder"
+    if [ "${2:-}" = standby ]; then
+        as_owner "$BIN/pg_basebackup" -d "$3?sslmode=disable" -D "$folder/data" --write-recovery-conf --checkpoint=fast --no-sync
+        echo "unix_socket_directories = '$folder'" >>"$folder/data/postgresql.conf"
+        launch_anywhere "$folder"
+        return
+    fi
     echo "$PASSWORD" >"$folder/password"
     chmod 644 "$folder/password"
     as_owner "$BIN/initdb" -D "$folder/data" -U "$USER_NAME" --pwfile="$folder/password" \
-        --auth=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 >/dev/null
+        --auth=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 --no-sync >/dev/null
     as_owner tee -a "$folder/data/postgresql.conf" >/dev/null <<CONF
 listen_addresses = '127.0.0.1'
 unix_socket_directories = '$folder'
-max_connections = 200
+max_connections = 300
 fsync = on
 full_page_writes = on
 synchronous_commit = on
 CONF
-    for _ in $(seq 5); do
-        free_port >"$folder/port"
-        if launch "$folder"; then
-            "$BIN/psql" -q "$(url "$folder" postgres)" -c "CREATE DATABASE $USER_NAME"
-            return
-        fi
-    done
-    cat "$folder/log" >&2
-    die "the server did not start"
+    if [ "${2:-}" = tls ]; then
+        certificates "$folder"
+        printf "ssl = on\nssl_%s_file = '$folder/%s'\n" ca ca.pem cert server.pem key server.key >>"$folder/data/postgresql.conf"
+        as_owner sed -i '1i hostssl all certified all cert\nhostssl all plain all reject' "$folder/data/pg_hba.conf"
+    fi
+    launch_anywhere "$folder"
+    "$BIN/psql" -q "$(url "$folder" postgres)" -c "CREATE DATABASE $USER_NAME"
 }
 
-url() { echo "postgres://$USER_NAME:$PASSWORD@127.0.0.1:$(cat "$1/port")/$2"; }
+url() { echo "postgres://$USER_NAME:$PASSWORD@127.0.0.1:$(cat "$1/port")/${2:-$USER_NAME}"; }
 
 halt() { as_owner "$BIN/pg_ctl" -D "$1/data" -m immediate -w stop >/dev/null 2>&1 || true; }
 
@@ -99,36 +84,8 @@ crash() {
     while kill -0 "$postmaster" 2>/dev/null; do sleep 0.02; done
 }
 
-fresh() {
-    local folder
-    folder=$(mktemp -d -t callboard-postgres-XXXXXX)
-    create "$folder"
-    echo "$folder"
-}
+remove() { halt "$1"; rm -rf "$1"; }
 
-BIN=$(programs) || { "$(dirname "$0")/tools.sh" debian postgresql; BIN=$(programs) || die "PostgreSQL was installed and is not found"; }
+BIN=$(programs) || { "$tools" debian postgresql; BIN=$(programs) || die "PostgreSQL was installed and is not found"; }
 
-case "${1:-}" in
-start)
-    folder=$(fresh)
-    url "$folder" "$USER_NAME"
-    echo "$folder"
-    ;;
-run)
-    folder=$(fresh)
-    trap 'halt "$folder"; rm -rf "$folder"' EXIT
-    url "$folder" "$USER_NAME"
-    echo "$folder"
-    cat >/dev/null
-    ;;
-stop)
-    [ -d "${2:-}/data" ] || die "stop takes the folder that start printed"
-    halt "$2"
-    rm -rf "$2"
-    ;;
-halt) halt "$2" ;;
-crash) crash "$2" ;;
-again) launch "$2" || { tail -20 "$2/log" >&2; die "the server did not start again"; } ;;
-programs) echo "$BIN" ;;
-*) sed -n '2,/^set/p' "$0" | grep '^#' | cut -c3-; exit 2 ;;
-esac
+if [ "${1:-}" = programs ]; then echo "$BIN"; else main "$@"; fi

@@ -4,10 +4,12 @@
 #   tests/scripts/tools.sh grpcurl            the gRPC command line, built from source with Go
 #   tests/scripts/tools.sh venv NAME PATH...  a Python environment with the given projects or requirement files
 #   tests/scripts/tools.sh node FOLDER        the packages of a Node program there, and the program built; prints nothing
-#   tests/scripts/tools.sh debian PACKAGE     a package of the system, which takes root or sudo; prints nothing
+#   tests/scripts/tools.sh debian PACKAGE...  packages of the system unless they are there, which takes root or sudo; prints nothing
+#   tests/scripts/tools.sh mysql              the programs of MySQL 8, which Debian does not have; takes micromamba
 set -euo pipefail
 
 GRPCURL_VERSION=v1.9.3
+MYSQL_VERSION=8.4
 root=$(cd "$(dirname "$0")/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 tools=$target/tools
@@ -70,22 +72,34 @@ node() {
   npm run --silent build
 }
 
+mysql() {
+  local folder=$tools/mysql-$MYSQL_VERSION
+  one_at_a_time mysql
+  if [ ! -x "$folder/bin/mysqld" ]; then
+    command -v micromamba >/dev/null || fail "MySQL is installed with micromamba, and there is none"
+    micromamba create -y -q -p "$folder" -c conda-forge "mysql-server=$MYSQL_VERSION" "mysql-client=$MYSQL_VERSION" >&2
+  fi
+  echo "$folder/bin"
+}
+
 debian() {
+  [ "$(dpkg-query -W -f '${db:Status-Status}\n' "$@" 2>/dev/null | grep -cx installed)" -lt $# ] || return 0
   local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o DPkg::Lock::Timeout=600)
-  command -v apt-get >/dev/null || fail "install what Debian calls $1"
+  command -v apt-get >/dev/null || fail "install what Debian calls $*"
   if [ "$(id -u)" -ne 0 ]; then
-    command -v sudo >/dev/null || fail "there is no $1, and installing it takes root or sudo"
+    command -v sudo >/dev/null || fail "there is no $*, and installing it takes root or sudo"
     apt=(sudo -n "${apt[@]}")
   fi
   one_at_a_time debian
   "${apt[@]}" update || true
-  "${apt[@]}" install --no-install-recommends "$1" || fail "installing $1 failed"
+  "${apt[@]}" install --no-install-recommends "$@" || fail "installing $* failed"
 }
 
 case ${1:-} in
-  debian) [ $# -eq 2 ] || fail "usage: $0 debian PACKAGE"; debian "$2" >&2 ;;
+  debian) [ $# -ge 2 ] || fail "usage: $0 debian PACKAGE..."; debian "${@:2}" >&2 ;;
+  mysql) mysql ;;
   grpcurl) grpcurl ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql" ;;
 esac

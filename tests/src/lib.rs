@@ -4,11 +4,13 @@
 pub mod chaos;
 pub mod check;
 pub mod conformance;
+pub mod daemon;
 pub mod deploys;
 pub mod error;
 pub mod link;
 pub mod local;
 pub mod mesh;
+pub mod mysql;
 pub mod net;
 pub mod ports;
 pub mod postgres;

@@ -192,7 +192,7 @@ impl ClusterConfig {
         if (self.bootstrap_expect != 1 || !self.peers.is_empty()) && !config.store.is_shared() {
             return invalid(
                 "nodes of a cluster share one state store, and SQLite is one node's: set store.url \
-                 to a postgres:// address that all nodes have, or leave cluster.peers and \
+                 to a postgres:// or mysql:// address that all nodes have, or leave cluster.peers and \
                  cluster.bootstrap_expect out for a node that is alone",
             );
         }

@@ -3,6 +3,7 @@
 use std::{fmt, path::PathBuf};
 
 use callboard_statestore::encrypted::Keys;
+use callboard_statestore_sql::{SharedOptions, without_password};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Error, Secret, secret};
@@ -11,9 +12,9 @@ use super::{Error, Secret, secret};
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StoreConfig {
-    /// `postgres://user:password@host:port/database`, which nodes can share; `sqlite:FOLDER?setting=value`; empty for
-    /// SQLite in the data folder. Printed without the password.
-    #[serde(serialize_with = "without_password")]
+    /// `postgres://user:password@host:port/database` or the same with `mysql://`, which nodes can share (docs/databases.md);
+    /// `sqlite:FOLDER?setting=value`; empty for SQLite in the data folder. Printed without the password.
+    #[serde(serialize_with = "for_people")]
     pub url: String,
     /// Keys that what actors are made of is encrypted with, one a line: `NAME:KEY`, 32 bytes in base64 or hexadecimal
     /// digits. The first one writes, all of them read. The same on every node. Printed as "redacted".
@@ -26,13 +27,13 @@ impl StoreConfig {
     /// True if several nodes can share it.
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        ["postgres://", "postgresql://"].iter().any(|scheme| self.url.starts_with(scheme))
+        SharedOptions::accepts(&self.url)
     }
 
     /// The URL as people may see it.
     #[must_use]
     pub fn url_for_people(&self) -> String {
-        for_people(&self.url)
+        without_password(&self.url)
     }
 
     /// The keys, wherever they are. None in them if neither setting says any.
@@ -62,26 +63,6 @@ impl fmt::Debug for StoreConfig {
     }
 }
 
-fn without_password<S: Serializer>(url: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&for_people(url))
-}
-
-/// A URL without its password.
-fn for_people(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else {
-        // Nobody can tell where the password is in what is no URL.
-        let has_secret = url.contains('@') || url.contains("password");
-        return if has_secret { "redacted".to_owned() } else { url.to_owned() };
-    };
-    // Parameters can carry a password as well.
-    let (rest, hint) = rest.split_once('?').map_or((rest, ""), |(rest, _)| (rest, "?..."));
-    match rest.rsplit_once('@') {
-        Some((user, place)) => {
-            let user = user
-                .split_once(':')
-                .map_or(user.to_owned(), |(name, _)| format!("{name}:redacted"));
-            format!("{scheme}://{user}@{place}{hint}")
-        }
-        None => format!("{scheme}://{rest}{hint}"),
-    }
+fn for_people<S: Serializer>(url: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&without_password(url))
 }

@@ -7,7 +7,7 @@ use callboard_statestore::{
     StateStore,
     encrypted::{Encrypted, Keys},
 };
-use callboard_statestore_sql::{PostgresOptions, SqlStore, SqliteOptions};
+use callboard_statestore_sql::{SharedOptions, SqlStore, SqliteOptions};
 use callboard_transport::peer::PeerIdentity;
 use callboard_types::NodeId;
 use tokio::sync::watch;
@@ -51,26 +51,27 @@ async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
         };
         return Ok(SqlStore::open_sqlite(options).await?);
     }
-    let mut options = PostgresOptions::new(&config.store.url);
+    let mut options = SharedOptions::new(&config.store.url);
     options.lease = Duration::from_millis(config.cluster.lease_ms);
-    let attempts = async {
-        loop {
-            match SqlStore::open_postgres(options.clone()).await {
-                Err(error @ callboard_statestore::Error::Unavailable(_)) => {
-                    tracing::warn!(%error, "the state store is not there yet; it is tried again");
-                    tokio::time::sleep(STORE_PAUSE).await;
-                }
-                opened => return opened,
-            }
+    let until = tokio::time::Instant::now() + STORE_PATIENCE;
+    let mut told = String::new();
+    loop {
+        // An attempt is not cut short: it may be migrating.
+        let why = match SqlStore::open_shared(options.clone()).await {
+            Err(callboard_statestore::Error::Unavailable(why)) => why,
+            opened => return Ok(opened?),
+        };
+        if tokio::time::Instant::now() >= until {
+            return Err(Error::Store(callboard_statestore::Error::Refused(format!(
+                "{why}. That was tried for {} s; start or mend the database, or store.url",
+                STORE_PATIENCE.as_secs()
+            ))));
         }
-    };
-    match tokio::time::timeout(STORE_PATIENCE, attempts).await {
-        Ok(opened) => Ok(opened?),
-        Err(_) => Err(Error::Store(callboard_statestore::Error::Unavailable(format!(
-            "{} did not answer for {} s; start it, or mend store.url",
-            config.store.url_for_people(),
-            STORE_PATIENCE.as_secs()
-        )))),
+        if why != told {
+            tracing::warn!(%why, "the state store is not there yet; it is tried again");
+            told = why;
+        }
+        tokio::time::sleep(STORE_PAUSE).await;
     }
 }
 

@@ -106,7 +106,7 @@ impl NodeService for Process {
         self.admit(&request)?;
         let Some(identity) = &self.identity else {
             let text = "this node is alone, and no other can join it: a cluster begins with --bootstrap-expect, \
-                        cluster.secret and a store.url of PostgreSQL";
+                        cluster.secret and a store.url of a shared database";
             return Err(to_status(&CallError::new(ErrorKind::InvalidArgument, text)));
         };
         let issued = identity.issue_join_token(request.get_ref().lasts_ms);

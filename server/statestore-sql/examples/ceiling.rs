@@ -19,7 +19,7 @@ use callboard_statestore::{
     ActorCommit, ActorRecord, CommitBatch, OutboxDone, OutboxInsert, ShardClaim, SpillPack,
     StateBlob, StateStore, Verdict,
 };
-use callboard_statestore_sql::{PostgresOptions, SqlStore, SqliteOptions};
+use callboard_statestore_sql::{SharedOptions, SqlStore, SqliteOptions};
 use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId, Tick};
 use hdrhistogram::Histogram;
 
@@ -69,7 +69,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     loads(&store, &many, seconds).await?;
     lookups(&store, &bench, seconds).await?;
-    if PostgresOptions::accepts(&place) {
+    if SharedOptions::accepts(&place) {
         store.close().await;
         return Ok(());
     }
@@ -82,8 +82,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 async fn open(place: &str, page_size: u32) -> Result<SqlStore, callboard_statestore::Error> {
-    if PostgresOptions::accepts(place) {
-        return SqlStore::open_postgres(PostgresOptions::new(place)).await;
+    if SharedOptions::accepts(place) {
+        return SqlStore::open_shared(SharedOptions::new(place)).await;
     }
     let mut options = SqliteOptions::new(place);
     options.page_size = page_size;

@@ -1,23 +1,24 @@
-//! The state store on SQL databases, through sea-orm: SQLite for one node, PostgreSQL for nodes that share a database.
+//! The state store on SQL databases, through sea-orm: SQLite for one node; PostgreSQL, MariaDB or MySQL for nodes that share
+//! a database.
 //!
 //! # How it is built
 //! A store owns a thread with a runtime of its own, and on it tasks with connections that nobody else touches.
 //! [`SqlStore`] is a handle that sends them work over bounded channels: a caller on any runtime waits for the answer
 //! without running SQL on its own thread, and one that stops waiting cancels nothing, because no statement ever runs
-//! on a future that the caller holds. What is asked stands in `jobs.rs`; `sqlite/` and `postgres/` answer it, each with
-//! everything that is particular to its database.
+//! on a future that the caller holds. What is asked stands in `jobs.rs`; `sqlite/` and `shared/` answer it, the
+//! latter in the dialects of `postgres/` and `mysql/`.
 //!
 //! # What a commit writes
 //! Rows of actors and accepted calls always take the same few statements (`commit.rs` of either database). What turns
 //! set going, past states, ended deliveries and steps of messages are statements of their own (`workflow.rs`), which a
-//! batch without them does not pay for. Rows are read back by one function each for both databases (`columns.rs`).
+//! batch without them does not pay for. Rows are read back by one function each for all databases (`columns.rs`).
 //!
 //! # What keeps commits safe
 //! * Fence rows (`fences.rs`). A data folder has one writing process, which holds its lock and compares the writer epoch;
 //!   in a shared database each commit locks the fence rows of its batch and reads their epochs.
 //! * Weak durability settings are refused, and what the database really runs with is read back.
 //! * After an error that leaves the data in doubt the store refuses everything (`health.rs`).
-//! * A commit whose answer was lost is looked up before anything else happens to its shards (`postgres/fate.rs`).
+//! * A commit whose answer was lost is looked up before anything else happens to its shards (`shared/fate.rs`).
 
 use std::sync::{
     Arc,
@@ -39,17 +40,23 @@ mod counter;
 mod fences;
 mod health;
 mod jobs;
+mod mysql;
 mod own_thread;
 mod postgres;
 mod ring;
+mod shared;
 mod sqlite;
 mod workflow;
 
-pub use postgres::PostgresOptions;
+pub use shared::{SharedOptions, address::without_password};
 pub use sqlite::SqliteOptions;
 
 use health::Health;
 use jobs::{Deliveries, Job, Letters, Listing, Question, Reply};
+use shared::{
+    Dialect,
+    address::{Address, Family},
+};
 
 /// Jobs that wait for the writer, and questions that wait for each reader, before callers wait in turn.
 const WAITING_MAX: usize = 64;
@@ -81,7 +88,7 @@ impl SqlStore {
         sqlite::start(options).await
     }
 
-    /// Opens a PostgreSQL database that the nodes of a cluster share: verifies the server's durability settings, brings
+    /// Opens a database that the nodes of a cluster share: verifies the server's durability settings, brings
     /// the schema up to date under a lock, and connects its writers and readers.
     ///
     /// Connections that are lost later are made again; until then requests end with [`Error::Unavailable`].
@@ -90,8 +97,14 @@ impl SqlStore {
     /// [`Error::Refused`] for a server that is too old, a replica, weak settings, a wrong password or data of a newer
     /// release; [`Error::Unavailable`] if the server cannot be reached or is starting up.
     #[boxed]
-    pub async fn open_postgres(options: PostgresOptions) -> Result<Self, Error> {
-        postgres::start(options).await
+    pub async fn open_shared(options: SharedOptions) -> Result<Self, Error> {
+        let address = Address::parse(&options.url)
+            .map_err(|why| Error::Refused(format!("store.url is not readable: {why}")))?;
+        let dialect: &'static dyn Dialect = match address.family {
+            Family::Postgres => &postgres::Postgres,
+            Family::MySql => &mysql::MySql,
+        };
+        shared::start(options, address, dialect).await
     }
 
     /// Says which cluster this node belongs to. The first node to say so records it in the store.
@@ -162,7 +175,7 @@ impl StateStore for SqlStore {
     }
 
     fn lane(&self, shard: &ShardId) -> usize {
-        postgres::lane_of(shard, self.lanes)
+        shared::lane_of(shard, self.lanes)
     }
 
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error> {

@@ -1,37 +1,61 @@
-//! Nodes that share a database: PostgreSQL, and what follows it with the same statements.
-//!
-//! # How it is built
-//! Writers (`lane.rs`), each with a connection of its own; `dispatch.rs` gives them jobs so that those of one shard run
-//! in the order in which they came. Readers (`reader.rs`) beside them. A connection (`link.rs`) that is lost is made
-//! again when it is next needed; what was lost with it is told apart by whether COMMIT had been sent.
-//!
-//! # Where other databases differ
-//! * `sql.rs`: every statement. Rows travel as one array per column, so that a statement has one text whatever the
-//!   number of rows.
-//! * `settings.rs`: what the server must be and what sessions set.
-//! * `classify.rs`: what its errors mean.
-//!
-//! The order of locks is the same everywhere: fence rows by key, actor rows by key, the spill table's row. Sessions run
-//! READ COMMITTED: each statement sees what was committed before it, so what follows the locked fence rows sees
-//! everything that an earlier holder of the shard has written.
+//! The dialect of PostgreSQL, and of the databases that speak its protocol.
 
 mod classify;
-mod commit;
-mod connect;
-mod dispatch;
-mod expire;
-mod fate;
-mod fences;
-mod lane;
-mod link;
-mod options;
-mod reader;
-mod rows;
+mod session;
 mod settings;
-mod socket;
 mod sql;
-mod thread;
 
-pub(crate) use dispatch::lane_of;
-pub use options::PostgresOptions;
-pub(crate) use thread::start;
+use async_trait::async_trait;
+use callboard_statestore::Error;
+use sea_orm::ConnectOptions;
+use sqlx::{Executor, postgres::PgConnectOptions};
+
+use crate::shared::{
+    Dialect,
+    address::Modes,
+    dialect::{Session, Target, Unusable},
+};
+
+/// Prepared statements per connection: those of `sql.rs`, of which some exist per spill table.
+const STATEMENTS: usize = 256;
+
+#[derive(Debug)]
+pub(crate) struct Postgres;
+
+#[async_trait]
+impl Dialect for Postgres {
+    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, Unusable> {
+        let options = target.url.parse().map_err(|error| classify::connecting(&error))?;
+        Ok(Box::new(settings::open(&adjusted(options, target.modes), target).await?))
+    }
+
+    /// A `begin` that is cancelled can give a connection with an open transaction back to the pool, and what the next user
+    /// writes is then acknowledged and lost; so every connection that comes back is rolled back first.
+    fn pool(&self, target: &Target) -> ConnectOptions {
+        let (mut options, modes) = (ConnectOptions::new(&target.url), target.modes);
+        options
+            .map_sqlx_postgres_opts(move |options| adjusted(options, modes))
+            .map_sqlx_postgres_pool_opts(|pool| {
+                pool.after_release(|connection, _| {
+                    Box::pin(async move { connection.execute("ROLLBACK").await.map(|_| true) })
+                })
+            });
+        options
+    }
+
+    fn migrating(&self, error: &sqlx::Error) -> Error {
+        classify::migrating(error)
+    }
+}
+
+/// PgBouncer refuses settings at the start of a connection, and in transaction mode loses what was prepared.
+fn adjusted(options: PgConnectOptions, modes: Modes) -> PgConnectOptions {
+    let name = options.get_application_name().unwrap_or("callboard").to_owned();
+    options
+        .application_name(&name)
+        .extra_float_digits(None)
+        .statement_cache_capacity(if modes.pooled { 0 } else { STATEMENTS })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,89 +1,70 @@
-//! What a database error means to the data plane, in one place.
-//!
-//! The questions are: was something changed, is the connection still of use, does the node still own what it writes. Only
-//! the last one ends a node, and nothing that a request holds can make the answer be no.
+//! What PostgreSQL's errors mean.
 
 use callboard_statestore::Error;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
-use crate::health::is_misunderstood;
+use crate::shared::dialect::{Failure, Unusable};
 
-/// How a statement failed.
-#[derive(Debug)]
-pub(crate) enum Failure {
-    /// The server refused the statement and the transaction with it. The connection goes on.
-    Answered(Error),
-    /// There is no connection any more. What was not committed is rolled back; a COMMIT that was under way may have
-    /// happened.
-    Lost(String),
-}
-
-impl Failure {
-    /// What it means for a request of which nothing was committed.
-    pub(crate) fn into_error(self) -> Error {
-        match self {
-            Self::Answered(error) => error,
-            Self::Lost(why) => Error::Unavailable(why),
-        }
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Answered(error)
-    }
+fn answer(error: &sqlx::Error) -> Option<&PgDatabaseError> {
+    error.as_database_error()?.try_downcast_ref()
 }
 
 /// Classifies what the driver returned for a statement.
-pub(crate) fn statement(error: &sqlx::Error) -> Failure {
-    match error {
-        sqlx::Error::Database(inner) => match inner.try_downcast_ref::<PgDatabaseError>() {
-            Some(answer) => answered(answer.code(), answer.severity(), answer.message()),
-            None => Failure::Answered(Error::Rejected(inner.to_string())),
-        },
-        _ if is_misunderstood(error) => Failure::Answered(Error::Rejected(error.to_string())),
-        _ => Failure::Lost(format!("the connection to the database was lost: {error}")),
+pub(super) fn statement(error: &sqlx::Error) -> Failure {
+    match answer(error) {
+        Some(answer) => answered(answer.code(), answer.severity(), answer.message()),
+        None => Failure::unanswered(error),
     }
 }
 
 /// Classifies what kept a connection from being made.
-///
-/// Only [`crate::SqlStore::open_postgres`] ends with a refusal. Later, a role that may not log in any more or a database
-/// that is gone is an outage: somebody is at work on the server.
-pub(crate) fn connecting(error: &sqlx::Error, opening: bool) -> Error {
-    let text = format!("the database cannot be reached: {error}");
-    let refused = match error {
-        sqlx::Error::Database(inner) => {
-            let code = inner.code().unwrap_or_default();
-            // Wrong role or password; no such database; no right to connect; a setting that the server does not know.
-            code.starts_with("28") || ["3D000", "42501", "42704", "22023"].contains(&&*code)
+pub(super) fn connecting(error: &sqlx::Error) -> Unusable {
+    let Some(answer) = answer(error) else { return Unusable::unanswered(error) };
+    let text = answer.message().to_owned();
+    let pooler_refuses =
+        ["authentication failed", "no such", "unsupported startup", "SSL required"];
+    match answer.code() {
+        // pg_hba.conf has other lines for connections with TLS than for those without.
+        "28000" => Unusable::Tls(text),
+        // Wrong password; no such database; no right to connect; a setting that the server does not know.
+        "28P01" | "3D000" | "42501" | "42704" | "22023" => Unusable::Refused(text),
+        // PgBouncer has one code for everything.
+        "08P01" if pooler_refuses.iter().any(|words| text.contains(words)) => {
+            Unusable::Refused(text)
         }
-        sqlx::Error::Configuration(_) | sqlx::Error::Tls(_) => true,
-        _ => false,
-    };
-    if refused && opening { Error::Refused(text) } else { Error::Unavailable(text) }
+        _ => Unusable::Away(text),
+    }
+}
+
+/// Classifies what kept the schema from being changed.
+pub(super) fn migrating(error: &sqlx::Error) -> Error {
+    match answer(error).map(|answer| (answer.code(), answer.message())) {
+        Some(("42501" | "3F000", text)) => Error::Refused(format!(
+            "the role may not change the schema: {text}. Make it the database's owner, or grant it CREATE on the schema"
+        )),
+        _ => statement(error).into_error(),
+    }
 }
 
 fn answered(code: &str, severity: PgSeverity, message: &str) -> Failure {
     let text = format!("{message} (SQLSTATE {code})");
-    let passing = |what: &str| Failure::Answered(Error::Unavailable(format!("{what}: {text}")));
+    let passing = |what: &str| Failure::passing(what, &text);
     match code {
         _ if matches!(severity, PgSeverity::Fatal | PgSeverity::Panic) => Failure::Lost(text),
         // The server is stopping, starting or recovering; the session was ended from outside.
         "57P01" | "57P02" | "57P03" | "57P05" => Failure::Lost(text),
-        "40001" | "40P01" | "55P03" | "57014" => passing("the database is busy"),
+        "40001" | "40P01" => Failure::Conflict(text),
+        "55P03" | "57014" => passing("the database is busy"),
         "53100" => passing("the database's disk is full"),
-        "25006" => passing("the database takes no writes for now"),
+        // Another host may be the primary by now.
+        "25006" => Failure::Lost(format!("the database takes no writes: {text}")),
         _ if code.starts_with("53") => passing("the database is short of something"),
         // A table or a right is gone: somebody is at work on the database.
         _ if code.starts_with("42") => passing("the database's schema is not what it was"),
         // A plan or a transaction that this connection should not have; the next one has not.
         "0A000" => Failure::Lost(text),
         _ if ["08", "25", "26"].iter().any(|class| code.starts_with(class)) => Failure::Lost(text),
-        // Only the owner of a shard gives out the places of its rows.
-        "23505" => Failure::Answered(Error::Fatal(format!(
-            "somebody else writes the rows of this node's shards: {text}"
-        ))),
+        "23505" => Failure::taken(&text),
         // What was asked is not to the database's taste, or touches a damaged page; everything else goes on.
         _ => Failure::Answered(Error::Rejected(text)),
     }
@@ -96,6 +77,7 @@ mod tests {
     fn class(code: &str, severity: PgSeverity) -> &'static str {
         match answered(code, severity, "") {
             Failure::Lost(_) => "lost",
+            Failure::Conflict(_) => "conflict",
             Failure::Answered(Error::Unavailable(_)) => "unavailable",
             Failure::Answered(Error::Fatal(_)) => "fatal",
             Failure::Answered(Error::Rejected(_)) => "rejected",
@@ -105,11 +87,11 @@ mod tests {
 
     #[test]
     fn what_passes_can_be_tried_again() {
-        for code in [
-            "40001", "40P01", "55P03", "57014", "53100", "53200", "53300", "25006", "42P01",
-            "42703", "42501",
-        ] {
+        for code in ["55P03", "57014", "53100", "53200", "53300", "42P01", "42703", "42501"] {
             assert_eq!(class(code, PgSeverity::Error), "unavailable", "{code}");
+        }
+        for code in ["40001", "40P01"] {
+            assert_eq!(class(code, PgSeverity::Error), "conflict", "{code}");
         }
     }
 
@@ -118,7 +100,7 @@ mod tests {
         for code in ["57P01", "57P02", "25P03", "08006", "53300", "40P01", "XX001"] {
             assert_eq!(class(code, PgSeverity::Fatal), "lost", "{code}");
         }
-        for code in ["25P02", "26000", "0A000", "08006"] {
+        for code in ["25006", "25P02", "26000", "0A000", "08006"] {
             assert_eq!(class(code, PgSeverity::Error), "lost", "{code}");
         }
     }

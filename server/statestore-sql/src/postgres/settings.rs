@@ -1,103 +1,133 @@
 //! What the server must be, and what the sessions of a store set.
 
-use std::time::Duration;
+use callboard_types::shard::key_hash;
+use sqlx::{Connection, PgConnection, postgres::PgConnectOptions};
 
-use callboard_statestore::Error;
-use sqlx::{PgConnection, Row, postgres::PgRow};
+use super::{
+    classify,
+    session::{PgSession, script},
+};
+use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Unusable};
 
 /// The oldest release that has everything: `tcp_user_timeout`, `data_sync_retry` and plans that are not copied into
 /// their user came with 12.
-const VERSION_MIN: i64 = 120_000;
+const VERSION_MIN: u32 = 120_000;
 
-const FACTS: &str = "SELECT current_setting('server_version_num')::int8, version(), pg_is_in_recovery(), \
-     current_setting('server_encoding'), current_setting('fsync', true), current_setting('full_page_writes', true), \
-     current_setting('synchronous_commit', true), current_setting('data_sync_retry', true)";
+const FACTS: &str = "SELECT 'version', version(); SELECT name, setting FROM pg_settings WHERE name IN \
+    ('server_version_num', 'server_encoding', 'transaction_read_only', 'fsync', 'full_page_writes', 'synchronous_commit', \
+    'data_sync_retry', 'transaction_isolation', 'idle_in_transaction_session_timeout', 'lock_timeout', 'statement_timeout')";
 
-/// Refuses a server on which an acknowledged commit could be lost, or that lacks what the store needs.
-pub(crate) async fn check(connection: &mut PgConnection) -> Result<(), Error> {
-    let facts = sqlx::query(FACTS).fetch_one(connection).await;
-    let facts = facts.map_err(|error| super::classify::statement(&error).into_error())?;
-    let text = |index: usize| {
-        let value: Result<Option<String>, sqlx::Error> = facts.try_get(index);
-        value.ok().flatten().unwrap_or_default()
-    };
-    let version = number(&facts)?;
-    let name = text(1);
-    if name.contains("CockroachDB") {
-        return Err(Error::Refused(
-            "the database is CockroachDB, which this release does not support. Use PostgreSQL 12 or newer".into(),
-        ));
-    }
-    if version < VERSION_MIN {
-        return Err(Error::Refused(format!(
-            "the database is too old ({name}). The store needs PostgreSQL 12 or newer"
-        )));
-    }
-    if facts.try_get(2).unwrap_or(false) {
-        return Err(Error::Refused(
-            "the database is a replica that takes no writes. Point the store at the primary".into(),
-        ));
-    }
-    let encoding = text(3);
-    if encoding != "UTF8" {
-        return Err(Error::Refused(format!(
-            "the database's encoding is {encoding}, which cannot hold every key. Create it with ENCODING 'UTF8'"
-        )));
-    }
-    let [fsync, full_page_writes, synchronous_commit, retry] = [4, 5, 6, 7].map(text);
-    let weak = match () {
-        () if fsync != "on" => Some(("fsync", fsync, "on")),
-        () if full_page_writes != "on" => Some(("full_page_writes", full_page_writes, "on")),
-        () if !["on", "remote_apply"].contains(&synchronous_commit.as_str()) => {
-            Some(("synchronous_commit", synchronous_commit, "on"))
-        }
-        () if retry != "off" => Some(("data_sync_retry", retry, "off")),
-        () => None,
-    };
-    match weak {
-        None => Ok(()),
-        Some((setting, value, needed)) => Err(Error::Refused(format!(
-            "the database runs with {setting}={value} and would lose acknowledged actions with the power. Set it to \
-             {needed} for the server, and neither for the role nor for the database to anything else"
-        ))),
-    }
-}
+const STARTED: &str = "SELECT 'started', pg_postmaster_start_time()::text";
 
-fn number(facts: &PgRow) -> Result<i64, Error> {
-    facts.try_get(0).map_err(|error| super::classify::statement(&error).into_error())
-}
-
-/// What writing sessions set: whoever stops in the middle of a transaction loses it, and with it the locks on fence
-/// rows, before its lease has half passed.
-pub(crate) fn writer(patience: Duration) -> Vec<(&'static str, String)> {
-    let limit = format!("{}ms", patience.as_millis());
-    let mut settings = common();
-    settings.extend([
-        ("idle_in_transaction_session_timeout", limit.clone()),
-        ("lock_timeout", limit.clone()),
-        ("statement_timeout", limit.clone()),
-        ("tcp_user_timeout", limit),
-    ]);
-    settings
-}
-
-/// What reading sessions set.
-pub(crate) fn reader(patience: Duration) -> Vec<(&'static str, String)> {
-    let mut settings = common();
-    settings.push(("statement_timeout", format!("{}ms", patience.as_millis())));
-    settings
-}
+/// Whoever stops in the middle of a transaction loses it, and with it the locks on fence rows, before its lease has half
+/// passed.
+const LIMITS: [&str; 3] =
+    ["idle_in_transaction_session_timeout", "lock_timeout", "statement_timeout"];
 
 /// Every statement looks rows up by key: one plan does for all of them, whatever the planner believes of the tables'
 /// sizes, and it is made once.
-fn common() -> Vec<(&'static str, String)> {
-    let off = |name| (name, "off".to_owned());
-    vec![
-        ("default_transaction_isolation", "read committed".to_owned()),
-        ("plan_cache_mode", "force_generic_plan".to_owned()),
-        off("enable_seqscan"),
-        off("enable_hashjoin"),
-        off("enable_mergejoin"),
-        off("jit"),
-    ]
+const PLANNER: [(&str, &str); 5] = [
+    ("plan_cache_mode", "force_generic_plan"),
+    ("enable_seqscan", "off"),
+    ("enable_hashjoin", "off"),
+    ("enable_mergejoin", "off"),
+    ("jit", "off"),
+];
+
+/// Connects, verifies the server, and sets the session up.
+pub(super) async fn open(
+    options: &PgConnectOptions,
+    target: &Target,
+) -> Result<PgSession, Unusable> {
+    let mut connection = connect(options).await?;
+    let facts = Facts::new(&script(&mut connection, FACTS).await?);
+    if facts.get("transaction_read_only") == "on" {
+        return Err(Unusable::Standby("it is a standby or read-only, and takes no writes".into()));
+    }
+    // These replicate by consensus: they have no primary, and no settings about a disk.
+    let is_distributed =
+        ["CockroachDB", "-YB-"].iter().any(|name| facts.get("version").contains(name));
+    let (pooled, serializable) = (target.modes.pooled, target.modes.serializable || is_distributed);
+    let limit = target.patience.as_millis().to_string();
+    let mut settings = Vec::from(LIMITS.map(|name| (name, limit.as_str())));
+    let mut primary = 0;
+    if !is_distributed {
+        check(&facts, target.modes.storage_syncs)?;
+        if target.is_first && !pooled {
+            check_own_session(&mut connection, options).await?;
+        }
+        settings.extend(PLANNER);
+        settings.push(("tcp_user_timeout", &limit));
+        primary = key_hash(Facts::new(&script(&mut connection, STARTED).await?).get("started"));
+    }
+    let isolation = if serializable { "serializable" } else { "read committed" };
+    let set = |scope: &str| -> String {
+        settings.iter().map(|(name, value)| format!("; SET {scope} {name} = '{value}'")).collect()
+    };
+    let begin = if pooled {
+        // The pooler may lead to a standby by the next transaction, and a standby refuses this.
+        format!("BEGIN ISOLATION LEVEL {isolation}, READ WRITE{}", set("LOCAL"))
+    } else {
+        let all = format!("SET default_transaction_isolation = '{isolation}'{}", set("SESSION"));
+        script(&mut connection, &all).await?;
+        "BEGIN".to_owned()
+    };
+    let facts = Facts::new(&script(&mut connection, &format!("{begin}; {FACTS}; ROLLBACK")).await?);
+    facts.took("transaction_isolation", isolation)?;
+    LIMITS.iter().try_for_each(|name| facts.took(name, &limit))?;
+    Ok(PgSession { connection, primary, begin, pooled, serializable, in_transaction: false })
+}
+
+async fn connect(options: &PgConnectOptions) -> Result<PgConnection, Unusable> {
+    PgConnection::connect_with(options).await.map_err(|error| classify::connecting(&error))
+}
+
+/// Refuses a server on which an acknowledged commit could be lost, or that lacks what the store needs.
+fn check(facts: &Facts, storage_syncs: bool) -> Result<(), Unusable> {
+    if facts.get("server_version_num").parse().unwrap_or(0) < VERSION_MIN {
+        let name = facts.get("version");
+        return Err(Unusable::Refused(format!(
+            "it is too old ({name}). Use PostgreSQL 12 or newer"
+        )));
+    }
+    let encoding = facts.get("server_encoding");
+    if encoding != "UTF8" {
+        return Err(Unusable::Refused(format!(
+            "its encoding is {encoding}, which cannot hold every key. Create it with ENCODING 'UTF8'"
+        )));
+    }
+    if !storage_syncs {
+        for (name, value) in
+            [("fsync", "on"), ("full_page_writes", "on"), ("data_sync_retry", "off")]
+        {
+            facts.durable(name, &[value], OR_STORAGE_SYNCS)?;
+        }
+    }
+    let everywhere =
+        " for the server, and neither for the role nor for the database to anything else";
+    facts.durable("synchronous_commit", &["on", "remote_apply"], everywhere)
+}
+
+/// Refuses a pooler in transaction mode that the URL does not tell of. While it is idle it hands out the same session each
+/// time, and settings seem to take; but then it also hands that session to a second connection.
+async fn check_own_session(
+    first: &mut PgConnection,
+    options: &PgConnectOptions,
+) -> Result<(), Unusable> {
+    async fn process(connection: &mut PgConnection) -> Result<String, Unusable> {
+        let rows = script(connection, "SELECT 'process', pg_backend_pid()::text").await?;
+        Ok(Facts::new(&rows).get("process").to_owned())
+    }
+    let mut second = connect(options).await?;
+    let ours = process(first).await?;
+    let is_own = process(&mut second).await? != ours && process(first).await? == ours;
+    let _unheard = second.close().await;
+    if is_own {
+        return Ok(());
+    }
+    Err(Unusable::Refused(
+        "a pooler in transaction mode shares sessions between connections, and would drop the time limits that the node \
+         relies on. Add pool_mode=transaction to store.url, or use session mode"
+            .into(),
+    ))
 }

@@ -1,160 +1,222 @@
-//! The statements. Tables and columns are those of `callboard_migrations::tables`.
-//!
-//! Each takes one array per column (`unnest`), so there is one text per statement, prepared once per connection. The
-//! first columns are the key, the last one, where it is asked back, the place of the row in the request.
+//! PostgreSQL's texts of the statements. A column travels as an array (`unnest`), so that a statement has one text whatever
+//! the number of rows, and is prepared once per connection.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 
-use callboard_migrations::tables::{SPILL_TABLES, spill_table};
+use callboard_migrations::tables::spill_table;
 
-mod workflow;
+use crate::shared::sql::Statement;
 
-pub(crate) use workflow::*;
+/// The text of a statement. At SERIALIZABLE it uses only what docs/databases.md lists for CockroachDB and YugabyteDB.
+pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str> {
+    Cow::Borrowed(match statement {
+        Statement::Standard(text) => text,
+        Statement::FencesShared | Statement::FencesExclusive if serializable => FENCES_WRITTEN,
+        Statement::Answered if serializable => ANSWERED_BY_KEY,
+        Statement::End if serializable => END_BY_KEY,
+        Statement::Finish if serializable => FINISH_BY_KEY,
+        Statement::FencesShared => FENCES_SHARED,
+        Statement::FencesExclusive => FENCES_EXCLUSIVE,
+        Statement::FencesNew => FENCES_NEW,
+        Statement::FencesSet => FENCES_SET,
+        Statement::Revisions => REVISIONS,
+        Statement::Load => LOAD,
+        Statement::Tombstones => TOMBSTONES,
+        Statement::Accept => ACCEPT,
+        Statement::Answered => ANSWERED,
+        Statement::Send => SEND,
+        Statement::End => END,
+        Statement::Deliveries => DELIVERIES,
+        Statement::Bury => BURY,
+        Statement::Letters => LETTERS,
+        Statement::LettersOfType => LETTERS_OF_TYPE,
+        Statement::Record => RECORD,
+        Statement::Advance => ADVANCE,
+        Statement::Finish => FINISH,
+        Statement::Broadcasts => BROADCASTS,
+        Statement::DropOld => DROP_OLD,
+        Statement::Keep => KEEP,
+        Statement::ForgetBelow => FORGET_BELOW,
+        Statement::ForgetBefore => FORGET_BEFORE,
+        Statement::SlotsShared => SLOTS_SHARED,
+        Statement::SlotsExtend => SLOTS_EXTEND,
+        Statement::ClusterRecord => CLUSTER_RECORD,
+        Statement::Spill(slot) => return spill(&spill_table(slot)).into(),
+        Statement::Spilled(slot) => return spilled(&spill_table(slot)).into(),
+        Statement::Empty(slot) => return empty(&spill_table(slot)).into(),
+    })
+}
 
-/// Locks fence rows against claims until the transaction ends: commits of one shard do not exclude each other.
-/// Parameters: system, type, shard.
-pub(crate) const FENCES_SHARED: &str = "\
-SELECT w.n, f.epoch, f.node, f.low_water \
-FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, n) \
-JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h \
-ORDER BY f.system, f.type, f.shard FOR SHARE OF f";
+/// Rows that exist, at the expected revision. Columns: those of [`crate::shared::rows::actors`], that revision, and a
+/// number with which rows that were written answer.
+pub(super) const UPDATE: &str = "\
+UPDATE actors AS a SET shard = w.shard, revision = w.revision, updated_at = w.updated_at, spilled_until = \
+w.spilled_until, outcomes = w.outcomes, tags = w.tags, content_type = w.content_type, type_url = w.type_url, state = \
+w.state FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::int8[], $7::int8[], $8::bytea[], \
+$9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[], $13::int8[], $14::int8[]) AS w(s, t, k, shard, revision, \
+updated_at, spilled_until, outcomes, tags, content_type, type_url, state, previous, n) WHERE a.system = w.s AND a.type = \
+w.t AND a.key = w.k AND a.revision = w.previous RETURNING w.n";
 
-/// Locks fence rows against everybody. Parameters as above.
-pub(crate) const FENCES_EXCLUSIVE: &str = "\
-SELECT w.n, f.epoch, f.node, f.low_water \
-FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, n) \
-JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h \
-ORDER BY f.system, f.type, f.shard FOR UPDATE OF f";
+/// Rows of actors without one; answers with the keys of those that were written.
+pub(super) const INSERT: &str = "\
+INSERT INTO actors AS a (system, type, key, shard, revision, updated_at, spilled_until, outcomes, tags, content_type, \
+type_url, state) SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::int8[], \
+$7::int8[], $8::bytea[], $9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[]) ON CONFLICT (system, type, key) DO \
+UPDATE SET shard = excluded.shard, revision = excluded.revision, updated_at = excluded.updated_at, spilled_until = \
+excluded.spilled_until, outcomes = excluded.outcomes, tags = excluded.tags, content_type = excluded.content_type, \
+type_url = excluded.type_url, state = excluded.state WHERE a.revision = 0 RETURNING system, type, key";
 
-/// Makes fence rows that nobody has claimed, if they are not there. Parameters as above.
-pub(crate) const FENCES_NEW: &str = "\
-INSERT INTO shard_fence (system, type, shard, epoch, node, low_water) \
-SELECT s, t, h, 0, 0, 0 FROM unnest($1::text[], $2::text[], $3::int8[]) AS w(s, t, h) \
-ORDER BY s COLLATE \"C\", t COLLATE \"C\", h ON CONFLICT (system, type, shard) DO NOTHING";
+const FENCES_SHARED: &str = "\
+SELECT w.n, f.epoch, f.node, f.low_water FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, \
+n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR SHARE \
+OF f";
 
-/// Writes fence rows that are there. Parameters: system, type, shard, epoch, node, low-water time.
-pub(crate) const FENCES_SET: &str = "\
-UPDATE shard_fence AS f SET epoch = w.e, node = w.o, low_water = w.l \
-FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::int8[], $6::int8[]) AS w(s, t, h, e, o, l) \
-WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h AND f.epoch <= w.e";
+const FENCES_EXCLUSIVE: &str = "\
+SELECT w.n, f.epoch, f.node, f.low_water FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, \
+n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR UPDATE \
+OF f";
 
-/// Removes the fence rows of a type. Parameters: system, type.
-pub(crate) const FENCES_FORGET: &str = "DELETE FROM shard_fence WHERE system = $1 AND type = $2";
+/// Who has waited for a mere lock goes on with the snapshot of before, and would not see what its holder wrote. A row that
+/// was written makes that a conflict.
+const FENCES_WRITTEN: &str = "\
+UPDATE shard_fence AS f SET epoch = f.epoch FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, \
+h, n) WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h RETURNING w.n, f.epoch, f.node, f.low_water";
 
-/// Every fence row.
-pub(crate) const EPOCHS: &str = "SELECT system, type, shard, epoch FROM shard_fence";
+const FENCES_NEW: &str = "\
+INSERT INTO shard_fence (system, type, shard, epoch, node, low_water) SELECT s, t, h, 0, 0, 0 FROM unnest($1::text[], \
+$2::text[], $3::int8[]) AS w(s, t, h) ORDER BY s COLLATE \"C\", t COLLATE \"C\", h ON CONFLICT (system, type, shard) DO \
+NOTHING";
 
-/// Rows that exist, at the expected revision; answers with the places of those that were written. Parameters as
-/// [`super::rows::actors`] makes them.
-pub(crate) const UPDATE: &str = "\
-UPDATE actors AS a SET shard = w.shard, revision = w.revision, updated_at = w.updated_at, \
-spilled_until = w.spilled_until, content_type = w.content_type, type_url = w.type_url, tags = w.tags, \
-outcomes = w.outcomes, state = w.state \
-FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::int8[], $7::int8[], $8::int8[], \
-$9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[], $13::bytea[], $14::int8[]) \
-AS w(s, t, k, shard, revision, previous, updated_at, spilled_until, content_type, type_url, tags, outcomes, state, n) \
-WHERE a.system = w.s AND a.type = w.t AND a.key = w.k AND a.revision = w.previous RETURNING w.n";
+const FENCES_SET: &str = "\
+UPDATE shard_fence AS f SET epoch = w.e, node = w.o, low_water = w.l FROM unnest($1::text[], $2::text[], $3::int8[], \
+$4::int8[], $5::int8[], $6::int8[]) AS w(s, t, h, e, o, l) WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h AND \
+f.epoch <= w.e";
 
-/// Rows of actors without one; answers with the keys of those that were written. Parameters as above.
-pub(crate) const INSERT: &str = "\
-INSERT INTO actors AS a (system, type, key, shard, revision, updated_at, spilled_until, content_type, type_url, \
-tags, outcomes, state) \
-SELECT s, t, k, shard, revision, updated_at, spilled_until, content_type, type_url, tags, outcomes, state \
-FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::int8[], $7::int8[], $8::int8[], \
-$9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[], $13::bytea[], $14::int8[]) \
-AS w(s, t, k, shard, revision, previous, updated_at, spilled_until, content_type, type_url, tags, outcomes, state, n) \
-ON CONFLICT (system, type, key) DO UPDATE SET shard = excluded.shard, revision = excluded.revision, \
-updated_at = excluded.updated_at, spilled_until = excluded.spilled_until, content_type = excluded.content_type, \
-type_url = excluded.type_url, tags = excluded.tags, outcomes = excluded.outcomes, state = excluded.state \
-WHERE a.revision = 0 RETURNING system, type, key";
+const REVISIONS: &str = "\
+SELECT w.n, a.revision FROM unnest($1::text[], $2::text[], $3::text[]) WITH ORDINALITY AS w(s, t, k, n) JOIN actors a ON \
+a.system = w.s AND a.type = w.t AND a.key = w.k";
 
-/// Revisions of actors. Parameters: system, type, key.
-pub(crate) const REVISIONS: &str = "\
-SELECT w.n, a.revision FROM unnest($1::text[], $2::text[], $3::text[]) WITH ORDINALITY AS w(s, t, k, n) \
-JOIN actors a ON a.system = w.s AND a.type = w.t AND a.key = w.k";
+const LOAD: &str = "\
+SELECT w.n, a.revision, a.updated_at, a.spilled_until, a.content_type, a.type_url, a.tags, a.outcomes, a.state, \
+a.deleted FROM unnest($1::text[], $2::text[], $3::text[]) WITH ORDINALITY AS w(s, t, k, n) JOIN actors a ON a.system = \
+w.s AND a.type = w.t AND a.key = w.k";
 
-/// Whole rows of actors. Parameters: system, type, key.
-pub(crate) const LOAD: &str = "\
-SELECT w.n, a.revision, a.updated_at, a.spilled_until, a.content_type, a.type_url, a.tags, a.outcomes, a.state, a.deleted \
-FROM unnest($1::text[], $2::text[], $3::text[]) WITH ORDINALITY AS w(s, t, k, n) \
-JOIN actors a ON a.system = w.s AND a.type = w.t AND a.key = w.k";
+const TOMBSTONES: &str = "\
+UPDATE actors AS a SET deleted = (a.revision + 1) * w.d FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS \
+w(s, t, k, d) WHERE a.system = w.s AND a.type = w.t AND a.key = w.k";
 
-/// Accepted calls. Parameters: system, type, shard, sequence, key, call.
-pub(crate) const ACCEPT: &str = "\
-INSERT INTO inbox (system, type, shard, sequence, key, call) \
-SELECT * FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::text[], $6::bytea[])";
+const ACCEPT: &str = "\
+INSERT INTO inbox (system, type, shard, sequence, key, call) SELECT * FROM unnest($1::text[], $2::text[], $3::int8[], \
+$4::int8[], $5::text[], $6::bytea[])";
 
-/// Removes accepted calls. Each is found by itself: of a table that is empty now and then, the planner believes that it
-/// is always, and would rather compare all of its rows with all that are asked for. Nobody but the shard's owner moves
-/// rows of these tables. Parameters: system, type, shard, sequence.
-pub(crate) const ANSWERED: &str = "\
-DELETE FROM inbox WHERE ctid = ANY(ARRAY(SELECT (SELECT i.ctid FROM inbox AS i \
-WHERE i.system = w.s AND i.type = w.t AND i.shard = w.h AND i.sequence = w.q) \
-FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
+/// Each call is found by itself: of a table that is empty now and then, the planner believes that it is always, and would
+/// rather compare all of its rows with all that are asked for. Nobody but the shard's owner moves rows of these tables.
+const ANSWERED: &str = "\
+DELETE FROM inbox WHERE ctid = ANY(ARRAY(SELECT (SELECT i.ctid FROM inbox AS i WHERE i.system = w.s AND i.type = w.t AND \
+i.shard = w.h AND i.sequence = w.q) FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
 
-/// Accepted calls by sequence. Parameters: system, type, shard, sequence.
-pub(crate) const ACCEPTED: &str = "\
-SELECT w.n, i.key, i.call FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) WITH ORDINALITY AS w(s, t, h, q, n) \
-JOIN inbox i ON i.system = w.s AND i.type = w.t AND i.shard = w.h AND i.sequence = w.q";
+const ANSWERED_BY_KEY: &str = "\
+DELETE FROM inbox AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q) WHERE r.system = \
+w.s AND r.type = w.t AND r.shard = w.h AND r.sequence = w.q";
 
-/// Accepted calls of a shard. Parameters: system, type, shard, after, limit.
-pub(crate) const INBOX: &str = "\
-SELECT sequence, key, call FROM inbox \
-WHERE system = $1 AND type = $2 AND shard = $3 AND sequence > $4 ORDER BY sequence LIMIT $5";
+const SEND: &str = "\
+INSERT INTO outbox (system, type, shard, sequence, due_at, key, item) SELECT * FROM unnest($1::text[], $2::text[], \
+$3::int8[], $4::int8[], $5::int8[], $6::text[], $7::bytea[])";
 
-/// The same without the calls.
-pub(crate) const INBOX_INDEX: &str = "\
-SELECT sequence, key, octet_length(call)::int8 FROM inbox \
-WHERE system = $1 AND type = $2 AND shard = $3 AND sequence > $4 ORDER BY sequence LIMIT $5";
+const END: &str = "\
+DELETE FROM outbox WHERE ctid = ANY(ARRAY(SELECT (SELECT o.ctid FROM outbox AS o WHERE o.system = w.s AND o.type = w.t \
+AND o.shard = w.h AND o.sequence = w.q) FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
 
-/// Keeps spill tables from being emptied until the transaction ends, and says what they may hold. Parameter: tables.
-pub(crate) const SLOTS_SHARED: &str = "SELECT slot, holds_until FROM spill_slot WHERE slot = ANY($1::int8[]) ORDER BY slot FOR KEY SHARE";
+const END_BY_KEY: &str = "\
+DELETE FROM outbox AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q) WHERE r.system = \
+w.s AND r.type = w.t AND r.shard = w.h AND r.sequence = w.q";
 
-/// Lets spill tables hold more. Parameters: table, end of the period.
-pub(crate) const SLOTS_EXTEND: &str = "\
-INSERT INTO spill_slot AS o (slot, holds_until) SELECT s, e FROM unnest($1::int8[], $2::int8[]) AS w(s, e) ORDER BY s \
-ON CONFLICT (slot) DO UPDATE SET holds_until = greatest(o.holds_until, excluded.holds_until)";
+/// Those that were sent at once by the primary key, the delayed ones by an index of their own.
+const DELIVERIES: &str = "\
+SELECT key, sequence, due_at, item FROM (SELECT *, sum(octet_length(item)) OVER (ORDER BY due_at, sequence) - \
+octet_length(item) AS before FROM ((SELECT key, sequence, due_at, item FROM outbox WHERE system = $1 AND type = $2 AND \
+shard = $3 AND due_at <= 0 AND due_at <= $6 AND sequence > $5 AND $4::int8 <= 0 ORDER BY sequence LIMIT $7) UNION ALL \
+(SELECT key, sequence, due_at, item FROM outbox WHERE system = $1 AND type = $2 AND shard = $3 AND due_at > 0 AND \
+(due_at, sequence) > ($4, $5) AND due_at <= $6 ORDER BY due_at, sequence LIMIT $7)) AS r ORDER BY due_at, sequence LIMIT \
+$7) AS p WHERE before < $8 ORDER BY due_at, sequence";
 
-/// What spill tables hold.
-pub(crate) const SLOTS: &str = "SELECT slot, holds_until FROM spill_slot WHERE holds_until > 0";
+const BURY: &str = "\
+INSERT INTO dead_letter (id, system, type, key, died_at, letter) SELECT * FROM unnest($1::text[], $2::text[], \
+$3::text[], $4::text[], $5::int8[], $6::bytea[]) ON CONFLICT DO NOTHING";
 
-/// The first two tables of which no shard needs anything, locked; those in use are passed over.
-pub(crate) const SLOTS_OVER: &str = "\
-SELECT slot FROM spill_slot WHERE holds_until > 0 \
-AND holds_until <= (SELECT min(low_water) FROM shard_fence) ORDER BY holds_until LIMIT 2 FOR UPDATE SKIP LOCKED";
+const LETTERS: &str = "\
+SELECT id, system, type, key, died_at, letter FROM (SELECT *, sum(octet_length(letter)) OVER (ORDER BY id) - \
+octet_length(letter) AS before FROM (SELECT id, system, type, key, died_at, letter FROM dead_letter WHERE system = $1 \
+AND id > $2 ORDER BY id LIMIT $3) AS r) AS p WHERE before < $4 ORDER BY id";
 
-/// Notes that a table is empty. Parameter: table.
-pub(crate) const SLOT_EMPTY: &str = "UPDATE spill_slot SET holds_until = 0 WHERE slot = $1";
+const LETTERS_OF_TYPE: &str = "\
+SELECT id, system, type, key, died_at, letter FROM (SELECT *, sum(octet_length(letter)) OVER (ORDER BY id) - \
+octet_length(letter) AS before FROM (SELECT id, system, type, key, died_at, letter FROM dead_letter WHERE system = $1 \
+AND id > $2 AND type = $5 ORDER BY id LIMIT $3) AS r) AS p WHERE before < $4 ORDER BY id";
 
-/// Records the cluster unless one is recorded. Parameter: its name.
-pub(crate) const CLUSTER_RECORD: &str = "\
+const RECORD: &str = "\
+INSERT INTO broadcast (system, type, shard, id, sequence, came_at, cursor, item) SELECT s, t, h, i, q, c, '', m FROM \
+unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::bytea[]) AS w(s, t, h, i, q, c, m) \
+WHERE NOT EXISTS (SELECT 1 FROM broadcast_done d WHERE d.system = w.s AND d.type = w.t AND d.shard = w.h AND d.id = w.i) \
+ON CONFLICT DO NOTHING";
+
+const ADVANCE: &str = "\
+UPDATE broadcast AS b SET cursor = w.c FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::text[]) AS w(s, \
+t, h, i, c) WHERE b.system = w.s AND b.type = w.t AND b.shard = w.h AND b.id = w.i";
+
+const FINISH: &str = "\
+WITH gone AS (DELETE FROM broadcast WHERE ctid = ANY(ARRAY(SELECT (SELECT b.ctid FROM broadcast AS b WHERE b.system = \
+w.s AND b.type = w.t AND b.shard = w.h AND b.id = w.i) FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS \
+w(s, t, h, i))) RETURNING system, type, shard, id, came_at) INSERT INTO broadcast_done (system, type, shard, id, \
+came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
+
+const FINISH_BY_KEY: &str = "\
+WITH gone AS (DELETE FROM broadcast AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS w(s, t, h, q) \
+WHERE r.system = w.s AND r.type = w.t AND r.shard = w.h AND r.id = w.q RETURNING r.system, r.type, r.shard, r.id, \
+r.came_at) INSERT INTO broadcast_done (system, type, shard, id, came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
+
+const BROADCASTS: &str = "\
+SELECT id, sequence, cursor, item FROM (SELECT *, sum(octet_length(item)) OVER (ORDER BY sequence) - octet_length(item) \
+AS before FROM (SELECT id, sequence, cursor, item FROM broadcast WHERE system = $1 AND type = $2 AND shard = $3 AND \
+sequence > $4 ORDER BY sequence LIMIT $5) AS r) AS p WHERE before < $6 ORDER BY sequence";
+
+/// Those that somebody else drops are passed over.
+const DROP_OLD: &str = "\
+WITH old AS (SELECT system, type, shard, id FROM broadcast_done WHERE came_at < $1 ORDER BY came_at LIMIT $2 FOR UPDATE \
+SKIP LOCKED), gone AS (DELETE FROM broadcast_done AS d USING old WHERE d.system = old.system AND d.type = old.type AND \
+d.shard = old.shard AND d.id = old.id RETURNING 1) SELECT count(*) FROM gone";
+
+const KEEP: &str = "\
+INSERT INTO history (system, type, key, revision, settled_at, tags, content_type, type_url, state) SELECT * FROM \
+unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::bytea[], $7::bytea[], $8::bytea[], $9::bytea[]) \
+ON CONFLICT DO NOTHING";
+
+const FORGET_BELOW: &str = "\
+DELETE FROM history AS p USING unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b) WHERE p.system = \
+w.s AND p.type = w.t AND p.key = w.k AND p.revision < w.b";
+
+const FORGET_BEFORE: &str = "\
+DELETE FROM history AS p USING unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b) WHERE p.system = \
+w.s AND p.type = w.t AND p.key = w.k AND p.settled_at < w.b";
+
+const SLOTS_SHARED: &str = "\
+SELECT slot, holds_until FROM spill_slot WHERE slot = ANY($1::int8[]) ORDER BY slot FOR KEY SHARE";
+
+const SLOTS_EXTEND: &str = "\
+INSERT INTO spill_slot AS o (slot, holds_until) SELECT s, e FROM unnest($1::int8[], $2::int8[]) AS w(s, e) ORDER BY s ON \
+CONFLICT (slot) DO UPDATE SET holds_until = greatest(o.holds_until, excluded.holds_until)";
+
+const CLUSTER_RECORD: &str = "\
 INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON CONFLICT (name) DO NOTHING";
 
-/// The recorded cluster.
-pub(crate) const CLUSTER: &str = "SELECT value FROM store_meta WHERE name = 'cluster_id'";
-
-/// Actors of one type in key order, from above a key. Parameters: system, type, key, limit.
-pub(crate) const LIST_AFTER: &str = "\
-SELECT key, revision, updated_at, octet_length(state)::int8 FROM actors \
-WHERE system = $1 AND type = $2 AND key > $3 AND deleted <> revision + 1 ORDER BY key LIMIT $4";
-
-/// The same with the key itself.
-pub(crate) const LIST_FROM: &str = "\
-SELECT key, revision, updated_at, octet_length(state)::int8 FROM actors \
-WHERE system = $1 AND type = $2 AND key >= $3 AND deleted <> revision + 1 ORDER BY key LIMIT $4";
-
-/// Packs for one spill table. Parameters: key hash, wide, until, from, system, type, key, data.
-fn spill(slot: usize) -> String {
-    let table = spill_table(slot);
+fn spill(table: &str) -> String {
     format!(
         "INSERT INTO {table} (key_hash, wide, until_ms, from_ms, system, type, key, data) SELECT * FROM \
          unnest($1::int8[], $2::int8[], $3::int8[], $4::int8[], $5::text[], $6::text[], $7::text[], $8::bytea[])"
     )
 }
 
-/// Looks for packs in a spill table. Parameters: key hash, creation time, narrow end, latest beginning, system, type, key.
-fn spilled(slot: usize) -> String {
-    let table = spill_table(slot);
+fn spilled(table: &str) -> String {
     // Narrow packs are a short range of the index; wide ones are searched as a whole but are few.
     let part = |range: &str| {
         format!(
@@ -170,35 +232,14 @@ fn spilled(slot: usize) -> String {
     )
 }
 
-/// Empties a spill table.
-pub(crate) fn empty(slot: usize) -> String {
-    format!("TRUNCATE {}", spill_table(slot))
+fn empty(table: &str) -> String {
+    format!(
+        "WITH gone AS (DELETE FROM {table} WHERE (key_hash, wide, until_ms) IN (SELECT key_hash, wide, until_ms \
+         FROM {table} WHERE until_ms < $1 LIMIT $2) RETURNING 1) SELECT count(*) FROM gone"
+    )
 }
 
-/// The texts that name spill tables, made once.
-#[derive(Debug)]
-pub(crate) struct SpillTexts {
-    insert: Vec<Arc<str>>,
-    find: Vec<Arc<str>>,
-}
-
-impl Default for SpillTexts {
-    fn default() -> Self {
-        let all = |text: fn(usize) -> String| {
-            (0..SPILL_TABLES).map(|slot| text(slot).into()).collect::<Vec<Arc<str>>>()
-        };
-        Self { insert: all(spill), find: all(spilled) }
-    }
-}
-
-impl SpillTexts {
-    /// The statement that puts packs into a table.
-    pub(crate) fn insert(&self, slot: usize) -> Arc<str> {
-        Arc::clone(&self.insert[slot])
-    }
-
-    /// The statement that looks for packs in a table; none if there is no such table.
-    pub(crate) fn find(&self, slot: usize) -> Option<Arc<str>> {
-        self.find.get(slot).map(Arc::clone)
-    }
+/// Empties a spill table at once. Somebody who reads it for long (a backup) must not make everybody else wait behind us.
+pub(super) fn truncate(slot: usize) -> String {
+    format!("SET LOCAL lock_timeout = '50ms'; TRUNCATE {}", spill_table(slot))
 }

@@ -53,7 +53,9 @@ impl SqliteOptions {
         let refused = |why: String| Err(Error::Refused(why));
         let Some(rest) = url.strip_prefix("sqlite:") else {
             // Not shown: it may have a password in it.
-            return refused("it starts neither with \"sqlite:\" nor with \"postgres:\"".to_owned());
+            return refused(
+                "store.url starts with none of sqlite:, postgres:// and mysql://".to_owned(),
+            );
         };
         let rest = rest.strip_prefix("//").unwrap_or(rest);
         let (folder, settings) = rest.split_once('?').unwrap_or((rest, ""));

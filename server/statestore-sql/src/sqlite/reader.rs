@@ -99,6 +99,7 @@ impl Reader {
                     let fences = fences::read(&mut self.lane).await;
                     self.answer(reply, fences.map(|fences| fences.epochs()));
                 }
+                Question::Orm(_) => {}
                 Question::Close => break,
             }
         }

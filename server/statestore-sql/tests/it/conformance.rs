@@ -1,4 +1,4 @@
-//! Both databases keep every rule of the contract.
+//! Every database keeps every rule of the contract.
 
 use std::sync::Arc;
 
@@ -8,15 +8,15 @@ use callboard_statestore::{
     conformance::{Fixture, SharedFixture},
     encrypted::{Encrypted, Keys},
 };
-use callboard_statestore_sql::{PostgresOptions, SqlStore, SqliteOptions};
+use callboard_statestore_sql::{SqlStore, SqliteOptions};
 use tempfile::TempDir;
 
-use super::postgres::Postgres;
+use super::shared::{Database, Kind, options};
 
 /// Where the data is.
 enum Place {
     Folder(TempDir),
-    Database(String),
+    Database(Database),
 }
 
 struct Kept {
@@ -28,7 +28,9 @@ impl Kept {
     async fn opened(&self) -> Arc<SqlStore> {
         let opened = match &self.place {
             Place::Folder(folder) => SqlStore::open_sqlite(SqliteOptions::new(folder.path())).await,
-            Place::Database(url) => SqlStore::open_postgres(PostgresOptions::new(url)).await,
+            Place::Database(database) => {
+                SqlStore::open_shared(options(&database.at_next_host())).await
+            }
         };
         Arc::new(opened.expect("open"))
     }
@@ -64,10 +66,6 @@ async fn folder() -> Kept {
     Kept { place: Place::Folder(TempDir::new().expect("a folder")), open: None }
 }
 
-async fn database() -> Kept {
-    Kept { place: Place::Database(Postgres::shared().database()), open: None }
-}
-
 mod sqlite {
     callboard_statestore::state_store_conformance!(super::folder);
 }
@@ -99,10 +97,19 @@ mod encrypted_sqlite {
     callboard_statestore::state_store_conformance!(super::secret);
 }
 
-mod postgres {
-    callboard_statestore::state_store_conformance!(super::database);
+macro_rules! shared {
+    ($($name:ident $kind:ident),+) => {$(
+        mod $name {
+            use super::{Kept, Kind, Place};
+
+            async fn database() -> Kept {
+                Kept { place: Place::Database(Kind::$kind.database()), open: None }
+            }
+
+            callboard_statestore::state_store_conformance!(database);
+            callboard_statestore::shared_store_conformance!(database);
+        }
+    )+};
 }
 
-mod shared {
-    callboard_statestore::shared_store_conformance!(super::database);
-}
+shared!(postgres Postgres, serializable Serializable, pgbouncer Pooled, mysql MySql, galera Galera);

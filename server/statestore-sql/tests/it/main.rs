@@ -14,8 +14,8 @@ mod cancel;
 mod conformance;
 mod kill;
 mod opening;
-mod postgres;
 mod pressure;
+mod shared;
 mod upgrade;
 
 async fn open(folder: &Path) -> Arc<SqlStore> {

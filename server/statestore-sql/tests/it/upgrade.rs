@@ -10,9 +10,9 @@ use sea_orm::{ConnectionTrait, Database, DatabaseConnection};
 use tempfile::TempDir;
 
 use super::{
-    claim, commit, ended, id, open,
-    postgres::{self, Postgres},
-    sending, sequences, turn,
+    claim, commit, ended, id, open, sending, sequences,
+    shared::{self, Postgres},
+    turn,
 };
 
 /// What the release before wrote: its versions and an actor, with no bytes written as the database takes them.
@@ -105,10 +105,10 @@ async fn an_old_data_folder_is_brought_up_to_date() {
 async fn an_old_shared_database_is_brought_up_to_date() {
     let url = Postgres::shared().database();
     make_old(&url, "''::bytea").await;
-    let store = postgres::open(&url).await;
+    let store = shared::open(&url).await;
     goes_on(&store, async || run(&url, &[OLD_TURN.to_owned()]).await).await;
     store.close().await;
     run(&url, &half_made()).await;
-    let store = postgres::open(&url).await;
+    let store = shared::open(&url).await;
     assert_eq!(sequences(&store).await, [2]);
 }

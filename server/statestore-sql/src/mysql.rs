@@ -1,0 +1,45 @@
+//! The dialect of MariaDB and MySQL, alone, with replicas or as a Galera cluster.
+
+mod classify;
+mod session;
+mod settings;
+mod sql;
+mod template;
+
+use async_trait::async_trait;
+use callboard_statestore::Error;
+use sea_orm::ConnectOptions;
+use sqlx::Executor;
+
+use crate::shared::{
+    Dialect,
+    dialect::{Session, Target, Unusable},
+};
+
+/// Whatever the server's defaults are.
+const POOL_SETTINGS: &str =
+    "SET autocommit = ON, sql_mode = STRICT_ALL_TABLES, default_storage_engine = InnoDB";
+
+#[derive(Debug)]
+pub(crate) struct MySql;
+
+#[async_trait]
+impl Dialect for MySql {
+    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, Unusable> {
+        Ok(Box::new(settings::open(target).await?))
+    }
+
+    fn pool(&self, target: &Target) -> ConnectOptions {
+        let mut options = ConnectOptions::new(&target.url);
+        options.map_sqlx_mysql_pool_opts(|pool| {
+            pool.after_connect(|connection, _| {
+                Box::pin(async move { connection.execute(POOL_SETTINGS).await.map(drop) })
+            })
+        });
+        options
+    }
+
+    fn migrating(&self, error: &sqlx::Error) -> Error {
+        classify::migrating(error)
+    }
+}

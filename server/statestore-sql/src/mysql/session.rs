@@ -1,0 +1,135 @@
+//! Statements and transactions on one connection to MariaDB or MySQL.
+
+use async_trait::async_trait;
+use callboard_statestore::{ActorCommit, Error};
+use callboard_types::Revision;
+use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
+
+use super::{classify, sql, template};
+use crate::{
+    columns::Columns,
+    shared::{
+        dialect::{Failure, SCHEMA_LOCK_TABLE, Session, Uncommitted},
+        rows::{self, Parameters, Row},
+        sql::{CLUSTER, Statement},
+    },
+};
+
+/// Between transactions a session may be idle for as long as the server lets any.
+const COMMIT: &str = "SET wait_timeout = DEFAULT; COMMIT";
+const ROLLBACK: &str = "ROLLBACK; SET wait_timeout = DEFAULT";
+
+#[derive(Debug)]
+pub(super) struct MySqlSession {
+    pub(super) connection: MySqlConnection,
+    pub(super) primary: u64,
+    /// What opens a transaction.
+    pub(super) begin: String,
+    pub(super) is_mariadb: bool,
+    pub(super) is_galera: bool,
+    /// The server ends a connection that sends a longer text.
+    pub(super) packet_bytes: usize,
+}
+
+/// Runs statements of our own, or those that `template.rs` has filled in.
+pub(super) async fn script(
+    connection: &mut MySqlConnection,
+    text: String,
+) -> Result<Vec<Row>, Failure> {
+    let rows = sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(connection).await;
+    Ok(rows.map_err(|error| classify::statement(&error))?.into_iter().map(Row::MySql).collect())
+}
+
+impl MySqlSession {
+    async fn query(
+        &mut self,
+        text: &str,
+        parameters: &Parameters<'_>,
+    ) -> Result<Vec<Row>, Failure> {
+        let mut rows = vec![];
+        for piece in template::pieces(parameters) {
+            let text = template::fill(text, parameters, &piece, self.is_mariadb);
+            if text.len() + 1 >= self.packet_bytes {
+                let why = format!("a row takes {} bytes, more than max_allowed_packet", text.len());
+                return Err(Error::Rejected(why).into());
+            }
+            rows.extend(script(&mut self.connection, text).await?);
+        }
+        Ok(rows)
+    }
+}
+
+#[async_trait]
+impl Session for MySqlSession {
+    fn primary(&self) -> u64 {
+        self.primary
+    }
+
+    /// A member that has lost its cluster refuses to read.
+    async fn confirm(&mut self) -> Result<(), Failure> {
+        self.run(CLUSTER, &Parameters::default()).await.map(drop)
+    }
+
+    async fn lock_schema(&mut self) -> Result<(), Failure> {
+        // Galera has no named locks.
+        let text = format!(
+            "SET innodb_lock_wait_timeout = 120, lock_wait_timeout = 120; {SCHEMA_LOCK_TABLE} ENGINE = InnoDB; \
+             BEGIN; INSERT INTO schema_lock VALUES (1) ON DUPLICATE KEY UPDATE id = id"
+        );
+        loop {
+            let locked = sqlx::raw_sql(AssertSqlSafe(&*text)).execute(&mut self.connection).await;
+            match locked.as_ref().map_err(classify::answer) {
+                // Of those who waited for a row that is rolled back, one gets it and the others are told this.
+                Err(Some((classify::DEADLOCK, _))) if !self.is_galera => {}
+                _ => return Ok(locked.map(drop).map_err(|error| classify::migrating(&error))?),
+            }
+        }
+    }
+
+    async fn begin(&mut self) -> Result<(), Failure> {
+        script(&mut self.connection, self.begin.clone()).await.map(drop)
+    }
+
+    /// No error is taken at its word: a member that loses its cluster fails a COMMIT that the others may have applied.
+    async fn commit(&mut self) -> Result<(), Uncommitted> {
+        script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(|failure| match failure
+        {
+            Failure::Conflict(why) | Failure::Lost(why) => Uncommitted::Unknown(why),
+            Failure::Answered(error) => Uncommitted::Unknown(error.to_string()),
+        })
+    }
+
+    async fn roll_back(&mut self) -> Result<(), Failure> {
+        script(&mut self.connection, ROLLBACK.into()).await.map(drop)
+    }
+
+    async fn run(
+        &mut self,
+        statement: Statement,
+        parameters: &Parameters<'_>,
+    ) -> Result<Vec<Row>, Failure> {
+        self.query(&sql::template(statement, self.is_galera), parameters).await
+    }
+
+    /// Revisions are read under a lock: the count of affected rows is 0, 1 or 2 for each row of an upsert, and names none.
+    async fn write_actors(&mut self, items: &[&ActorCommit]) -> Result<Vec<bool>, Failure> {
+        let ids: Vec<_> = items.iter().map(|item| &item.id).collect();
+        let found = self.run(Statement::Revisions, &rows::keys(&ids)).await?;
+        let mut fits: Vec<bool> =
+            items.iter().map(|item| item.previous == Revision::ZERO).collect();
+        for row in found {
+            let at = row.place(0)?.wrapping_sub(1);
+            if let Some(item) = items.get(at) {
+                fits[at] = item.previous == Revision(row.counter(1)?);
+            }
+        }
+        let fitting = items.iter().zip(&fits).filter_map(|(item, fits)| fits.then_some(*item));
+        let parameters = rows::actors(&fitting.collect::<Vec<_>>());
+        self.query(sql::UPSERT, &parameters).await?;
+        Ok(fits)
+    }
+
+    async fn close(self: Box<Self>) {
+        let _unheard = self.connection.close().await;
+    }
+}

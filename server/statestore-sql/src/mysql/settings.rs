@@ -1,0 +1,96 @@
+//! What the server must be, and what the sessions of a store set.
+
+use callboard_types::shard::key_hash;
+use sqlx::{ConnectOptions, mysql::MySqlConnectOptions};
+
+use super::{
+    classify,
+    session::{MySqlSession, script},
+};
+use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Unusable};
+
+/// `SKIP LOCKED` came with this release.
+const MARIADB_MIN: [u32; 3] = [10, 6, 0];
+/// `VALUES ROW` came with this one.
+const MYSQL_MIN: [u32; 3] = [8, 0, 19];
+/// The lowest default of either. The largest state and its outcomes fit, in hexadecimal digits.
+const PACKET_BYTES_MIN: usize = 16 * 1024 * 1024;
+
+const FACTS: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname', 'port', 'server_id', 'read_only', \
+    'innodb_read_only', 'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'binlog_format', 'max_allowed_packet', \
+    'wsrep_on', 'group_replication_single_primary_mode', 'tx_isolation', 'transaction_isolation', 'autocommit', 'sql_mode', \
+    'innodb_lock_wait_timeout', 'lock_wait_timeout', 'net_read_timeout', 'net_write_timeout', 'wsrep_sync_wait')";
+
+/// Connects, verifies the server, and sets the session up.
+pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
+    let connecting = async {
+        // Statements hold users' data.
+        target.url.parse::<MySqlConnectOptions>()?.disable_statement_logging().connect().await
+    };
+    let mut connection = connecting.await.map_err(|error| classify::connecting(&error))?;
+    let facts = Facts::new(&script(&mut connection, FACTS.into()).await?);
+    let (is_mariadb, is_galera) =
+        (facts.get("version").contains("MariaDB"), facts.get("wsrep_on") == "ON");
+    let packet_bytes = facts.get("max_allowed_packet").parse().unwrap_or(0);
+    check(&facts, is_mariadb, packet_bytes)?;
+    if !target.modes.storage_syncs {
+        facts.durable("innodb_flush_log_at_trx_commit", &["1", "3"], OR_STORAGE_SYNCS)?;
+        if facts.get("log_bin") == "ON" {
+            facts.durable("sync_binlog", &["1"], OR_STORAGE_SYNCS)?;
+        }
+    }
+    // These servers count in whole seconds.
+    let seconds = target.patience.as_secs().max(1).to_string();
+    let limits =
+        ["innodb_lock_wait_timeout", "lock_wait_timeout", "net_read_timeout", "net_write_timeout"];
+    let mut settings = Vec::from(limits.map(|name| (name, seconds.as_str())));
+    // Otherwise what is too long is cut instead of refused.
+    settings.extend([("sql_mode", "STRICT_ALL_TABLES"), ("autocommit", "ON")]);
+    if is_galera {
+        // Reads and transactions wait until this member has applied what the cluster has committed.
+        settings.push(("wsrep_sync_wait", "1"));
+    }
+    let mut set =
+        "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET sql_safe_updates = 0"
+            .to_owned();
+    set.extend(settings.iter().map(|(name, value)| format!(", {name} = {value}")));
+    script(&mut connection, set).await?;
+    let facts = Facts::new(&script(&mut connection, FACTS.into()).await?);
+    let isolation =
+        if facts.get("tx_isolation").is_empty() { "transaction_isolation" } else { "tx_isolation" };
+    facts.took(isolation, "READ-COMMITTED")?;
+    settings.iter().try_for_each(|(name, value)| facts.took(name, value))?;
+    let server = ["hostname", "port", "server_id"].map(|name| facts.get(name)).join(" ");
+    Ok(MySqlSession {
+        connection,
+        primary: if is_galera { 0 } else { key_hash(&server) },
+        // Whoever stops in the middle of a transaction loses its session, and with it the locks on fence rows.
+        begin: format!("SET wait_timeout = {seconds}; BEGIN"),
+        is_mariadb,
+        is_galera,
+        packet_bytes,
+    })
+}
+
+/// Refuses a server that lacks what the store needs.
+fn check(facts: &Facts, is_mariadb: bool, packet_bytes: usize) -> Result<(), Unusable> {
+    let version = facts.get("version");
+    let numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    let why = if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
+        format!("it is too old ({version}). Use MariaDB 10.6, MySQL 8.0.19, or newer")
+    } else if facts.get("read_only") != "OFF" || facts.get("innodb_read_only") == "ON" {
+        return Err(Unusable::Standby("it is a replica or read-only, and takes no writes".into()));
+    } else if packet_bytes < PACKET_BYTES_MIN {
+        format!(
+            "its max_allowed_packet={packet_bytes} does not hold every state. Set it to 16M or more"
+        )
+    } else if facts.get("log_bin") == "ON" && facts.get("binlog_format") == "STATEMENT" {
+        "binlog_format=STATEMENT takes no writes at READ COMMITTED. Set it to ROW".to_owned()
+    } else if facts.get("group_replication_single_primary_mode") == "OFF" {
+        "Group Replication with several primaries serves old rows. Use single-primary mode"
+            .to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Unusable::Refused(why))
+}

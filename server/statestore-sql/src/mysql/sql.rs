@@ -1,0 +1,198 @@
+//! The texts of the statements for MariaDB and MySQL, as templates of `template.rs`.
+//!
+//! Joins name their order and their index. InnoDB locks every row that it looks at, so a planner that reads a small table as
+//! a whole would wait for the commits of other nodes.
+
+use std::borrow::Cow;
+
+use callboard_migrations::tables::spill_table;
+
+use crate::shared::sql::Statement;
+
+/// The template of a statement.
+pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, str> {
+    Cow::Borrowed(match statement {
+        Statement::Standard(text) => return with_stored_size(text),
+        Statement::FencesShared if is_galera => FENCES_EXCLUSIVE,
+        Statement::FencesShared => FENCES_SHARED,
+        Statement::FencesExclusive => FENCES_EXCLUSIVE,
+        Statement::FencesNew => FENCES_NEW,
+        Statement::FencesSet => FENCES_SET,
+        Statement::Revisions => REVISIONS,
+        Statement::Load => LOAD,
+        Statement::Tombstones => TOMBSTONES,
+        Statement::Accept => ACCEPT,
+        Statement::Answered => ANSWERED,
+        Statement::Send => SEND,
+        Statement::End => END,
+        Statement::Deliveries => DELIVERIES,
+        Statement::Bury => BURY,
+        Statement::Letters => LETTERS,
+        Statement::LettersOfType => LETTERS_OF_TYPE,
+        Statement::Record => RECORD,
+        Statement::Advance => ADVANCE,
+        Statement::Finish => FINISH,
+        Statement::Broadcasts => BROADCASTS,
+        Statement::DropOld => DROP_OLD,
+        Statement::Keep => KEEP,
+        Statement::ForgetBelow => FORGET_BELOW,
+        Statement::ForgetBefore => FORGET_BEFORE,
+        Statement::SlotsShared => SLOTS_SHARED,
+        Statement::SlotsExtend => SLOTS_EXTEND,
+        Statement::ClusterRecord => CLUSTER_RECORD,
+        Statement::Spill(slot) => return spill(&spill_table(slot)).into(),
+        Statement::Spilled(slot) => return spilled(&spill_table(slot)).into(),
+        Statement::Empty(slot) => return empty(&spill_table(slot)).into(),
+    })
+}
+
+/// InnoDB reads a blob as a whole to say how long it is, so each has a column with its size beside it.
+fn with_stored_size(text: &'static str) -> Cow<'static, str> {
+    match text.split_once("octet_length(") {
+        Some((front, rest)) => format!("{front}{}", rest.replacen(')', "_bytes", 1)).into(),
+        None => text.into(),
+    }
+}
+
+/// Rows of actors, whatever is stored. Columns as [`crate::shared::rows::actors`] makes them.
+pub(super) const UPSERT: &str = "\
+INSERT INTO actors (`system`, type, `key`, shard, revision, updated_at, spilled_until, outcomes, tags, content_type, \
+type_url, state) VALUES @values ON DUPLICATE KEY UPDATE shard = VALUES(shard), revision = VALUES(revision), updated_at = \
+VALUES(updated_at), spilled_until = VALUES(spilled_until), outcomes = VALUES(outcomes), tags = VALUES(tags), \
+content_type = VALUES(content_type), type_url = VALUES(type_url), state = VALUES(state)";
+
+const FENCES_SHARED: &str = "\
+SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 \
+AND r.type = w.c2 AND r.shard = w.c3 LOCK IN SHARE MODE";
+
+/// Locks are known to one server only. A row that has changed is certified by the other members of a Galera cluster, and
+/// waited for by a semisynchronous primary.
+const FENCES_EXCLUSIVE: &str = "\
+UPDATE @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
+SET r.writes = r.writes + 1; SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX \
+(PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 FOR UPDATE";
+
+const FENCES_NEW: &str = "\
+INSERT INTO shard_fence (`system`, type, shard, epoch, node, low_water) SELECT c1, c2, c3, 0, 0, 0 FROM @rows ON \
+DUPLICATE KEY UPDATE writes = writes + 1";
+
+const FENCES_SET: &str = "\
+UPDATE @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
+SET r.epoch = w.c4, r.node = w.c5, r.low_water = w.c6 WHERE r.epoch <= w.c4";
+
+const REVISIONS: &str = "\
+SELECT w.n, r.revision FROM @rows STRAIGHT_JOIN actors r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND \
+r.key = w.c3 FOR UPDATE";
+
+const LOAD: &str = "\
+SELECT w.n, r.revision, r.updated_at, r.spilled_until, r.content_type, r.type_url, r.tags, r.outcomes, r.state, \
+r.deleted FROM @rows STRAIGHT_JOIN actors r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.key = w.c3";
+
+const TOMBSTONES: &str = "\
+UPDATE @rows STRAIGHT_JOIN actors r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.key = w.c3 SET \
+r.deleted = (r.revision + 1) * w.c4";
+
+const ACCEPT: &str = "\
+INSERT INTO inbox (`system`, type, shard, sequence, `key`, `call`) VALUES @values";
+
+const ANSWERED: &str = "\
+DELETE r FROM @rows STRAIGHT_JOIN inbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
+AND r.sequence = w.c4";
+
+const SEND: &str = "\
+INSERT INTO outbox (`system`, type, shard, sequence, due_at, `key`, item) VALUES @values";
+
+const END: &str = "\
+DELETE r FROM @rows STRAIGHT_JOIN outbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
+AND r.sequence = w.c4";
+
+/// Pages are cut by sizes alone, and only then are their blobs read.
+const DELIVERIES: &str = "\
+SELECT r.key, r.sequence, r.due_at, r.item FROM (SELECT due_at, sequence, sum(size) OVER (ORDER BY due_at, sequence) - \
+size AS earlier FROM (SELECT r.due_at, r.sequence, r.item_bytes AS size FROM outbox r FORCE INDEX (outbox_due) WHERE \
+r.system = $1 AND r.type = $2 AND r.shard = $3 AND (r.due_at > $4 OR r.due_at = $4 AND r.sequence > $5) AND r.due_at <= \
+$6 ORDER BY r.due_at, r.sequence LIMIT $7) l) p STRAIGHT_JOIN outbox r FORCE INDEX (PRIMARY) ON r.system = $1 AND r.type \
+= $2 AND r.shard = $3 AND r.sequence = p.sequence WHERE p.earlier < $8 ORDER BY p.due_at, p.sequence";
+
+const BURY: &str = "\
+INSERT INTO dead_letter (id, `system`, type, `key`, died_at, letter) VALUES @values ON DUPLICATE KEY UPDATE id = id";
+
+const LETTERS: &str = "\
+SELECT r.id, r.system, r.type, r.key, r.died_at, r.letter FROM (SELECT id, sum(size) OVER (ORDER BY id) - size AS \
+earlier FROM (SELECT r.id, r.letter_bytes AS size FROM dead_letter r FORCE INDEX (dead_letter_system) WHERE r.system = \
+$1 AND r.id > $2 ORDER BY r.id LIMIT $3) l) p STRAIGHT_JOIN dead_letter r FORCE INDEX (PRIMARY) ON r.id = p.id WHERE \
+p.earlier < $4 ORDER BY p.id";
+
+const LETTERS_OF_TYPE: &str = "\
+SELECT r.id, r.system, r.type, r.key, r.died_at, r.letter FROM (SELECT id, sum(size) OVER (ORDER BY id) - size AS \
+earlier FROM (SELECT r.id, r.letter_bytes AS size FROM dead_letter r FORCE INDEX (dead_letter_type) WHERE r.system = $1 \
+AND r.type = $5 AND r.id > $2 ORDER BY r.id LIMIT $3) l) p STRAIGHT_JOIN dead_letter r FORCE INDEX (PRIMARY) ON r.id = \
+p.id WHERE p.earlier < $4 ORDER BY p.id";
+
+const RECORD: &str = "\
+INSERT INTO broadcast (`system`, type, shard, id, sequence, came_at, `cursor`, item) SELECT c1, c2, c3, c4, c5, c6, '', \
+c7 FROM @rows LEFT JOIN broadcast_done r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
+AND r.id = w.c4 WHERE r.id IS NULL ON DUPLICATE KEY UPDATE sequence = sequence";
+
+const ADVANCE: &str = "\
+UPDATE @rows STRAIGHT_JOIN broadcast r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND \
+r.id = w.c4 SET r.cursor = w.c5";
+
+const FINISH: &str = "\
+INSERT INTO broadcast_done (`system`, type, shard, id, came_at) SELECT c1, c2, c3, c4, r.came_at FROM @rows \
+STRAIGHT_JOIN broadcast r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND r.id = w.c4 \
+ON DUPLICATE KEY UPDATE came_at = broadcast_done.came_at; DELETE r FROM @rows STRAIGHT_JOIN broadcast r FORCE INDEX \
+(PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND r.id = w.c4";
+
+const BROADCASTS: &str = "\
+SELECT r.id, r.sequence, r.cursor, r.item FROM (SELECT sequence, id, sum(size) OVER (ORDER BY sequence, id) - size AS \
+earlier FROM (SELECT r.sequence, r.id, r.item_bytes AS size FROM broadcast r WHERE r.system = $1 AND r.type = $2 AND \
+r.shard = $3 AND r.sequence > $4 ORDER BY r.sequence, r.id LIMIT $5) l) p STRAIGHT_JOIN broadcast r FORCE INDEX \
+(PRIMARY) ON r.system = $1 AND r.type = $2 AND r.shard = $3 AND r.id = p.id WHERE p.earlier < $6 ORDER BY p.sequence, \
+p.id";
+
+const DROP_OLD: &str = "\
+DELETE FROM broadcast_done WHERE came_at < $1 ORDER BY came_at LIMIT $2; SELECT ROW_COUNT()";
+
+const KEEP: &str = "\
+INSERT INTO history (`system`, type, `key`, revision, settled_at, tags, content_type, type_url, state) VALUES @values ON \
+DUPLICATE KEY UPDATE revision = revision";
+
+/// A join would use the index only as far as it says "equal", and read all past states of each actor.
+const FORGET_BELOW: &str = "\
+DELETE r FROM history r FORCE INDEX (PRIMARY) WHERE @any(r.system = $1 AND r.type = $2 AND r.key = $3 AND r.revision < \
+$4)";
+
+const FORGET_BEFORE: &str = "\
+DELETE r FROM history r FORCE INDEX (history_time) WHERE @any(r.system = $1 AND r.type = $2 AND r.key = $3 AND \
+r.settled_at < $4)";
+
+const SLOTS_SHARED: &str = "\
+SELECT r.slot, r.holds_until FROM @rows STRAIGHT_JOIN spill_slot r FORCE INDEX (PRIMARY) ON r.slot = w.c1 LOCK IN SHARE \
+MODE";
+
+const SLOTS_EXTEND: &str = "\
+INSERT INTO spill_slot (slot, holds_until) VALUES @values ON DUPLICATE KEY UPDATE holds_until = greatest(holds_until, \
+VALUES(holds_until))";
+
+const CLUSTER_RECORD: &str = "\
+INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON DUPLICATE KEY UPDATE name = name";
+
+fn spill(table: &str) -> String {
+    format!(
+        "INSERT INTO {table} (key_hash, wide, until_ms, from_ms, `system`, type, `key`, data) VALUES @values"
+    )
+}
+
+fn spilled(table: &str) -> String {
+    format!(
+        "SELECT w.n, r.data FROM @rows STRAIGHT_JOIN {table} r FORCE INDEX ({table}_find) ON r.key_hash = w.c1 \
+         AND r.until_ms >= w.c2 AND (r.wide = 1 OR r.until_ms <= w.c3) AND r.from_ms <= w.c4 \
+         AND r.system = w.c5 AND r.type = w.c6 AND r.key = w.c7"
+    )
+}
+
+/// TRUNCATE would commit the transaction, and stop every member of a Galera cluster.
+fn empty(table: &str) -> String {
+    format!("DELETE FROM {table} WHERE until_ms < $1 ORDER BY id LIMIT $2; SELECT ROW_COUNT()")
+}

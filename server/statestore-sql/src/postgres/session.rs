@@ -1,0 +1,188 @@
+//! Statements and transactions on one connection to PostgreSQL.
+
+use std::borrow::Cow;
+
+use async_trait::async_trait;
+use callboard_statestore::{ActorCommit, Error};
+use callboard_types::Revision;
+use sqlx::{AssertSqlSafe, Connection, PgConnection};
+
+use super::{classify, sql};
+use crate::{
+    columns::Columns,
+    counter::signed,
+    shared::{
+        dialect::{Failure, SCHEMA_LOCK_TABLE, Session, Uncommitted},
+        rows::{self, Parameters, Row, Value},
+        sql::Statement,
+    },
+};
+
+/// COMMIT with the statement timeout off: with synchronous standbys it would end the wait for them and report success.
+const COMMIT: &str = "SET LOCAL statement_timeout = 0; COMMIT";
+
+/// A lock is written to the log, so its COMMIT waits until the standby has that and everything before; on a primary that was
+/// replaced, for ever. It is exclusive so that only one session waits there: the server does not notice when its client goes.
+const WITNESS: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version' FOR UPDATE";
+
+/// A transaction that waits while another node migrates, and stays open while this one does.
+const BEGIN_PATIENT: &str = "BEGIN; SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = '120s'; \
+    SET LOCAL idle_in_transaction_session_timeout = 0";
+
+/// The number only has to be the same in every release.
+const ADVISORY_LOCK: &str = "SELECT pg_advisory_xact_lock(4848104927104811)";
+
+#[derive(Debug)]
+pub(super) struct PgSession {
+    pub(super) connection: PgConnection,
+    pub(super) primary: u64,
+    /// What opens a transaction; behind a pooler, with all settings.
+    pub(super) begin: String,
+    pub(super) pooled: bool,
+    pub(super) serializable: bool,
+    pub(super) in_transaction: bool,
+}
+
+/// Runs statements of our own, without parameters and without preparing them.
+pub(super) async fn script(connection: &mut PgConnection, text: &str) -> Result<Vec<Row>, Failure> {
+    let rows = sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(connection).await;
+    Ok(rows.map_err(|error| classify::statement(&error))?.into_iter().map(Row::Postgres).collect())
+}
+
+impl PgSession {
+    async fn query(
+        &mut self,
+        text: Cow<'static, str>,
+        parameters: &Parameters<'_>,
+    ) -> Result<Vec<Row>, Failure> {
+        // Texts only name tables by number; values travel as parameters.
+        let mut query = sqlx::query(AssertSqlSafe(text));
+        for value in &parameters.0 {
+            query = match value {
+                Value::Number(one) => query.bind(one),
+                Value::Text(one) => query.bind(one),
+                Value::Numbers(column) => query.bind(column),
+                Value::Texts(column) => query.bind(column),
+                Value::Blobs(column) => query.bind(column),
+                Value::BlobsIfAny(column) => query.bind(column),
+            };
+        }
+        let rows = query.fetch_all(&mut self.connection).await;
+        Ok(rows
+            .map_err(|error| classify::statement(&error))?
+            .into_iter()
+            .map(Row::Postgres)
+            .collect())
+    }
+}
+
+#[async_trait]
+impl Session for PgSession {
+    fn primary(&self) -> u64 {
+        self.primary
+    }
+
+    async fn confirm(&mut self) -> Result<(), Failure> {
+        let text = format!("{}; {WITNESS}; {COMMIT};", self.begin);
+        match script(&mut self.connection, &text).await {
+            Err(Failure::Answered(Error::Unavailable(why))) => Err(Failure::passing(
+                "a commit is not confirmed; is the synchronous standby there?",
+                &why,
+            )),
+            answer => answer.map(drop),
+        }
+    }
+
+    async fn lock_schema(&mut self) -> Result<(), Failure> {
+        let mut lock = ADVISORY_LOCK;
+        if self.serializable {
+            // Of nodes that make it at once, all but the first fail; it is there for them then.
+            let made = sqlx::raw_sql(SCHEMA_LOCK_TABLE).execute(&mut self.connection).await;
+            if let Err(refused @ Error::Refused(_)) =
+                made.map_err(|error| classify::migrating(&error))
+            {
+                return Err(refused.into());
+            }
+            lock = "INSERT INTO schema_lock VALUES (1)";
+        }
+        script(&mut self.connection, &format!("{BEGIN_PATIENT}; {lock}")).await.map(drop)
+    }
+
+    async fn begin(&mut self) -> Result<(), Failure> {
+        self.in_transaction = true;
+        script(&mut self.connection, &self.begin).await.map(drop)
+    }
+
+    async fn commit(&mut self) -> Result<(), Uncommitted> {
+        self.in_transaction = false;
+        script(&mut self.connection, COMMIT).await.map(drop).map_err(|failure| match failure {
+            // The server answered, and its answer to a commit that happened is never an error.
+            Failure::Conflict(_) | Failure::Answered(Error::Unavailable(_)) => {
+                Uncommitted::RolledBack(failure)
+            }
+            Failure::Answered(error) => Uncommitted::Unknown(error.to_string()),
+            Failure::Lost(why) => Uncommitted::Unknown(why),
+        })
+    }
+
+    async fn roll_back(&mut self) -> Result<(), Failure> {
+        self.in_transaction = false;
+        script(&mut self.connection, "ROLLBACK").await.map(drop)
+    }
+
+    async fn run(
+        &mut self,
+        statement: Statement,
+        parameters: &Parameters<'_>,
+    ) -> Result<Vec<Row>, Failure> {
+        if let (Statement::Empty(slot), false) = (statement, self.serializable) {
+            return script(&mut self.connection, &sql::truncate(slot)).await;
+        }
+        let text = sql::text(statement, self.serializable);
+        if self.in_transaction || !self.pooled {
+            return self.query(text, parameters).await;
+        }
+        // Only a transaction keeps the session, and its settings, from one message to the next.
+        let alone = async {
+            script(&mut self.connection, &self.begin).await?;
+            let rows = self.query(text, parameters).await?;
+            script(&mut self.connection, COMMIT).await.map(|_| rows)
+        };
+        let answer = alone.await;
+        if answer.is_err() {
+            self.roll_back().await?;
+        }
+        answer
+    }
+
+    async fn write_actors(&mut self, items: &[&ActorCommit]) -> Result<Vec<bool>, Failure> {
+        let (new, known): (Vec<usize>, Vec<usize>) =
+            (0..items.len()).partition(|at| items[*at].previous == Revision::ZERO);
+        let rows = |places: &[usize]| {
+            rows::actors(&places.iter().map(|at| items[*at]).collect::<Vec<_>>())
+        };
+        let mut places = Vec::with_capacity(items.len());
+        if !known.is_empty() {
+            let parameters = rows(&known)
+                .and(known.iter().map(|at| signed(items[*at].previous.0)).collect::<Vec<_>>())
+                .and(known.iter().map(|at| signed(*at as u64)).collect::<Vec<_>>());
+            for row in self.query(sql::UPDATE.into(), &parameters).await? {
+                places.push(row.place(0)?);
+            }
+        }
+        if !new.is_empty() {
+            for row in self.query(sql::INSERT.into(), &rows(&new)).await? {
+                let key = (row.text(0)?, row.text(1)?, row.text(2)?);
+                places.extend(items.binary_search_by_key(&key, |ActorCommit { id, .. }| {
+                    (&*id.system, &*id.actor_type, &*id.key)
+                }));
+            }
+        }
+        places.sort_unstable();
+        Ok((0..items.len()).map(|at| places.binary_search(&at).is_ok()).collect())
+    }
+
+    async fn close(self: Box<Self>) {
+        let _unheard = self.connection.close().await;
+    }
+}

@@ -1,0 +1,77 @@
+//! URLs as they are typed and pasted.
+
+use super::*;
+
+fn urls(url: &str) -> Vec<String> {
+    let address = Address::parse(url).unwrap();
+    (0..address.hosts.len()).map(|host| address.url(host, false)).collect()
+}
+
+#[test]
+fn a_password_may_hold_anything_and_is_never_shown() {
+    for password in [
+        "p@ss", "a/b", "12/x", "/x", "why?", "1?a=b", "#1", "a:b", "100%", "a b", "ä&=+",
+        "x@y/z?@", "[,]",
+    ] {
+        let clean = percent_encode(password.as_bytes(), NON_ALPHANUMERIC).to_string();
+        for written in [password, &clean] {
+            let url = format!("postgres://me:{written}@db:5432/jobs");
+            assert_eq!(urls(&url), [format!("postgres://me:{clean}@db:5432/jobs?sslmode=prefer")]);
+            assert_eq!(without_password(&url), "postgres://me:redacted@db:5432/jobs");
+        }
+    }
+    for url in [
+        "oracle://me:hunter2@db/jobs",
+        "sqlserver://db;user=me;Password=hunter2",
+        "db2://db/jobs;pwd=hunter2",
+        "host=db password=hunter2",
+        "me:hunter2@tcp(db)/jobs",
+        "postgres://me:hunter2",
+        "postgres://me:hunter2@db:port/jobs",
+    ] {
+        let shown = format!("{} {}", without_password(url), Address::parse(url).unwrap_err());
+        assert!(!shown.contains("hunter2"), "{shown}");
+    }
+}
+
+#[test]
+fn every_way_to_list_hosts_gives_the_same() {
+    let each = ["a:1", "[::1]:2"].map(|host| format!("postgres://me:x@{host}/jobs?sslmode=prefer"));
+    for url in [
+        "postgres://me:x@a:1,[::1]:2/jobs",
+        " \"POSTGRESQL://me:x@a:1, [::1]:2/jobs?target_session_attrs=read-write\"\r\n",
+        "jdbc:postgresql://a:1,[::1]:2/jobs?user=me&password=x&connect_timeout=5",
+        "postgresql+psycopg://me:x@/jobs?host=a,::1&port=1,2",
+    ] {
+        assert_eq!(urls(url), each, "{url}");
+    }
+    let socket = urls("postgres:///jobs?host=/run/db&user=me@site");
+    assert_eq!(socket, ["postgres://me%40site@%2Frun%2Fdb/jobs?sslmode=prefer"]);
+}
+
+#[test]
+fn a_wish_for_tls_is_never_passed_over() {
+    for query in
+        ["ssl-mode=VERIFY_IDENTITY&ssl-ca=ca", "sslmode=verify-full&sslrootcert=ca", "ssl_ca=ca"]
+    {
+        let url = format!("mariadb://db/jobs?{query}");
+        assert_eq!(urls(&url), ["mysql://db/jobs?sslmode=verify_identity&sslca=ca"]);
+        assert!(!Address::parse(&url).unwrap().may_be_plain());
+    }
+    assert_eq!(urls("postgres://db/a?sslrootcert=system"), ["postgres://db/a?sslmode=verify-full"]);
+}
+
+#[test]
+fn what_cannot_work_is_named() {
+    for (url, named) in [
+        ("mysql://db/jobs?useSSL=true", "usessl"),
+        ("mysql://db", "no database"),
+        ("mysql://db/jobs?isolation=serializable", "read-committed"),
+        ("postgres://db/jobs?sslmode=on", "verify-full"),
+        ("postgres://db/jobs?target_session_attrs=standby", "read-write"),
+        ("postgres://a,/jobs", "comma"),
+    ] {
+        let why = Address::parse(url).unwrap_err();
+        assert!(why.contains(named), "{why}");
+    }
+}

@@ -1,0 +1,144 @@
+//! A writer: one connection, and jobs that run one after the other to their end, whether or not anybody still waits.
+
+use std::sync::Arc;
+
+use callboard_migrations::tables::SPILL_TABLES;
+use callboard_statestore::Error;
+use callboard_types::Tick;
+
+use super::{
+    dialect::{Failure, Uncommitted},
+    link::{Link, despite_conflicts},
+    rows::Parameters,
+    server::Server,
+    sql::{self, Statement},
+};
+use crate::{
+    columns::Columns,
+    health::Health,
+    jobs::{Job, Reply, foreign},
+    ring::Ring,
+};
+
+/// A writing connection and what goes with it.
+#[derive(Debug)]
+pub(crate) struct Lane {
+    pub(super) link: Link,
+    pub(super) ring: Arc<Ring>,
+    /// What the spill tables may hold according to `spill_slot` when this lane last looked.
+    pub(super) slots: [i64; SPILL_TABLES],
+    pub(super) health: Arc<Health>,
+}
+
+impl Lane {
+    /// Connects.
+    pub(crate) async fn open(
+        server: &Arc<Server>,
+        ring: &Arc<Ring>,
+        health: &Arc<Health>,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            link: Link::open(server).await?,
+            ring: Arc::clone(ring),
+            slots: [0; SPILL_TABLES],
+            health: Arc::clone(health),
+        })
+    }
+
+    /// Runs one job.
+    pub(crate) async fn run(&mut self, job: Job) {
+        match job {
+            Job::Claim(claims, reply) => {
+                let done = despite_conflicts!(self.claim(&claims));
+                self.answer(reply, done);
+            }
+            Job::Commit(batch, reply) => {
+                let started = Tick::now();
+                let items = batch.len();
+                let done = despite_conflicts!(self.commit(&batch));
+                metrics::histogram!("callboard_store_commit_seconds")
+                    .record(Tick::now().micros_since(started) as f64 / 1e6);
+                metrics::counter!("callboard_store_commit_items_total").increment(items as u64);
+                self.answer(reply, done);
+            }
+            Job::RaiseLowWater(claims, to, reply) => {
+                self.ring.follow(to);
+                let done = despite_conflicts!(self.raise_low_water(&claims, to));
+                self.answer(reply, done);
+            }
+            Job::Expire(reply) => {
+                let done = despite_conflicts!(self.expire());
+                self.answer(reply, done);
+            }
+            Job::BindCluster(cluster, reply) => {
+                let done = despite_conflicts!(self.bind_cluster(&cluster));
+                self.answer(reply, done);
+            }
+            Job::ForgetShards(system, actor_type, reply) => {
+                let done = despite_conflicts!(self.forget_shards(&system, &actor_type));
+                self.answer(reply, done);
+            }
+            Job::Bury(letters, reply) => {
+                let done = despite_conflicts!(self.bury_letters(&letters));
+                self.answer(reply, done);
+            }
+            Job::DropDeadLetter(id, reply) => {
+                let done = despite_conflicts!(self.drop_letter(&id));
+                self.answer(reply, done);
+            }
+            Job::FinishCheckpoint(reply) => self.answer(reply, Ok(())),
+            Job::Close => {}
+        }
+    }
+
+    /// Ends the connection.
+    pub(crate) async fn close(self) {
+        self.link.close().await;
+    }
+
+    /// Sends an answer. A caller that has gone away misses it; what was done stays done.
+    fn answer<T>(&self, reply: Reply<T>, done: Result<T, Error>) {
+        if let Err(error) = &done {
+            self.health.note(error);
+        }
+        let _gone = reply.send(done);
+    }
+
+    /// Commits if the work went well, rolls back otherwise. For work that may be done twice: if the answer to COMMIT is
+    /// lost, the caller repeats it.
+    pub(super) async fn finish<T>(&mut self, work: Result<T, Failure>) -> Result<T, Failure> {
+        match work {
+            Ok(done) => match self.link.commit().await {
+                Ok(()) => Ok(done),
+                Err(Uncommitted::RolledBack(failure)) => Err(failure),
+                Err(Uncommitted::Unknown(why)) => Err(Failure::Lost(why)),
+            },
+            Err(failure) => {
+                self.link.roll_back().await;
+                Err(failure)
+            }
+        }
+    }
+
+    async fn bind_cluster(&mut self, cluster: &str) -> Result<(), Failure> {
+        let recorded = self.record_cluster(cluster).await;
+        let stored = self.finish(recorded).await?;
+        if stored == cluster {
+            self.link.server.cluster.get_or_init(|| stored);
+            return Ok(());
+        }
+        Err(foreign(&self.link.server.address.to_string(), &stored, cluster).into())
+    }
+
+    async fn record_cluster(&mut self, cluster: &str) -> Result<String, Failure> {
+        self.link.begin().await?;
+        self.link.rows(Statement::ClusterRecord, Parameters::default().and(cluster)).await?;
+        let rows = self.link.rows(sql::CLUSTER, Parameters::default()).await?;
+        let row = rows.first().ok_or_else(|| {
+            Error::Fatal(
+                "the name of the cluster was not recorded; see the database's rules".into(),
+            )
+        })?;
+        Ok(row.text(0)?.to_owned())
+    }
+}

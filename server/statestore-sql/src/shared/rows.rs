@@ -1,0 +1,137 @@
+//! Values on their way to the database and back.
+
+use bytes::Bytes;
+use callboard_statestore::{ActorCommit, Error, HistoryInsert, StateBlob};
+use callboard_types::ActorId;
+use sqlx::{Decode, MySql, Postgres, Row as _, mysql::MySqlRow, postgres::PgRow};
+
+use crate::{columns::Columns, counter::signed};
+
+/// The value of a placeholder: one, or a column with an element per row.
+#[derive(Debug)]
+pub(crate) enum Value<'a> {
+    Number(i64),
+    Text(&'a str),
+    Numbers(Vec<i64>),
+    Texts(Vec<&'a str>),
+    Blobs(Vec<&'a [u8]>),
+    BlobsIfAny(Vec<Option<&'a [u8]>>),
+}
+
+macro_rules! values {
+    ($($variant:ident($held:ty)),*) => {$(
+        impl<'a> From<$held> for Value<'a> {
+            fn from(held: $held) -> Self {
+                Self::$variant(held)
+            }
+        }
+    )*};
+}
+values!(
+    Number(i64),
+    Text(&'a str),
+    Numbers(Vec<i64>),
+    Texts(Vec<&'a str>),
+    Blobs(Vec<&'a [u8]>),
+    BlobsIfAny(Vec<Option<&'a [u8]>>)
+);
+
+/// The values of a statement's placeholders, in order. Either all are columns, of one length, or none is.
+#[derive(Debug, Default)]
+pub(crate) struct Parameters<'a>(pub(crate) Vec<Value<'a>>);
+
+impl<'a> Parameters<'a> {
+    /// One more.
+    pub(crate) fn and(mut self, value: impl Into<Value<'a>>) -> Self {
+        self.0.push(value.into());
+        self
+    }
+}
+
+/// A row of an answer.
+#[derive(Debug)]
+pub(crate) enum Row {
+    Postgres(PgRow),
+    MySql(MySqlRow),
+}
+
+impl Row {
+    /// Unchecked, because widths of numbers and kinds of text differ between databases; what does not decode is still an
+    /// error.
+    fn get<'r, T: Decode<'r, Postgres> + Decode<'r, MySql>>(
+        &'r self,
+        index: usize,
+    ) -> Result<T, Error> {
+        let value = match self {
+            Self::Postgres(row) => row.try_get_unchecked(index),
+            Self::MySql(row) => row.try_get_unchecked(index),
+        };
+        value.map_err(|error| Error::Rejected(error.to_string()))
+    }
+}
+
+impl Columns for Row {
+    fn number(&self, index: usize) -> Result<i64, Error> {
+        self.get(index)
+    }
+
+    fn number_if_any(&self, index: usize) -> Result<Option<i64>, Error> {
+        self.get(index)
+    }
+
+    fn text(&self, index: usize) -> Result<&str, Error> {
+        self.get(index)
+    }
+
+    fn bytes(&self, index: usize) -> Result<Bytes, Error> {
+        self.get(index).map(Bytes::copy_from_slice)
+    }
+
+    fn foreign_text(&self, index: usize) -> Result<Option<String>, Error> {
+        let bytes: Option<&[u8]> = self.get(index)?;
+        Ok(bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
+    }
+}
+
+/// The three columns that name actors.
+pub(crate) fn keys<'a>(ids: &[&'a ActorId]) -> Parameters<'a> {
+    Parameters::default()
+        .and(ids.iter().map(|id| &*id.system).collect::<Vec<&str>>())
+        .and(ids.iter().map(|id| &*id.actor_type).collect::<Vec<&str>>())
+        .and(ids.iter().map(|id| &*id.key).collect::<Vec<&str>>())
+}
+
+/// Rows of actors: system, type, key, shard, revision, time, spilled until, outcomes, tags, content type, type URL, state.
+pub(crate) fn actors<'a>(items: &[&'a ActorCommit]) -> Parameters<'a> {
+    let number =
+        |of: fn(&ActorCommit) -> i64| -> Vec<i64> { items.iter().copied().map(of).collect() };
+    let front = keys(&items.iter().map(|item| &item.id).collect::<Vec<_>>())
+        .and(number(|item| i64::from(item.shard)))
+        .and(number(|item| signed(item.record.revision.0)))
+        .and(number(|item| item.record.updated_at.0))
+        .and(number(|item| item.record.spilled_until.0))
+        .and(items.iter().map(|item| &*item.record.outcomes).collect::<Vec<&[u8]>>())
+        .and(items.iter().map(|item| &*item.record.tags).collect::<Vec<&[u8]>>());
+    with_states(front, &items.iter().map(|item| item.record.state.as_ref()).collect::<Vec<_>>())
+}
+
+/// Past states: system, type, key, revision, time, tags, content type, type URL, state.
+pub(crate) fn pasts<'a>(items: &[(&'a ActorId, &'a HistoryInsert)]) -> Parameters<'a> {
+    let front = keys(&items.iter().map(|(id, _)| *id).collect::<Vec<_>>())
+        .and(items.iter().map(|(_, past)| signed(past.revision.0)).collect::<Vec<i64>>())
+        .and(items.iter().map(|(_, past)| past.at.0).collect::<Vec<i64>>())
+        .and(items.iter().map(|(_, past)| &*past.tags).collect::<Vec<&[u8]>>());
+    with_states(front, &items.iter().map(|(_, past)| past.state.as_ref()).collect::<Vec<_>>())
+}
+
+fn with_states<'a>(front: Parameters<'a>, states: &[Option<&'a StateBlob>]) -> Parameters<'a> {
+    let part = |of: fn(&StateBlob) -> &[u8]| states.iter().map(move |state| state.map(of));
+    front
+        .and(part(|state| state.content_type.as_bytes()).collect::<Vec<_>>())
+        .and(
+            part(|state| state.type_url.as_bytes())
+                .map(Option::unwrap_or_default)
+                .collect::<Vec<_>>(),
+        )
+        .and(part(|state| &state.data).collect::<Vec<_>>())
+}

@@ -1,0 +1,64 @@
+//! Brings the schema up to date before the first connection is used, one node at a time.
+
+use callboard_migrations::{Refusal, SCHEMA_VERSION, is_current, migrate};
+use callboard_statestore::Error;
+use sea_orm::{DatabaseConnection, DbErr, RuntimeErr, TransactionTrait};
+
+use super::{
+    dialect::{Failure, Session},
+    server::{Server, Stage},
+};
+
+impl Server {
+    /// Verifies the server and migrates its schema.
+    pub(crate) async fn prepare(&self) -> Result<(), Error> {
+        let (mut guard, target) = self.connect(Stage::First).await?;
+        let pool = self.pool(&target).await?;
+        let prepared = self.migrate_locked(&pool, &mut *guard).await;
+        let _closed = pool.close().await;
+        // That gives up the lock, also if the answer gets lost.
+        guard.close().await;
+        prepared
+    }
+
+    async fn migrate_locked(
+        &self,
+        pool: &DatabaseConnection,
+        guard: &mut dyn Session,
+    ) -> Result<(), Error> {
+        // Most starts find nothing to do, and need neither the lock nor the right to make tables.
+        let current = async { is_current(&pool.begin().await?).await };
+        if current.await.map_err(|refusal| self.refused(refusal))? {
+            return Ok(());
+        }
+        guard.lock_schema().await.map_err(Failure::into_error)?;
+        let migrated = async {
+            if !self.address.modes.pooled {
+                return migrate(pool).await;
+            }
+            // Outside of a transaction, a statement may be parsed in one session and run in another.
+            let transaction = pool.begin().await?;
+            migrate(&transaction).await?;
+            Ok(transaction.commit().await?)
+        };
+        migrated.await.map_err(|refusal| self.refused(refusal))
+    }
+
+    fn refused(&self, refusal: Refusal) -> Error {
+        match refusal {
+            Refusal::Newer { schema, minimum } => Error::Refused(format!(
+                "{} was written by a newer release (schema {schema}, needs at least {minimum}; this release knows \
+                 {SCHEMA_VERSION}). Start that release, or restore a backup made before the upgrade",
+                self.address
+            )),
+            Refusal::Database(
+                DbErr::Exec(RuntimeErr::SqlxError(error))
+                | DbErr::Query(RuntimeErr::SqlxError(error)),
+            ) => self.dialect.migrating(&error),
+            Refusal::Database(error @ (DbErr::ConnectionAcquire(_) | DbErr::Conn(_))) => {
+                Error::Unavailable(error.to_string())
+            }
+            Refusal::Database(error) => Error::Refused(format!("{}: {error}", self.address)),
+        }
+    }
+}

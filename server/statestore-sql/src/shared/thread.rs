@@ -1,0 +1,90 @@
+//! The store's own thread: prepares the database, runs the tasks, closes everything.
+
+use std::sync::{Arc, atomic::AtomicUsize};
+
+use callboard_statestore::Error;
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::JoinHandle,
+};
+
+use super::{
+    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, lane::Lane, link::Link,
+    reader::Reader, server::Server,
+};
+use crate::{
+    SqlStore, WAITING_MAX,
+    health::Health,
+    jobs::{Job, Question},
+    own_thread,
+    ring::Ring,
+};
+
+/// Starts the thread and waits until the database is open.
+pub(crate) async fn start(
+    options: SharedOptions,
+    address: Address,
+    dialect: &'static dyn Dialect,
+) -> Result<SqlStore, Error> {
+    options.check()?;
+    let server = Arc::new(Server::new(&options, address, dialect)?);
+    own_thread::start(move |opened| live(options, server, opened)).await
+}
+
+/// The whole life of a store.
+async fn live(
+    options: SharedOptions,
+    server: Arc<Server>,
+    opened: oneshot::Sender<Result<SqlStore, Error>>,
+) {
+    let (tasks, ended, store) = match open(&options, server).await {
+        Ok(parts) => parts,
+        Err(error) => {
+            let _gone = opened.send(Err(error));
+            return;
+        }
+    };
+    // If the opener has gone away, its handle is dropped here and the tasks end at once.
+    let _gone = opened.send(Ok(store));
+    for task in tasks {
+        if let Err(error) = task.await {
+            tracing::error!(%error, "a task of the store failed");
+        }
+    }
+    ended.send_replace(true);
+}
+
+type Parts = (Vec<JoinHandle<()>>, watch::Sender<bool>, SqlStore);
+
+async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Error> {
+    Box::pin(server.prepare()).await?;
+    let health = Arc::new(Health::default());
+    let ring = Arc::new(Ring::new(options.outcome_window));
+    let mut lanes = Vec::with_capacity(options.writers);
+    for _ in 0..options.writers {
+        lanes.push(Lane::open(&server, &ring, &health).await?);
+    }
+    let mut links = Vec::with_capacity(options.readers);
+    for _ in 0..options.readers {
+        links.push(Link::open(&server).await?);
+    }
+    let (writer, jobs) = mpsc::channel::<Job>(WAITING_MAX);
+    let mut tasks = vec![tokio::spawn(Dispatcher::new(lanes, Arc::clone(&health)).run(jobs))];
+    let mut readers = vec![];
+    for link in links {
+        let (ask, asked) = mpsc::channel::<Question>(WAITING_MAX);
+        let reader = Reader { link };
+        tasks.push(tokio::spawn(reader.run(asked)));
+        readers.push(ask);
+    }
+    let (ended, has_ended) = watch::channel(false);
+    let store = SqlStore {
+        writer,
+        lanes: options.writers,
+        readers,
+        next_reader: AtomicUsize::new(0),
+        health,
+        ended: has_ended,
+    };
+    Ok((tasks, ended, store))
+}

@@ -1,0 +1,115 @@
+//! The store on databases that nodes share.
+
+use std::{sync::Arc, time::Duration};
+
+use callboard_statestore::{CommitBatch, Error, StateStore, Verdict};
+use callboard_statestore_sql::{SharedOptions, SqlStore};
+
+use super::claim;
+
+/// Makes a test of a function for each [`Kind`] of database, or for those that are named.
+macro_rules! on_each {
+    ($($test:ident),+ $(,)?) => {
+        on_each!([postgres Postgres, serializable Serializable, mysql MySql] ($($test),+));
+    };
+    ([$($name:ident $kind:ident),+] $tests:tt) => {
+        $(mod $name { on_each!(@ $kind $tests); })+
+    };
+    (@ $kind:ident ($($test:ident),+ $(,)?)) => {$(
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn $test() {
+            super::$test($crate::shared::Kind::$kind).await;
+        }
+    )+};
+}
+
+#[path = "../../../../tests/src/daemon.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
+mod daemon;
+#[path = "../../../../tests/src/mysql.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
+mod mysql_server;
+#[path = "../../../../tests/src/postgres.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
+mod server;
+
+mod failover;
+mod kill;
+mod kind;
+mod mysql;
+mod opening;
+mod outage;
+mod postgres;
+mod proxy;
+mod tls;
+mod unknown;
+
+pub(super) use kind::{Database, Kind};
+pub(super) use server::Postgres;
+
+/// Patient enough for a busy machine.
+pub(super) fn options(url: &str) -> SharedOptions {
+    SharedOptions { lease: Duration::from_secs(10), ..SharedOptions::new(url) }
+}
+
+/// Why a store is not opened, now or later.
+async fn refusal(url: &str) -> String {
+    match SqlStore::open_shared(options(url)).await {
+        Err(Error::Refused(why)) => why,
+        other => panic!("expected a refusal, got {other:?}"),
+    }
+}
+
+/// The name of the database in a URL.
+fn name(url: &str) -> &str {
+    url.split(['/', '?']).nth(3).expect("a name")
+}
+
+/// A store on a database, with shard 0 claimed at epoch 1.
+pub(super) async fn open(url: &str) -> Arc<SqlStore> {
+    open_with(options(url)).await
+}
+
+async fn open_with(options: SharedOptions) -> Arc<SqlStore> {
+    let store = SqlStore::open_shared(options).await.expect("open");
+    store.claim(&[claim()]).await.expect("claim");
+    Arc::new(store)
+}
+
+/// Commits as the data plane does: a batch that could not be written is repeated; after an unknown outcome the shard is
+/// claimed again and the row says what happened. Counts the failures.
+async fn commit_whatever_it_takes(store: &SqlStore, batch: &CommitBatch) -> (Vec<Verdict>, u32) {
+    let mut failures = 0;
+    loop {
+        match store.commit(batch.clone()).await {
+            Ok(verdicts) => return (verdicts, failures),
+            Err(Error::Unavailable(_)) => {}
+            Err(Error::OutcomeUnknown(_)) => {
+                while let Err(error) = store.claim(&[claim()]).await {
+                    assert!(matches!(error, Error::Unavailable(_)), "{error}");
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                let first = &batch.actors[0];
+                let stored = revision_whatever_it_takes(store, &first.id.key).await;
+                if stored == first.record.revision.0 {
+                    return (vec![Verdict::Committed; batch.len()], failures + 1);
+                }
+            }
+            Err(error) => panic!("{error}"),
+        }
+        failures += 1;
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// The same for reading one actor's revision.
+async fn revision_whatever_it_takes(store: &SqlStore, key: &str) -> u64 {
+    loop {
+        match store.load(&[super::id(key)]).await {
+            Ok(rows) => return rows[0].as_ref().map_or(0, |row| row.revision.0),
+            Err(Error::Unavailable(_)) => {}
+            Err(error) => panic!("{error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}

@@ -1,0 +1,93 @@
+//! PostgreSQL with a synchronous standby.
+
+use std::time::Duration;
+
+use callboard_statestore::{Error, StateStore, Verdict};
+use callboard_statestore_sql::SharedOptions;
+
+use super::{
+    Postgres, commit_whatever_it_takes, open, open_with, options, refusal,
+    revision_whatever_it_takes,
+};
+use crate::{batch, commit, id, revision, turn};
+
+/// A primary, its standby, and a URL with both, the standby first.
+async fn pair() -> (Postgres, Postgres, String) {
+    let primary = Postgres::start();
+    let standby = primary.standby();
+    primary.sql("ALTER SYSTEM SET synchronous_standby_names = '*'");
+    primary.sql("SELECT pg_reload_conf()");
+    until(&primary, "SELECT sync_state = 'sync' FROM pg_stat_replication").await;
+    let both = format!("{},{}", standby.host(), primary.host());
+    let url = primary.url().replace(primary.host(), &both) + "?target_session_attrs=read-write";
+    (primary, standby, url)
+}
+
+async fn until(server: &Postgres, condition: &str) {
+    while server.sql(condition) != "t" {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// These tests wait until the store's patience has run out.
+fn impatient(url: &str) -> SharedOptions {
+    SharedOptions { lease: Duration::from_secs(4), ..SharedOptions::new(url) }
+}
+
+#[tokio::test]
+async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_read() {
+    let (primary, standby, url) = pair().await;
+    let why = refusal(standby.url()).await;
+    assert!(why.contains("standby") && why.contains("Name the primary"), "{why}");
+    let store = open_with(impatient(&url)).await;
+    commit(&store, vec![turn("a", 0, b"1")]).await;
+    standby.sql("SELECT pg_promote()");
+    let (verdicts, _) = commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
+    assert_eq!(verdicts, [Verdict::Committed]);
+    let stored = |server: &Postgres| server.sql("SELECT revision FROM actors");
+    assert_eq!([stored(&primary), stored(&standby)], ["1", "2"]);
+    for _ in 0..options("").readers {
+        assert_eq!(revision_whatever_it_takes(&store, "a").await, 2);
+    }
+}
+
+/// After a restart the primary shows a commit that the standby has never seen.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_that_only_the_primary_has_is_neither_acknowledged_nor_read() {
+    let (primary, standby, url) = pair().await;
+    let store = open_with(impatient(&url)).await;
+    commit(&store, vec![turn("a", 0, b"1")]).await;
+    standby.halt();
+    let committing = tokio::spawn({
+        let store = store.clone();
+        async move { store.commit(batch(vec![turn("a", 1, b"2")])).await }
+    });
+    until(&primary, "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'").await;
+    primary.crash();
+    primary.again();
+    assert_eq!(primary.sql("SELECT revision FROM actors"), "2");
+    let answer = committing.await.expect("commit");
+    assert!(matches!(answer, Err(Error::OutcomeUnknown(_))), "{answer:?}");
+    let read = store.load(&[id("a")]).await;
+    assert!(matches!(&read, Err(Error::Unavailable(why)) if why.contains("standby")), "{read:?}");
+    primary.crash();
+    standby.again();
+    standby.sql("SELECT pg_promote()");
+    assert_eq!(revision_whatever_it_takes(&store, "a").await, 1);
+}
+
+#[tokio::test]
+async fn a_primary_that_turns_read_only_is_left_and_a_silent_host_passed_over() {
+    let (primary, standby, url) = pair().await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let store =
+        open(&url.replace('@', &format!("@{},", silent.local_addr().expect("bound")))).await;
+    commit(&store, vec![turn("a", 0, b"1")]).await;
+    primary.sql("ALTER SYSTEM SET default_transaction_read_only = on");
+    primary.sql("SELECT pg_reload_conf()");
+    until(&primary, "SELECT current_setting('transaction_read_only')::bool").await;
+    standby.sql("SELECT pg_promote()");
+    commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
+    assert_eq!(standby.sql("SELECT revision FROM actors"), "2");
+    assert_eq!(revision(&store, "a").await, 2);
+}

@@ -1,0 +1,139 @@
+//! The kinds of shared databases, and an empty store of each.
+
+use std::{
+    ops::Deref,
+    sync::{
+        LazyLock, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use super::{
+    Postgres,
+    daemon::Daemon,
+    mysql_server::{Flavor, Mysql},
+    name, server,
+};
+
+static POOLER: LazyLock<Daemon> = LazyLock::new(|| Postgres::shared().pooler("transaction"));
+static MYSQL: LazyLock<Mysql> = LazyLock::new(|| Mysql::start(flavor()));
+static GALERA: LazyLock<[Mysql; 2]> = LazyLock::new(|| {
+    let first = Mysql::galera(None);
+    let second = Mysql::galera(Some(&first));
+    [first, second]
+});
+/// Databases whose test is over. Emptying their tables takes a fraction of the time of making them.
+static SPARE: Mutex<Vec<(Kind, String)>> = Mutex::new(vec![]);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Postgres,
+    /// PostgreSQL with the statements and the isolation of CockroachDB and YugabyteDB.
+    Serializable,
+    /// PostgreSQL behind PgBouncer in transaction mode.
+    Pooled,
+    /// Of the [`flavor`].
+    MySql,
+    /// Each node at another member.
+    Galera,
+}
+
+/// MariaDB, unless `CALLBOARD_TEST_MYSQL` is set.
+pub(super) fn flavor() -> Flavor {
+    std::env::var_os("CALLBOARD_TEST_MYSQL").map_or(Flavor::MariaDb, |_| Flavor::MySql)
+}
+
+impl Kind {
+    /// A server of one's own.
+    pub(super) fn start(self) -> Box<dyn Deref<Target = Daemon> + Send + Sync> {
+        match self {
+            Self::MySql => Box::new(Mysql::start(flavor())),
+            _ => Box::new(Postgres::start()),
+        }
+    }
+
+    /// A database without rows.
+    pub(crate) fn database(self) -> Database {
+        let spare = SPARE.lock().expect("a list").extract_if(.., |(kind, _)| *kind == self).next();
+        let mut database = spare.map_or_else(|| self.empty_database(), |(_, url)| self.at(url));
+        database.is_reused = true;
+        let schema = if self.mysql().is_some() { name(&database) } else { "public" };
+        let tables = database.sql(&format!(
+            "SELECT table_name FROM information_schema.tables WHERE table_schema = '{schema}' \
+             AND table_name <> 'seaql_migrations'"
+        ));
+        let empty = |table| match table {
+            "store_meta" => "DELETE FROM store_meta WHERE name = 'cluster_id';".to_owned(),
+            _ => format!("DELETE FROM {table};"),
+        };
+        database.sql(&format!("BEGIN; {} COMMIT", tables.lines().map(empty).collect::<String>()));
+        database
+    }
+
+    /// A database without tables.
+    pub(super) fn empty_database(self) -> Database {
+        let url = self.mysql().map_or_else(|| Postgres::shared().database(), Mysql::database);
+        self.at(match self {
+            Self::Postgres | Self::Galera => url,
+            Self::Serializable => format!("{url}?isolation=serializable"),
+            Self::Pooled => {
+                url.replace(Postgres::shared().host(), POOLER.host()) + "?pool_mode=transaction"
+            }
+            // The proxy has to read along.
+            Self::MySql => format!("{url}?sslmode=disable"),
+        })
+    }
+
+    fn at(self, url: String) -> Database {
+        Database { kind: self, url, is_reused: false, opened: AtomicUsize::new(0) }
+    }
+
+    fn mysql(self) -> Option<&'static Mysql> {
+        match self {
+            Self::MySql => Some(&MYSQL),
+            Self::Galera => Some(&GALERA[0]),
+            Self::Postgres | Self::Serializable | Self::Pooled => None,
+        }
+    }
+}
+
+/// Stands for its URL.
+pub(crate) struct Database {
+    kind: Kind,
+    url: String,
+    is_reused: bool,
+    opened: AtomicUsize,
+}
+
+impl Database {
+    pub(super) fn sql(&self, statements: &str) -> String {
+        match self.kind.mysql() {
+            Some(server) => server.sql(&format!("USE {}; {statements}", name(self))),
+            None => server::sql(self.split('?').next().expect("a URL"), statements),
+        }
+    }
+
+    /// Its URL; at the other member each time, if there are two.
+    pub(crate) fn at_next_host(&self) -> String {
+        match (self.kind, self.opened.fetch_add(1, Ordering::Relaxed) % 2) {
+            (Kind::Galera, 1) => self.replace(GALERA[0].host(), GALERA[1].host()),
+            _ => self.url.clone(),
+        }
+    }
+}
+
+impl Deref for Database {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.url
+    }
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        if self.is_reused && !std::thread::panicking() {
+            SPARE.lock().expect("a list").push((self.kind, self.url.clone()));
+        }
+    }
+}

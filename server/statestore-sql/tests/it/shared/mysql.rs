@@ -1,0 +1,84 @@
+//! What is particular to MariaDB and MySQL.
+
+use callboard_statestore::{Error, StateStore};
+use callboard_types::{ActorId, limits};
+
+use super::{Kind, kind::flavor, mysql_server::Mysql, open, refusal};
+use crate::{batch, commit, id, revision, turn};
+
+#[tokio::test]
+async fn settings_of_the_server_are_refused_at_the_start_and_an_outage_later() {
+    let server = Mysql::start(flavor());
+    server.sql("CREATE USER guest IDENTIFIED BY 'callboard'; GRANT SELECT ON callboard.* TO guest");
+    assert!(
+        refusal(&server.url().replace("callboard:", "guest:")).await.contains("Grant it CREATE")
+    );
+    server.sql("SET GLOBAL default_storage_engine = MyISAM, GLOBAL sql_mode = 'ANSI', GLOBAL autocommit = 0");
+    let store = open(server.url()).await;
+    let engines = "SELECT DISTINCT engine FROM information_schema.tables \
+        WHERE table_schema = 'callboard' AND table_name <> 'seaql_migrations'";
+    assert_eq!(server.sql(engines), "InnoDB");
+    for (setting, value, cause) in [
+        ("innodb_flush_log_at_trx_commit", "2", "innodb_flush_log_at_trx_commit=2"),
+        ("max_allowed_packet", "1048576", "16M"),
+        ("read_only", "ON", "takes no writes"),
+    ] {
+        server.sql(&format!("SET GLOBAL {setting} = {value}"));
+        let why = refusal(server.url()).await;
+        assert!(why.contains(cause), "{why}");
+        server.sql(&format!("SET GLOBAL {setting} = DEFAULT"));
+    }
+    // The first costs the connection, and the second keeps a new one from being made.
+    for (change, cause) in [
+        ("SET GLOBAL read_only = ON", "takes no writes"),
+        (
+            "SET GLOBAL read_only = OFF; ALTER USER callboard WITH MAX_USER_CONNECTIONS 1",
+            "connections",
+        ),
+    ] {
+        server.sql(change);
+        let answer = store.commit(batch(vec![turn("a", 0, b"1")])).await;
+        assert!(
+            matches!(&answer, Err(Error::Unavailable(why)) if why.contains(cause)),
+            "{answer:?}"
+        );
+    }
+    server.sql("ALTER USER callboard WITH MAX_USER_CONNECTIONS 0");
+    commit(&store, vec![turn("a", 0, b"1")]).await;
+    assert_eq!(server.sql("SELECT count(*) FROM callboard.store_meta"), "2");
+}
+
+/// Text columns would take these for the same, and the table of a statement gets the widths of its columns from its rows.
+#[tokio::test]
+async fn keys_that_a_collation_confuses_and_batches_beyond_a_packet_stay_whole() {
+    let database = Kind::MySql.database();
+    let store = open(&database).await;
+    let long = "a".repeat(limits::KEY_BYTES_MAX);
+    let keys = ["a", "a ", "A", "ä", "a\u{308}", "a\0", "😀", "😁", &long];
+    let ids = keys.map(|key| ActorId { key: key.into(), ..id("a") });
+    for (previous, size) in [(0, 1), (1, 1_000_000)] {
+        let turns = (0..).zip(&ids).map(|(mark, id)| {
+            let mut one = turn("a", previous, &vec![mark; size]);
+            one.id = id.clone();
+            one
+        });
+        commit(&store, turns.collect()).await;
+    }
+    for (mark, row) in (0..).zip(store.load(&ids).await.expect("load")) {
+        assert!(
+            row.and_then(|row| row.state).is_some_and(|state| state.data == vec![mark; 1_000_000]),
+            "{mark}"
+        );
+    }
+    assert_eq!(revision(&store, "b").await, 0);
+}
+
+/// Its steps are no transactions: a node that dies leaves some of a step behind.
+#[tokio::test]
+async fn a_schema_that_was_left_half_made_is_finished() {
+    let database = Kind::MySql.empty_database();
+    open(&database).await.close().await;
+    database.sql("DROP TABLE history; DELETE FROM seaql_migrations; DELETE FROM store_meta");
+    open(&database).await;
+    assert_eq!(database.sql("SELECT count(*) FROM history FORCE INDEX (history_time)"), "0");
+}
