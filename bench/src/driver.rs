@@ -5,6 +5,9 @@ mod counted;
 #[path = "../../tests/src/daemon.rs"]
 #[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
 mod daemon;
+#[path = "../../tests/src/mysql.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the file serves several crates, each a part of it")]
+mod mysql;
 #[path = "../../tests/src/postgres.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the file serves several crates, each a part of it")]
 mod postgres;

@@ -1,4 +1,4 @@
-//! A cluster of nodes on loopback that share a PostgreSQL server, for the rows about more than one node.
+//! A cluster of nodes on loopback that share a database, for the rows about more than one node.
 
 use std::path::PathBuf;
 
@@ -47,13 +47,23 @@ impl Cluster {
         name: &str,
         count: usize,
     ) -> Result<Self, Error> {
+        Self::start_on(bench, postgres.database(), name, count).await
+    }
+
+    /// The same on the empty database at a URL.
+    pub(crate) async fn start_on(
+        bench: &Bench,
+        database: String,
+        name: &str,
+        count: usize,
+    ) -> Result<Self, Error> {
         let mut slots = Vec::new();
         for number in 1..=count {
             let data = bench.folder(&format!("{name}-{number}"));
             let (port, admin_port, peer_port) = (free_port()?, free_port()?, free_port()?);
             slots.push(Slot { port, admin_port, peer_port, data, node: None });
         }
-        let mut cluster = Self { slots, database: postgres.database() };
+        let mut cluster = Self { slots, database };
         for at in 0..count {
             cluster.spawn(bench, at)?;
         }

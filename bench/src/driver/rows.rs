@@ -1,6 +1,7 @@
 //! The rows of the table, in groups that share processes. What is asked stands beside the measurement, once.
 
 mod cluster;
+mod databases;
 mod durable;
 mod joins;
 mod quota;
@@ -40,6 +41,7 @@ enum Kind {
     Sdk,
     Forwarding,
     ClusterDurable,
+    Databases,
     Losses,
     Joins,
     Effects,
@@ -76,6 +78,7 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["cluster-schedules"], kind: Kind::ClusterSchedules },
     Group { rows: &["cluster-forwarding"], kind: Kind::Forwarding },
     Group { rows: &["cluster-durable"], kind: Kind::ClusterDurable },
+    Group { rows: &["databases"], kind: Kind::Databases },
     Group { rows: &["cluster-losses"], kind: Kind::Losses },
     Group { rows: &["cluster-joins"], kind: Kind::Joins },
     Group { rows: &["sdk-hosts"], kind: Kind::Sdk },
@@ -102,6 +105,7 @@ impl Group {
             Kind::Sdk => sdk::measure(bench).await,
             Kind::Forwarding => cluster::measure_forwarding(bench).await,
             Kind::ClusterDurable => cluster::measure_durable(bench).await,
+            Kind::Databases => databases::measure(bench).await,
             Kind::Effects => talk::measure_effects(bench).await,
             Kind::Pipe => talk::measure_pipe(bench).await,
             Kind::Broadcast => talk::measure_broadcast(bench).await,

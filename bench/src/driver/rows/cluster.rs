@@ -85,7 +85,7 @@ pub(crate) async fn measure_durable(bench: &Bench) -> Result<Vec<Row>, Error> {
 }
 
 /// A load of durable adds.
-fn adds(bench: &Bench, callers: usize) -> String {
+pub(super) fn adds(bench: &Bench, callers: usize) -> String {
     let (warmup, seconds) = (bench.scale.warmup, bench.scale.seconds.max(5));
     format!(
         "--mode stream --concurrency {callers} --type BenchDurable --action Add --warmup {warmup} --seconds {seconds}"
@@ -207,7 +207,7 @@ fn millis(duration: Duration) -> String {
 }
 
 /// A load at one node, with the CPU time of all of them.
-async fn cluster_load(
+pub(super) async fn cluster_load(
     bench: &Bench,
     cluster: &Cluster,
     at: usize,

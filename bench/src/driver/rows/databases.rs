@@ -1,0 +1,99 @@
+//! What another database, TLS to it and more nodes on it cost, beside one node on PostgreSQL in plaintext.
+
+use futures::future::try_join_all;
+
+use super::{
+    cluster::{adds, cluster_load},
+    secure::ratio,
+};
+use crate::{
+    driver::{
+        Bench,
+        cluster::Cluster,
+        mysql::{Flavor, Mysql},
+        postgres::Postgres,
+        table::{Row, thousands},
+    },
+    error::Error,
+};
+
+/// Callers over all nodes.
+const CALLERS: usize = 768;
+
+/// What is compared.
+#[derive(Clone, Copy)]
+enum Setup {
+    Plain,
+    Tls,
+    MariaDb,
+    Three,
+}
+
+/// Forwards and backwards, so that a machine that drifts favours none.
+const ORDER: [Setup; 8] = {
+    use Setup::{MariaDb, Plain, Three, Tls};
+    [MariaDb, Tls, Plain, Three, Three, Plain, Tls, MariaDb]
+};
+
+/// The sum of the runs of one setup.
+#[derive(Clone, Copy, Default)]
+struct Sum {
+    runs: f64,
+    per_second: f64,
+    node_us: f64,
+}
+
+/// Durable adds in each setup, every time with new nodes on an empty database.
+pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
+    let (postgres, mariadb) = (Postgres::start_tls(), Mysql::start(Flavor::MariaDb));
+    let mut sums = [Sum::default(); 4];
+    for (run, setup) in ORDER.into_iter().enumerate() {
+        let (database, sslmode, nodes) = match setup {
+            Setup::Plain => (postgres.database(), "disable", 1),
+            Setup::Tls => (postgres.database(), "require", 1),
+            Setup::MariaDb => (mariadb.database(), "disable", 1),
+            Setup::Three => (postgres.database(), "disable", 3),
+        };
+        let url = format!("{database}?sslmode={sslmode}");
+        let cluster = Cluster::start_on(bench, url, &format!("databases-{run}"), nodes).await?;
+        sums[setup as usize].run(bench, &cluster).await?;
+        cluster.stop().await?;
+    }
+    let [plain, tls, mariadb, three] = sums;
+    Ok(vec![
+        plain.row(&format!("durable Add, one node on PostgreSQL, {CALLERS}")),
+        tls.row("  with TLS to the database"),
+        mariadb.row("  on MariaDB"),
+        three.row("  three nodes on PostgreSQL"),
+        at_least("  TLS over plaintext", tls.per_second / plain.per_second, 0.9),
+        at_least("  MariaDB over PostgreSQL", mariadb.per_second / plain.per_second, 0.6),
+        at_least("  three nodes over one, calls per CPU time", plain.node_us / three.node_us, 0.8),
+    ])
+}
+
+fn at_least(name: &str, share: f64, asked: f64) -> Row {
+    Row::figure(name, ratio(share)).asks(format!("≥ {asked} x"), share >= asked)
+}
+
+impl Sum {
+    /// Adds a run with a host and an equal part of the callers at each node.
+    async fn run(&mut self, bench: &Bench, cluster: &Cluster) -> Result<(), Error> {
+        let nodes: Vec<usize> = (0..cluster.addresses().len()).collect();
+        let _hosts = cluster.hosts(bench, &nodes).await?;
+        cluster.until_balanced().await?;
+        let line = adds(bench, CALLERS / nodes.len());
+        let parts = nodes.iter().map(|at| cluster_load(bench, cluster, *at, &line));
+        let parts = try_join_all(parts).await?;
+        // Each part has set its own calls against the CPU time of all nodes.
+        let calls_per_us: f64 = parts.iter().filter_map(|part| part.node_us).map(f64::recip).sum();
+        self.node_us += calls_per_us.recip();
+        self.per_second += parts.iter().map(|part| part.report.per_second).sum::<f64>();
+        self.runs += 1.0;
+        Ok(())
+    }
+
+    fn row(&self, name: &str) -> Row {
+        Row::figure(name, format!("{}/s", thousands(self.per_second / self.runs)))
+            .with_node_us(Some(self.node_us / self.runs))
+    }
+}
