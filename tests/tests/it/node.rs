@@ -103,7 +103,8 @@ impl Node {
         Self::begin(data, |_| {})
     }
 
-    fn begin(data: TempDir, change: impl FnOnce(&mut Command)) -> Self {
+    /// Starts a node on a data folder, with a process that is changed before.
+    pub(crate) fn begin(data: TempDir, change: impl FnOnce(&mut Command)) -> Self {
         let (process, address) = Self::spawn(&data, change);
         Self { process, address, data }
     }

@@ -25,6 +25,13 @@ impl Shell {
         Self(Node::on(data))
     }
 
+    /// Starts a node on a data folder and a database.
+    pub(crate) fn on_database(data: TempDir, url: &str) -> Self {
+        Self(Node::begin(data, |command| {
+            command.env("CALLBOARD__STORE__URL", url);
+        }))
+    }
+
     /// Kills the node and starts it again on its folder.
     pub(crate) fn restart(&mut self) {
         self.0.restart();

@@ -4,6 +4,9 @@
 //! killed at last. In each are two counters, an accepted call, a dead letter, a delayed call and three schedules; the
 //! control plane's snapshot has some of that, and its log the rest. `commands-5` also removed a type and set a reminder
 //! anew. `commands-10` went on from there with keys and a quota, `commands-11` with a policy and a rollout.
+//!
+//! The two named `26fb2f1` were written by that commit, and have a history and a key beyond ASCII as well. For PostgreSQL the
+//! folder holds what `pg_dump --no-owner --no-privileges --rows-per-insert 1000` made of the store.
 
 use std::{
     io::Write as _,
@@ -11,7 +14,10 @@ use std::{
 };
 
 use callboard_proto::types::v1::Durability;
-use callboard_tests::local::host::{counter, definition};
+use callboard_tests::{
+    local::host::{counter, definition},
+    postgres::{self, Postgres},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -46,19 +52,35 @@ fn listed(shell: &Shell, command: &[&str], member: &str) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_data_folder_of_every_earlier_version_opens_with_all_that_is_in_it() {
     for archive in FOLDERS {
-        let shell = Shell::on(unpacked(archive));
-        assert_eq!(listed(&shell, &["types", "list"], "name"), ["Counter"]);
-        assert_eq!(shell.json(&["state", "get", "Counter/b"])["state"], 7);
-        let schedules = listed(&shell, &["schedule", "list"], "name");
-        assert_eq!(schedules.len(), 4, "{schedules:?}");
-        assert_eq!(schedules[1..], ["hourly", "nightly", "reminder"]);
-        assert_eq!(shell.json(&["schedule", "get", "hourly"])["paused"], true);
-        assert_eq!(listed(&shell, &["dead-letters", "list"], "action"), ["gone"]);
-        // A host takes up the accepted call first.
-        let counters = definition("Counter", Durability::Durable, &["add", "total?"]);
-        shell.host(counters).await.answer_all(counter);
-        assert_eq!(shell.json(&["invoke", "Counter/a", "total"])["reply"], json!(15));
+        is_whole(&Shell::on(unpacked(archive))).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn stores_that_commit_26fb2f1_filled_open_and_are_whole() {
+    let sqlite = unpacked(include_bytes!("upgrade/26fb2f1-sqlite.tar.gz"));
+    let data = unpacked(include_bytes!("upgrade/26fb2f1-postgres.tar.gz"));
+    let url = Postgres::shared().database();
+    postgres::sql(&url, &format!("\\i '{}'", data.path().join("store.sql").display()));
+    for shell in [Shell::on(sqlite), Shell::on_database(data, &url)] {
+        assert_eq!(shell.json(&["state", "get", "Counter/Zoë 🎭"])["state"], 9);
+        assert_eq!(listed(&shell, &["actors", "history", "Counter/b"], "revision"), [3, 2, 1]);
+        is_whole(&shell).await;
+    }
+}
+
+async fn is_whole(shell: &Shell) {
+    assert_eq!(listed(shell, &["types", "list"], "name"), ["Counter"]);
+    assert_eq!(shell.json(&["state", "get", "Counter/b"])["state"], 7);
+    let schedules = listed(shell, &["schedule", "list"], "name");
+    assert_eq!(schedules.len(), 4, "{schedules:?}");
+    assert_eq!(schedules[1..], ["hourly", "nightly", "reminder"]);
+    assert_eq!(shell.json(&["schedule", "get", "hourly"])["paused"], true);
+    assert_eq!(listed(shell, &["dead-letters", "list"], "action"), ["gone"]);
+    // A host takes up the accepted call first.
+    let counters = definition("Counter", Durability::Durable, &["add", "total?"]);
+    shell.host(counters).await.answer_all(counter);
+    assert_eq!(shell.json(&["invoke", "Counter/a", "total"])["reply"], json!(15));
 }
 
 #[test]
