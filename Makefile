@@ -1,7 +1,7 @@
 # What there is to do with this repository. CI calls the same targets; `verify` never writes to a tracked file.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo up down test chaos planted sim hunt verify fix gen bench
+.PHONY: help demo up down test chaos failover planted sim hunt verify fix gen bench
 
 help: ## Show this list
 	@grep -E '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -19,8 +19,11 @@ down: ## Stop the cluster of `make up` and throw its data, certificates and keys
 test: ## Run every test of every language; a list with times at the end
 	@tests/scripts/tiers.sh test $(TIER)
 
-chaos: ## Torment a cluster for MINUTES=10 (SEED=N repeats a run) and look for broken promises
-	@tests/scripts/chaos.sh run --minutes $(or $(MINUTES),10) $(if $(SEED),--seed $(SEED))
+chaos: ## Torment a cluster for MINUTES=10 on DATABASE=postgres, mariadb or mysql (SEED=N repeats a run) and look for broken promises
+	@tests/scripts/chaos.sh run --minutes $(or $(MINUTES),10) --database $(or $(DATABASE),postgres) $(if $(SEED),--seed $(SEED))
+
+failover: ## Kill the primary of DATABASE=patroni or galera KILLS=5 times under load; a table of outages
+	@tests/scripts/failover.sh $(or $(DATABASE),patroni) --kills $(or $(KILLS),5)
 
 planted: ## Plant bugs one after the other, and see that the tests find each
 	@tests/scripts/planted.sh

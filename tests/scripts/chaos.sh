@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Builds everything that the chaos test needs, and runs it with hosts in three languages.
 #
-#   tests/scripts/chaos.sh [run|rolling|self-test] [OPTION...]    options are those of callboard-chaos
+#   tests/scripts/chaos.sh [run|rolling|full-database|self-test] [OPTION...]    options are those of callboard-chaos
 #
-# Needs root, or a kernel that grants user namespaces. Installs PostgreSQL if there is none (tests/scripts/postgres.sh).
+# Needs root, or a kernel that grants user namespaces. Installs the server that --database names if there is none.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -12,17 +12,21 @@ target=${CARGO_TARGET_DIR:-$root/target}
 hosts=$root/tests/src/chaos/hosts
 
 cargo build --quiet --locked --bins
-PATH=$(tests/scripts/postgres.sh programs):$PATH
+if [[ " $* " =~ \ --database[\ =](mariadb|mysql)\  ]]; then
+  PATH=$(tests/scripts/mysql.sh "${BASH_REMATCH[1]}" programs):$PATH
+else
+  PATH=$(tests/scripts/postgres.sh programs):$PATH
+fi
 export PATH
 
 command=${1:-run}
 shift || true
 case $command in
-  self-test) exec "$target/debug/callboard-chaos" self-test ;;
+  self-test | full-database) exec "$target/debug/callboard-chaos" "$command" "$@" ;;
   run) set -- "$@" ;;
   rolling) set -- rolling "$@" ;;
   *)
-    echo "usage: $0 [run|rolling|self-test] [OPTION...]" >&2
+    echo "usage: $0 [run|rolling|full-database|self-test] [OPTION...]" >&2
     exit 2
     ;;
 esac

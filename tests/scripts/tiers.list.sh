@@ -27,7 +27,7 @@ test_tiers=(
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
   examples_typescript examples_python examples_together web
-  crash deploys sim chaos demo docker
+  crash deploys sim chaos failover full_database demo docker
 )
 # Most of these keep one processor busy, and the others wait a lot: side by side they need two thirds of the time.
 test_beside=(
@@ -122,9 +122,19 @@ tier_docker() { tests/scripts/docker.sh; }
 tier_demo() { tests/scripts/demo.sh; }
 
 # A cluster under faults that overlap, and then a rolling restart of everybody, which may fail no call.
-# CALLBOARD_CHAOS_MINUTES asks for more or fewer.
+# CALLBOARD_CHAOS_MINUTES asks for more or fewer. MariaDB meets the faults that reach the store.
 tier_chaos() {
   tests/scripts/chaos.sh self-test &&
     tests/scripts/chaos.sh run --minutes "${CALLBOARD_CHAOS_MINUTES:-2}" --clients 48 --rate 300 &&
+    tests/scripts/chaos.sh run --database mariadb --minutes 0.5 --clients 24 --rate 150 \
+      --faults kill-database,restart-database,isolate-database,stop-in-commit,reset,kill-node &&
     tests/scripts/chaos.sh rolling --clients 24 --rate 150
+}
+
+# Replicated databases lose the member in use: once with a reset of its connections, once in silence.
+tier_failover() { tests/scripts/failover.sh patroni --kills 2 && tests/scripts/failover.sh galera --kills 2; }
+
+tier_full_database() {
+  local full=(tests/scripts/chaos.sh full-database --rate 150 --talk 40)
+  "${full[@]}" --database postgres && "${full[@]}" --database mariadb
 }

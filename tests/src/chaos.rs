@@ -14,6 +14,8 @@ pub mod clock;
 pub mod cluster;
 pub mod database;
 pub mod disk;
+pub mod failover;
+pub mod full_database;
 pub mod history;
 pub mod host;
 pub mod hunt;
@@ -29,6 +31,7 @@ pub mod run;
 pub mod self_test;
 pub mod talk;
 pub mod verdict;
+pub mod writes;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -50,6 +53,10 @@ pub struct Options {
     pub duration: Duration,
     /// Nodes at the start. One node means SQLite and only the faults that make sense for it.
     pub nodes: u8,
+    /// What more than one node share.
+    pub database: database::Engine,
+    /// True if the database's disk is small enough to be filled.
+    pub small_database_disk: bool,
     /// Clients, each with one call at a time.
     pub clients: u32,
     /// Calls per second, over all clients.

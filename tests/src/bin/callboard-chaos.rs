@@ -1,6 +1,6 @@
 //! `callboard-chaos` runs a cluster in a network of its own, makes faults that overlap, and fails if a promise is broken.
 //!
-//! It needs root, or a kernel that grants user namespaces; `ip` and `mount`; PostgreSQL for more than one node; and the C
+//! It needs root, or a kernel that grants user namespaces; `ip` and `mount`; a database for more than one node; and the C
 //! compiler that Rust links with. Nothing of it is left when it ends, however it ends, but the folder of a failed run.
 
 use std::{fmt::Display, io::Write, path::PathBuf, process::ExitCode, time::Duration};
@@ -8,7 +8,8 @@ use std::{fmt::Display, io::Write, path::PathBuf, process::ExitCode, time::Durat
 use callboard_proto::types::v1::Durability;
 use callboard_tests::{
     chaos::{
-        Error, HostCommand, Options, disk::Disk, host, hunt, plan::Kind, rolling, run, self_test,
+        Error, HostCommand, Options, database::Engine, disk::Disk, failover, full_database, host,
+        hunt, plan::Kind, rolling, run, self_test,
     },
     net,
 };
@@ -42,6 +43,9 @@ struct Cluster {
     /// Nodes at the start. One node means SQLite.
     #[arg(long, default_value_t = 3, global = true)]
     nodes: u8,
+    /// What more than one node share.
+    #[arg(long, default_value = "postgres", global = true)]
+    database: Engine,
     /// Clients, each with one call at a time.
     #[arg(long, default_value_t = 32, global = true)]
     clients: u32,
@@ -70,6 +74,17 @@ enum Command {
         #[arg(long, value_name = "PATH")]
         old_binary: Option<PathBuf>,
     },
+    /// Kills the member in use of a replicated database, again and again: no call may fail.
+    Failover {
+        /// patroni or galera.
+        #[arg(value_parser = replicated)]
+        engine: Engine,
+        /// How often.
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
+        kills: u64,
+    },
+    /// Fills the database's disk until callers are told so, and makes room again.
+    FullDatabase,
     /// Looks for a bug that was planted in the nodes, which must be built with the feature `planted`; fails if none of
     /// the runs finds it.
     Hunt {
@@ -102,6 +117,14 @@ fn bug(text: &str) -> Result<Bug, String> {
         let names: Vec<_> = Bug::ALL.iter().map(|bug| bug.name()).collect();
         format!("there are {}", names.join(", "))
     })
+}
+
+fn replicated(text: &str) -> Result<Engine, &'static str> {
+    match text {
+        "patroni" => Ok(Engine::Patroni),
+        "galera" => Ok(Engine::Galera),
+        _ => Err("there are patroni, galera"),
+    }
 }
 
 fn main() -> ExitCode {
@@ -160,6 +183,22 @@ async fn command(program: &Program) -> Result<bool, Error> {
         Some(Command::Rolling { old_binary }) => {
             in_folder(program, async |options| {
                 let summary = rolling::run(options, old_binary.as_deref()).await?;
+                say(&summary);
+                Ok(summary.findings.is_empty())
+            })
+            .await
+        }
+        Some(Command::Failover { engine, kills }) => {
+            in_folder(program, async |options| {
+                let summary = failover::run(options, *engine, *kills).await?;
+                say(&summary);
+                Ok(summary.run.findings.is_empty())
+            })
+            .await
+        }
+        Some(Command::FullDatabase) => {
+            in_folder(program, async |options| {
+                let summary = full_database::run(options).await?;
                 say(&summary);
                 Ok(summary.findings.is_empty())
             })
@@ -275,6 +314,8 @@ fn options(program: &Program, folder: PathBuf) -> Result<Options, Error> {
         duration: Duration::try_from_secs_f64(program.minutes * 60.0)
             .map_err(|error| Error::failed(format!("--minutes: {error}")))?,
         nodes: cluster.nodes,
+        database: cluster.database,
+        small_database_disk: false,
         clients: cluster.clients,
         rate: cluster.rate,
         talk: cluster.talk,

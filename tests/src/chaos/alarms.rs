@@ -56,7 +56,9 @@ pub async fn run(shared: Arc<Shared>, seed: u64) -> Result<(), Error> {
         {
             life.map_err(ended)?;
         }
-        lives.spawn(live(Arc::clone(&shared), random.random()));
+        // However short the run, one is deleted.
+        let deleted = lives.is_empty() || random.random_ratio(1, 3);
+        lives.spawn(live(Arc::clone(&shared), random.random(), deleted));
         tokio::time::sleep(Duration::from_millis(random.random_range(PAUSE_MS) * share)).await;
     }
     while let Some(life) = lives.join_next().await {
@@ -66,7 +68,7 @@ pub async fn run(shared: Arc<Shared>, seed: u64) -> Result<(), Error> {
 }
 
 /// The life of one schedule.
-async fn live(shared: Arc<Shared>, seed: u64) {
+async fn live(shared: Arc<Shared>, seed: u64, deleted: bool) {
     let mut random = StdRng::seed_from_u64(seed);
     let alarm = shared.next_call();
     let repeats = random.random_bool(0.5);
@@ -101,7 +103,7 @@ async fn live(shared: Arc<Shared>, seed: u64) {
         return;
     }
     recorder.note(Event::AlarmMade { alarm });
-    if !random.random_ratio(1, 3) {
+    if !deleted {
         return;
     }
     tokio::time::sleep(Duration::from_millis(random.random_range(DELETE_MS))).await;

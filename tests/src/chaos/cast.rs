@@ -103,7 +103,7 @@ impl Cast {
         let ports = node_ports(options.nodes);
         let host_ports = (FIRST_HOST..).take(options.hosts.len());
         let mut parties = vec![(CLIENTS, Namespace::own()?)];
-        for port in ports.iter().copied().chain([DATABASE]).chain(host_ports) {
+        for port in ports.iter().copied().chain(options.database.ports()).chain(host_ports) {
             parties.push((port, Namespace::create()?));
         }
         let switch = Switch::start(&parties, options.seed)?;
@@ -115,21 +115,22 @@ impl Cast {
         };
         let cluster = options.nodes > 1;
         let database = match cluster {
-            true => Some(Database::create(DATABASE, &options.folder, place(DATABASE)?).await?),
+            true => Some(Database::create(options, place).await?),
             false => None,
         };
-        let setup = Setup {
+        let clock = clock::build(&options.folder)?;
+        let setup = |port| Setup {
             bin: options.node_bin.clone(),
             folder: options.folder.clone(),
-            clock: clock::build(&options.folder)?,
-            store: database.as_ref().map(Database::url).unwrap_or_default(),
+            clock: clock.clone(),
+            store: database.as_ref().map(|database| database.url(port)).unwrap_or_default(),
             bootstrap: if cluster { options.nodes } else { 0 },
             power_cuts: options.kinds.contains(&Kind::PowerCut),
             planted: options.planted.clone(),
         };
         let mut nodes = Vec::new();
         for port in &ports {
-            let mut node = Node::create(*port, &setup, place(*port)?)?;
+            let mut node = Node::create(*port, &setup(*port), place(*port)?)?;
             if *port <= options.nodes {
                 node.start()?;
             }
@@ -163,6 +164,14 @@ impl Cast {
         index
             .and_then(|index| self.nodes.get(index))
             .ok_or_else(|| Error::failed(format!("there is no node at port {port}")))
+    }
+
+    /// The database.
+    ///
+    /// # Errors
+    /// If there is only one node.
+    pub fn database(&self) -> Result<&Mutex<Database>, Error> {
+        self.database.as_ref().ok_or_else(|| Error::failed("one node alone has no database server"))
     }
 
     /// Everybody who is not a node.

@@ -1,76 +1,165 @@
-//! The database: one PostgreSQL server with an address of its own, started and killed like every other party.
+//! The database: one server or three, each with an address of its own, started and killed like every other party.
 
-use std::{
-    fs,
-    io::{Read, Write},
-    net::TcpStream,
-    path::{Path, PathBuf},
-    process::Command,
-    time::Duration,
-};
+mod postgres;
+mod replicas;
+mod server;
 
-use super::{Error, process::Process};
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use self::server::Server;
+use super::{Error, Options, cast::DATABASE, disk::Disk};
 use crate::net::{self, Namespace, Port};
 
-/// The port of the database.
-const PORT: u16 = 5432;
+/// Who the nodes are to the database.
+const USER: &str = "callboard";
 
-/// The user and the name of the database.
-const NAME: &str = "callboard";
+/// The name of their database.
+const STORE: &str = "callboard_store";
 
-/// How long it may take to start: after SIGKILL it first repeats its log, and waits for what it left behind.
-const START_MAX: Duration = Duration::from_secs(60);
+/// The places of a replicated database's members at the switch.
+const MEMBERS: [Port; 3] = [DATABASE, DATABASE + 1, DATABASE + 2];
 
-/// A PostgreSQL server.
+/// The place of Patroni's etcd.
+const ETCD: Port = DATABASE + 3;
+
+/// How long it may take to start: it first makes its data, repeats its log, or copies another member.
+const START_MAX: Duration = Duration::from_secs(240);
+
+/// Pause between two looks.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Which database it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Engine {
+    /// One PostgreSQL server.
+    Postgres,
+    /// One MariaDB server.
+    Mariadb,
+    /// One MySQL server.
+    Mysql,
+    /// Three PostgreSQL servers under Patroni, one of them a synchronous standby.
+    #[value(skip)]
+    Patroni,
+    /// Three MariaDB servers that all take writes.
+    #[value(skip)]
+    Galera,
+}
+
+impl Engine {
+    /// The places at the switch that it needs.
+    pub fn ports(self) -> impl Iterator<Item = Port> {
+        self.members().iter().copied().chain((self == Self::Patroni).then_some(ETCD))
+    }
+
+    fn members(self) -> &'static [Port] {
+        if self.is_replicated() { &MEMBERS } else { &[DATABASE] }
+    }
+
+    fn is_replicated(self) -> bool {
+        matches!(self, Self::Patroni | Self::Galera)
+    }
+
+    fn is_postgres(self) -> bool {
+        matches!(self, Self::Postgres | Self::Patroni)
+    }
+
+    fn tcp_port(self) -> u16 {
+        if self.is_postgres() { 5432 } else { 3306 }
+    }
+}
+
+/// A database with all its servers.
 #[derive(Debug)]
 pub struct Database {
-    port: Port,
-    namespace: Namespace,
-    bin: PathBuf,
-    data: PathBuf,
-    process: Process,
+    engine: Engine,
+    servers: Vec<Server>,
+    etcd: Option<Server>,
+    disk: Option<Disk>,
+    /// True once it has answered.
+    made: bool,
 }
 
 impl Database {
-    /// Makes a new database in the run's folder, and starts it.
+    /// Makes a new database in the run's folder, and starts it in the namespaces of [`Engine::ports`].
     ///
     /// # Errors
-    /// If PostgreSQL is not installed or does not start.
-    pub async fn create(port: Port, folder: &Path, namespace: Namespace) -> Result<Self, Error> {
-        let bin = binaries()?;
-        let data = folder.join("database");
-        let mut command = Command::new(bin.join("initdb"));
-        command
-            .args(["--auth=trust", "--no-sync", "--encoding=UTF8", "--no-locale", "--username"])
-            .arg(NAME)
-            .arg("--pgdata")
-            .arg(&data);
-        namespace.confine_plain(&mut command);
-        let output = command.output().map_err(Error::io("running initdb"))?;
-        if !output.status.success() {
-            let words = String::from_utf8_lossy(&output.stderr);
-            return Err(Error::failed(format!("initdb failed: {}", words.trim())));
-        }
-        let append = |file: &str, text: &str| {
-            let mut file = fs::File::options().append(true).open(data.join(file))?;
-            file.write_all(text.as_bytes())
+    /// If it is not installed or does not start.
+    pub async fn create(
+        options: &Options,
+        place: impl Fn(Port) -> Result<Namespace, Error>,
+    ) -> Result<Self, Error> {
+        let engine = options.database;
+        let folder = |port| options.folder.join(format!("database-{port}"));
+        let disk = options.small_database_disk.then(|| Disk::create(&folder(DATABASE), false));
+        let server = |port| Server::new(engine, port, place(port)?, &folder(port));
+        let mut database = Self {
+            engine,
+            made: false,
+            disk: disk.transpose()?,
+            servers: engine.members().iter().copied().map(server).collect::<Result<_, _>>()?,
+            etcd: (engine == Engine::Patroni).then(|| server(ETCD)).transpose()?,
         };
-        append("pg_hba.conf", "host all all 10.203.0.0/24 trust\n")
-            .map_err(Error::io("configuring the database"))?;
-        let process = Process::new("the database", &folder.join("database.log"));
-        let mut database = Self { port, namespace, bin, data, process };
         database.start().await?;
-        database.query("postgres", &format!("CREATE DATABASE {NAME}_store")).await?;
+        database.made = true;
+        let primary = database.primary().await?;
+        primary.query(&format!("CREATE DATABASE {STORE}")).await?;
+        if !engine.is_postgres() {
+            primary.query(&format!("CREATE USER {USER}; GRANT ALL ON {STORE}.* TO {USER}")).await?;
+        }
+        if engine.is_replicated() {
+            primary.query(replicas::CREATE_PROBES).await?;
+        }
         Ok(database)
     }
 
-    /// The address for nodes.
+    /// The address for a node. Each node names another member first.
     #[must_use]
-    pub fn url(&self) -> String {
-        format!("postgres://{NAME}@{}:{PORT}/{NAME}_store", net::address(self.port))
+    pub fn url(&self, node: Port) -> String {
+        let host = |port: &Port| format!("{}:{}", net::address(*port), self.engine.tcp_port());
+        let mut hosts: Vec<_> = self.engine.members().iter().map(host).collect();
+        hosts.rotate_left(usize::from(node - 1) % self.servers.len());
+        let (scheme, options) = match self.engine {
+            Engine::Postgres => ("postgres", ""),
+            Engine::Patroni => ("postgres", "?target_session_attrs=read-write"),
+            Engine::Mariadb | Engine::Mysql | Engine::Galera => ("mysql", "?sslmode=disable"),
+        };
+        format!("{scheme}://{USER}@{}/{STORE}{options}", hosts.join(","))
     }
 
-    /// Starts it, unless it runs, and waits until it answers.
+    /// Fills its disk, and returns that.
+    ///
+    /// # Errors
+    /// If the options did not ask for a small one.
+    pub async fn fill_disk(&self) -> Result<&Disk, Error> {
+        let disk = self.disk.as_ref().ok_or_else(|| Error::failed("the disk is too large"))?;
+        if self.engine.is_postgres() {
+            // It will end at its next checkpoint or segment of the log. Until then it is to have time to say why.
+            self.servers[0].query("SELECT pg_switch_wal(); CHECKPOINT").await?;
+        }
+        disk.fill().map(|()| disk)
+    }
+
+    /// Starts the servers that do not run. They do not yet answer on return.
+    ///
+    /// # Errors
+    /// If one cannot be started.
+    pub fn launch(&mut self) -> Result<(), Error> {
+        if let Some(etcd) = &mut self.etcd {
+            etcd.launch("etcd", &[])?;
+        }
+        let (kind, peers): (_, &[Port]) = match self.engine {
+            Engine::Postgres => ("postgres", &[]),
+            Engine::Mariadb => ("mariadb", &[]),
+            Engine::Mysql => ("mysql", &[]),
+            Engine::Patroni => ("patroni", &[ETCD]),
+            Engine::Galera => ("galera", &MEMBERS),
+        };
+        self.servers.iter_mut().try_for_each(|server| server.launch(kind, peers))
+    }
+
+    /// Starts the servers that do not run, and waits until all of them answer and replicate.
     ///
     /// # Errors
     /// If it does not come up.
@@ -78,162 +167,67 @@ impl Database {
         let give_up = super::now() + START_MAX;
         loop {
             // What SIGKILL left behind keeps a new server away for a moment; then it ends at once, and is tried again.
-            self.process.start(self.command())?;
-            match self.query("postgres", "SELECT 1").await {
-                Ok(_) => return Ok(()),
+            self.launch()?;
+            let (ready, pause) = match self.engine.is_replicated() {
+                true => (self.replicates().await, LOOK * 5),
+                false => (self.servers[0].query("SELECT 1").await.map(drop), LOOK),
+            };
+            match ready {
+                Ok(()) => return Ok(()),
                 Err(error) if super::now() > give_up => {
-                    let log = self.process.log_tail();
-                    return Err(Error::failed(format!(
-                        "the database does not start: {error}; the end of its log:\n{log}"
-                    )));
+                    return Err(self.failed(&format!("does not start: {error}")));
                 }
-                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+                Err(_) => tokio::time::sleep(pause).await,
+            }
+            if !self.made && !self.servers[0].process.is_running()? {
+                return Err(self.failed("cannot be made; the scripts in tests/scripts install it"));
             }
         }
     }
 
-    fn command(&self) -> Command {
-        let mut command = Command::new(self.bin.join("postgres"));
-        command.arg("-D").arg(&self.data);
-        for setting in [
-            format!("listen_addresses={}", net::address(self.port)),
-            format!("port={PORT}"),
-            "unix_socket_directories=".into(),
-            "max_connections=150".into(),
-            "shared_buffers=64MB".into(),
-            // A database that is killed need not repeat minutes of work.
-            "checkpoint_timeout=30s".into(),
-            "log_line_prefix=%m %p %h ".into(),
-            "log_lock_waits=on".into(),
-        ] {
-            command.arg("-c").arg(setting);
-        }
-        self.namespace.confine_plain(&mut command);
-        command
+    fn failed(&self, what: &str) -> Error {
+        let logs: Vec<_> = self.servers.iter().map(|server| server.process.log_tail()).collect();
+        Error::failed(format!("the database {what}; the end of its log:\n{}", logs.join("\n\n")))
     }
 
-    /// Kills it with SIGKILL.
+    /// Kills the server at a port with SIGKILL.
     ///
     /// # Errors
     /// If it is still there afterwards.
-    pub async fn kill(&mut self) -> Result<(), Error> {
-        self.process.kill().await
+    pub async fn kill(&mut self, port: Port) -> Result<(), Error> {
+        self.servers[usize::from(port - DATABASE)].process.kill().await
     }
 
-    /// Stops it without waiting for its sessions.
+    /// Stops a database of one server without waiting for its sessions.
     ///
     /// # Errors
     /// If it cannot be signalled.
     pub async fn stop(&mut self) -> Result<bool, Error> {
-        self.process.stop(libc::SIGINT, START_MAX).await
+        self.servers[0].stop().await
     }
 
-    /// How many transactions a party has open.
-    ///
-    /// # Errors
-    /// If the database does not answer.
-    pub async fn transactions_of(&self, party: Port) -> Result<u64, Error> {
-        let rows = self
-            .query(
-                "postgres",
-                &format!(
-                    "SELECT count(*) FROM pg_stat_activity WHERE xact_start IS NOT NULL \
-                     AND client_addr = '{}'",
-                    net::address(party)
-                ),
+    /// How many transactions a party has open at the servers that answer.
+    pub async fn transactions_of(&self, party: Port) -> u64 {
+        let address = net::address(party);
+        let question = if self.engine.is_postgres() {
+            format!(
+                "SELECT count(*) FROM pg_stat_activity WHERE xact_start IS NOT NULL \
+                 AND client_addr = '{address}'"
             )
-            .await?;
-        rows.first()
-            .and_then(|count| count.parse().ok())
-            .ok_or_else(|| Error::failed("the database counts no transactions"))
+        } else {
+            // InnoDB fills this table anew only if nobody has read it for a tenth of a second.
+            format!(
+                "DO SLEEP(0.1); SELECT count(*) FROM information_schema.innodb_trx \
+                 JOIN information_schema.processlist ON id = trx_mysql_thread_id \
+                 WHERE host LIKE '{address}:%'"
+            )
+        };
+        self.count_at_each(&question).await.into_iter().sum()
     }
 
-    /// Runs one statement past the switch, from the database's own namespace. Returns the first column.
-    async fn query(&self, database: &str, statement: &str) -> Result<Vec<String>, Error> {
-        let namespace = self.namespace.clone();
-        let address = (net::address(self.port), PORT);
-        let (database, statement) = (database.to_owned(), statement.to_owned());
-        let (done, answer) = tokio::sync::oneshot::channel();
-        // A thread of its own, because it moves to another namespace for good.
-        std::thread::spawn(move || {
-            let rows = namespace.join_thread().and_then(|()| {
-                query(TcpStream::connect(address), &database, &statement)
-                    .map_err(Error::io("asking the database"))
-            });
-            // The asker may have been dropped meanwhile.
-            let _ = done.send(rows);
-        });
-        answer.await.map_err(|_| Error::failed("the thread that asks the database panicked"))?
+    /// What each server counts; 0 for one that does not answer.
+    async fn count_at_each(&self, question: &str) -> Vec<u64> {
+        let counts = join_all(self.servers.iter().map(|server| server.count(question))).await;
+        counts.into_iter().map(Result::unwrap_or_default).collect()
     }
-}
-
-/// Where PostgreSQL's programs are.
-fn binaries() -> Result<PathBuf, Error> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
-    if let Ok(versions) = fs::read_dir("/usr/lib/postgresql") {
-        folders.extend(versions.flatten().map(|version| version.path().join("bin")));
-    }
-    folders
-        .into_iter()
-        .find(|folder| folder.join("initdb").is_file() && folder.join("postgres").is_file())
-        .ok_or_else(|| {
-            Error::failed("install PostgreSQL (initdb and postgres on PATH); Debian: postgresql")
-        })
-}
-
-/// The simple part of PostgreSQL's protocol: one statement, its rows as text.
-fn query(
-    connected: std::io::Result<TcpStream>,
-    database: &str,
-    statement: &str,
-) -> std::io::Result<Vec<String>> {
-    let mut stream = connected?;
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    let mut body = vec![0, 3, 0, 0];
-    for word in ["user", NAME, "database", database] {
-        body.extend_from_slice(word.as_bytes());
-        body.push(0);
-    }
-    body.push(0);
-    stream.write_all(&frame(None, &body)?)?;
-    let mut text = statement.as_bytes().to_vec();
-    text.push(0);
-    let mut asked = false;
-    let mut rows = Vec::new();
-    loop {
-        let mut head = [0; 5];
-        stream.read_exact(&mut head)?;
-        let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
-        let mut body = vec![0; length.saturating_sub(4)];
-        stream.read_exact(&mut body)?;
-        match head[0] {
-            b'Z' if asked => return Ok(rows),
-            b'Z' => {
-                asked = true;
-                stream.write_all(&frame(Some(b'Q'), &text)?)?;
-            }
-            b'D' => rows.push(first_column(&body)),
-            b'E' => {
-                let words = String::from_utf8_lossy(&body).replace('\0', " ");
-                return Err(std::io::Error::other(words));
-            }
-            _ => {}
-        }
-    }
-}
-
-fn frame(kind: Option<u8>, body: &[u8]) -> std::io::Result<Vec<u8>> {
-    let length = u32::try_from(body.len() + 4).map_err(std::io::Error::other)?;
-    let mut out: Vec<u8> = kind.into_iter().collect();
-    out.extend_from_slice(&length.to_be_bytes());
-    out.extend_from_slice(body);
-    Ok(out)
-}
-
-fn first_column(row: &[u8]) -> String {
-    let length =
-        row.get(2..6).and_then(|bytes| bytes.try_into().ok()).map_or(0, i32::from_be_bytes);
-    let end = 6 + usize::try_from(length).unwrap_or(0);
-    String::from_utf8_lossy(row.get(6..end).unwrap_or_default()).into_owned()
 }

@@ -175,6 +175,13 @@ impl Disk {
     }
 }
 
+impl Drop for Disk {
+    fn drop(&mut self) {
+        // A folder with a mount point in it cannot be removed. The disk may have been taken away before.
+        let _ = run(Command::new("umount").arg("--lazy").arg(&self.mount_point));
+    }
+}
+
 fn run(command: &mut Command) -> Result<(), Error> {
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command.output().map_err(Error::io(format!("running {program}")))?;

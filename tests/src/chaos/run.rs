@@ -41,7 +41,7 @@ const FINDING_LINES: usize = 40;
 /// What a run showed.
 #[derive(Debug, Default)]
 pub struct Summary {
-    verdict: Verdict,
+    pub(super) verdict: Verdict,
     recoveries: Vec<Duration>,
     frames: Frames,
     retried: usize,
@@ -128,6 +128,15 @@ impl Summary {
 /// If the run could not be carried out. Broken promises are in the summary.
 pub async fn run(options: &Options) -> Result<Summary, Error> {
     let begun = super::now();
+    under(options, async |_, _, nemesis| make_rounds(options, nemesis, begun).await).await
+}
+
+/// A run with faults of the caller's own. What they fail with is a finding.
+pub(super) async fn under(
+    options: &Options,
+    faults: impl AsyncFnOnce(&Cast, &Shared, &Nemesis<'_>) -> Result<(), Error>,
+) -> Result<Summary, Error> {
+    let begun = super::now();
     let recorder = Arc::new(Recorder::create(&options.folder.join(HISTORY))?);
     let cast = Cast::start(options, Arc::clone(&recorder)).await?;
     let shared =
@@ -139,7 +148,7 @@ pub async fn run(options: &Options) -> Result<Summary, Error> {
     let mut clients = Clients::start(options, &shared);
     let alarms = tokio::spawn(alarms::run(Arc::clone(&shared), options.seed));
     tokio::time::sleep(WARM_UP).await;
-    let made = make_rounds(options, &nemesis, begun).await;
+    let made = Box::pin(faults(&cast, &shared, &nemesis)).await;
     shared.stopping.store(true, Ordering::Relaxed);
     let mut findings = Vec::new();
     if let Err(error) = made {

@@ -33,6 +33,10 @@ pub struct Verdict {
     pub moves: usize,
     /// What actors set going.
     pub talk: Talk,
+    /// Adds, and what actors set going, that were acknowledged and are not there.
+    pub lost: usize,
+    /// Those that are there more than once.
+    pub doubled: usize,
     /// Broken promises, in words.
     pub findings: Vec<String>,
 }
@@ -171,6 +175,10 @@ fn check_ledgers(
         }
     }
     let violations = check::check(&history);
+    for violation in &violations {
+        verdict.lost += usize::from(matches!(violation, check::Violation::Lost { .. }));
+        verdict.doubled += usize::from(matches!(violation, check::Violation::Doubled { .. }));
+    }
     verdict.findings.extend(violations.iter().map(|violation| format!("ledgers: {violation}")));
 }
 

@@ -6,7 +6,7 @@ use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{Error, Nemesis};
 use crate::{
-    chaos::{plan::Planned, process::Still},
+    chaos::{cast::DATABASE, plan::Planned, process::Still},
     net::Port,
 };
 
@@ -101,7 +101,7 @@ impl Nemesis<'_> {
             let node = self.cast.node(port)?;
             node.lock().await.process().pause()?;
             // The database may be down meanwhile; then nobody commits.
-            let open = database.lock().await.transactions_of(port).await.unwrap_or(0);
+            let open = database.lock().await.transactions_of(port).await;
             if open > 0 {
                 let what = format!("node {port} stands still with {open} transactions open");
                 self.begins(fault, what);
@@ -239,7 +239,7 @@ impl Nemesis<'_> {
             database.stop().await?;
         } else {
             self.begins(fault, "the database is killed");
-            database.kill().await?;
+            database.kill(DATABASE).await?;
         }
         tokio::time::sleep(lasts).await;
         database.start().await?;

@@ -88,6 +88,10 @@ pub fn check(entries: &[Entry], verdict: &mut Verdict) {
     verdict.talk.firings = rung.map(|(_, marks)| marks.marks.len()).sum();
     verdict.talk.deleted = told.alarms.values().filter(|alarm| alarm.deleted_ms.is_some()).count();
     let violations = once::check(&story);
+    for violation in &violations {
+        verdict.lost += usize::from(matches!(violation, once::Violation::Missing { .. }));
+        verdict.doubled += usize::from(matches!(violation, once::Violation::Doubled { .. }));
+    }
     verdict.findings.extend(violations.iter().map(|violation| format!("talk: {violation}")));
 }
 

@@ -50,6 +50,16 @@ fn a_good_history_passes_and_is_counted() {
     assert_eq!(verdict.refused["TURN_CRASHED_HOST"], 1);
 }
 
+#[test]
+fn lost_and_doubled_adds_are_counted() {
+    for (adds, counts) in [(0, (1, 0)), (1, (0, 0)), (2, (0, 1))] {
+        let mut entries = good();
+        *entries.last_mut().expect("there are some") = ledger(&vec![(1, 5); adds]);
+        let verdict = judge(&entries);
+        assert_eq!((verdict.lost, verdict.doubled), counts);
+    }
+}
+
 fn finds(change: impl Fn(&mut Vec<Entry>), words: &str) {
     let mut entries = good();
     change(&mut entries);

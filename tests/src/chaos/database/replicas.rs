@@ -1,0 +1,99 @@
+//! What is asked of a database with several members: who is in use, who takes writes, whether one may be lost.
+
+use futures::future::{join_all, select_all};
+
+use super::{Database, Engine, LOOK, START_MAX, server::Server};
+use crate::{chaos::Error, net::Port};
+
+/// A table beside the store's, to find out who takes writes.
+pub(super) const CREATE_PROBES: &str =
+    "CREATE SCHEMA probes; CREATE TABLE probes.writes (id SERIAL PRIMARY KEY, port INT)";
+
+/// The `wsrep_local_state` of a member of Galera that has caught up.
+const SYNCED: u64 = 4;
+
+/// The question for the sum of some of MariaDB's status variables.
+fn status(names: &str) -> String {
+    format!(
+        "SELECT sum(variable_value) FROM information_schema.global_status \
+         WHERE variable_name IN ({names})"
+    )
+}
+
+impl Database {
+    /// Fails unless every member is there and any of them may be lost.
+    pub(super) async fn replicates(&self) -> Result<(), Error> {
+        let whole = if self.engine == Engine::Galera {
+            self.count_at_each(&status("'wsrep_local_state'")).await == [SYNCED; 3]
+        } else {
+            let standbys = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
+            // Patroni promotes only a standby that etcd names as synchronous, which it does later than PostgreSQL.
+            let named = join_all(self.servers.iter().map(Server::is_synchronous));
+            self.count_at_each(standbys).await.contains(&2) && named.await.contains(&true)
+        };
+        whole.then_some(()).ok_or_else(|| Error::failed("not every member replicates"))
+    }
+
+    /// Patroni's primary; else the server that has committed most for its own clients since its start.
+    pub(super) async fn primary(&self) -> Result<&Server, Error> {
+        let at = match self.engine {
+            Engine::Patroni => {
+                let question = "SELECT (NOT pg_is_in_recovery())::int";
+                let primary = async |server: &Server| matches!(server.count(question).await, Ok(1));
+                return self.first(None, primary).await;
+            }
+            Engine::Galera => {
+                let commits = self.commits().await;
+                (0..commits.len()).max_by_key(|at| commits[*at]).unwrap_or(0)
+            }
+            Engine::Postgres | Engine::Mariadb | Engine::Mysql => 0,
+        };
+        Ok(&self.servers[at])
+    }
+
+    /// The member whose loss the nodes feel most.
+    ///
+    /// # Errors
+    /// If there is no primary.
+    pub async fn in_use(&self) -> Result<Port, Error> {
+        Ok(self.primary().await?.port)
+    }
+
+    /// Waits until another member than the dead one has acknowledged a write.
+    ///
+    /// # Errors
+    /// If none does in time.
+    pub async fn takes_writes(&self, dead: Port) -> Result<(), Error> {
+        let write = format!("INSERT INTO probes.writes (port) VALUES ({dead})");
+        self.first(Some(dead), async |server| server.query(&write).await.is_ok()).await.map(drop)
+    }
+
+    /// What each member of Galera has committed for its own clients since its start.
+    pub async fn commits(&self) -> Vec<u64> {
+        self.count_at_each(&status("'wsrep_local_commits'")).await
+    }
+
+    /// How many transactions each member of Galera has given up for one of another member since its start.
+    pub async fn conflicts(&self) -> Vec<u64> {
+        self.count_at_each(&status("'wsrep_local_cert_failures', 'wsrep_local_bf_aborts'")).await
+    }
+
+    /// Waits for the first server that is as a primary is.
+    async fn first(
+        &self,
+        except: Option<Port>,
+        wanted: impl AsyncFn(&Server) -> bool,
+    ) -> Result<&Server, Error> {
+        let wanted = &wanted;
+        let waits = self.servers.iter().filter(|one| Some(one.port) != except).map(|server| {
+            Box::pin(async move {
+                while !wanted(server).await {
+                    tokio::time::sleep(LOOK).await;
+                }
+                server
+            })
+        });
+        let found = tokio::time::timeout(START_MAX, select_all(waits)).await;
+        found.map(|(server, ..)| server).map_err(|_| self.failed("has no primary"))
+    }
+}

@@ -1,0 +1,113 @@
+#!/usr/bin/env bash
+# Becomes one server of a database of the chaos test, after making its data if there is none.
+#
+#   server.sh postgres|mariadb|mysql|etcd|patroni|galera ADDRESS [PEER...]
+#
+# Runs in the server's own folder and network namespace, and not as root. Patroni's peer is etcd; Galera's are all its members,
+# the founder first.
+set -euo pipefail
+
+kind=$1
+address=$2
+peers=("${@:3}")
+data=$PWD/data
+export HOME=$PWD TMPDIR=$PWD LC_ALL=C
+PATH=$PATH:/usr/sbin:$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)
+
+serve_postgres() {
+  if [ ! -d "$data" ]; then
+    initdb --auth=trust --no-sync --encoding=UTF8 --no-locale --username callboard --pgdata "$data"
+    echo 'host all all samenet trust' >>"$data/pg_hba.conf"
+  fi
+  # With frequent checkpoints a server that is killed need not repeat minutes of work.
+  exec postgres -D "$data" -c "listen_addresses=$address" -c port=5432 -c unix_socket_directories= -c max_connections=150 \
+    -c shared_buffers=64MB -c checkpoint_timeout=30s -c 'log_line_prefix=%m %p %h ' -c log_lock_waits=on
+}
+
+serve_etcd() {
+  exec etcd --data-dir "$data" --listen-client-urls "http://$address:2379" --advertise-client-urls "http://$address:2379"
+}
+
+serve_patroni() {
+  cat >patroni.yml <<YAML
+scope: callboard
+name: member${address##*.}
+restapi: { listen: "$address:8008", connect_address: "$address:8008" }
+etcd3: { host: "${peers[0]}:2379" }
+watchdog: { mode: "off" }
+bootstrap:
+  initdb: [no-sync, no-locale, encoding: UTF8]
+  dcs:
+    # Most of an outage is this wait for the dead primary's key to expire.
+    ttl: 7
+    loop_wait: 1
+    retry_timeout: 3
+    synchronous_mode: true
+    synchronous_mode_strict: true
+postgresql:
+  listen: $address:5432
+  connect_address: $address:5432
+  data_dir: $data
+  authentication: { superuser: { username: callboard }, replication: { username: replicator } }
+  pg_hba: [host all all samenet trust, host replication all samenet trust]
+  basebackup: [no-sync, checkpoint: fast]
+  use_pg_rewind: true
+  remove_data_directory_on_rewind_failure: true
+  remove_data_directory_on_diverged_timelines: true
+  parameters:
+    unix_socket_directories: ""
+    shared_buffers: 32MB
+    wal_retrieve_retry_interval: 200ms
+    # Goes with the IPC namespace.
+    dynamic_shared_memory_type: sysv
+YAML
+  # In a new PID namespace the old number is somebody else's.
+  rm -f "$data/postmaster.pid"
+  exec patroni patroni.yml
+}
+
+# The socket is named from the data folder, because its path may have 107 bytes only. A host whose connections break often would
+# be locked out.
+mysql_family=(
+  --no-defaults "--datadir=$data" "--bind-address=$address" --socket=./socket --pid-file=pid --skip-name-resolve
+  --max-connect-errors=1000000 --innodb-buffer-pool-size=64M --innodb-flush-log-at-trx-commit=1 --sync-binlog=1
+)
+mariadb=("${mysql_family[@]}" --innodb-log-file-size=16M)
+
+install_mariadb() {
+  mariadb-install-db --no-defaults "--datadir=$data" --auth-root-authentication-method=normal --skip-test-db \
+    --skip-name-resolve --innodb-log-file-size=16M
+}
+
+serve_mariadb() {
+  [ -d "$data" ] || install_mariadb
+  exec mariadbd "${mariadb[@]}"
+}
+
+serve_mysql() {
+  local options=("${mysql_family[@]}" --innodb-redo-log-capacity=16M --performance-schema=off --loose-mysqlx=off)
+  [ -d "$data" ] || mysqld "${options[@]}" --initialize-insecure
+  exec mysqld "${options[@]}"
+}
+
+serve_galera() {
+  local position options=(
+    "${mariadb[@]}" --binlog-format=ROW --innodb-autoinc-lock-mode=2 --wsrep-on=ON --wsrep-sst-method=rsync
+    --wsrep-provider=/usr/lib/galera/libgalera_smm.so --wsrep-provider-options=gcache.size=64M
+    "--wsrep-node-address=$address" "--wsrep-node-name=member${address##*.}"
+    "--wsrep-cluster-address=gcomm://$(IFS=,; echo "${peers[*]}")"
+  )
+  if [ -d "$data/mysql" ]; then
+    # A member that knows how far it came is sent only what it missed.
+    rm -f "$data"/*.pid
+    position=$(mariadbd "${options[@]}" --wsrep-recover 2>&1 | sed -n 's/.*Recovered position: *//p') || true
+    [ -z "$position" ] || options+=("--wsrep-start-position=$position")
+  elif [ "$address" = "${peers[0]}" ]; then
+    install_mariadb
+    options+=(--wsrep-new-cluster)
+  fi
+  mkdir -p "$data"
+  exec mariadbd "${options[@]}"
+}
+
+"serve_$kind"
