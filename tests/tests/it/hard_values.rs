@@ -13,6 +13,7 @@ use callboard_tests::{
         caller::{call, text},
         host::{counter, definition, hello},
     },
+    mysql::Mysql,
     postgres::Postgres,
 };
 use callboard_transport::status;
@@ -165,4 +166,10 @@ async fn no_text_in_a_request_stops_a_node_on_postgres() {
     let node = LocalNode::start_with(|config| config.store.url = database).await;
     let sent = Box::pin(withstands(node)).await;
     assert!(sent > 1_000, "{sent} requests are not all of the protocol");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_text_in_a_request_stops_a_node_on_mariadb() {
+    let node = LocalNode::start_with(|config| config.store.url = Mysql::mariadb().database()).await;
+    Box::pin(withstands(node)).await;
 }

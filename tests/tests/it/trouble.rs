@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use callboard_proto::types::v1::Durability;
+use callboard_proto::{gateway::v1::InvokeRequest, types::v1::Durability};
 use callboard_server::Node;
-use callboard_tests::local::{
-    LocalNode,
-    caller::{actor, call, text},
-    host::{counter, definition},
+use callboard_tests::{
+    local::{
+        LocalNode,
+        caller::{actor, call, text},
+        host::{counter, definition},
+    },
+    postgres::Postgres,
 };
 use callboard_types::ErrorKind;
 
@@ -63,6 +66,33 @@ async fn a_full_store_refuses_loses_nothing_and_goes_on_once_there_is_room() {
         assert_eq!(text(&size.expect("read")), "50000", "k{n} was acknowledged");
     }
     caller.invoke(call("Hoarder", "new", "keep", "")).await.expect("there is room again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_wait_for_a_database_that_is_away_and_run_in_order_when_it_is_back() {
+    let database = Postgres::start();
+    let node = LocalNode::start_with(|config| config.store.url = database.url().to_owned()).await;
+    node.host(definition("Counter", Durability::Durable, &["add"])).await.answer_all(counter);
+    let caller = node.caller().await;
+    let add = |key, timeout_ms| InvokeRequest { timeout_ms, ..call("Counter", key, "add", "1") };
+    caller.invoke(add("probe", 300_000)).await.expect("its shard is claimed");
+    database.halt();
+    while caller.invoke(add("probe", 300)).await.unwrap_err().kind != ErrorKind::StoreUnavailable {}
+    let mut stream = caller.stream().await;
+    stream.send(vec![(1, add("a", 300_000)), (2, add("a", 300_000)), (3, add("a", 1_000))]).await;
+    let (id, outcome) = stream.reply().await;
+    let error = outcome.expect_err("it cannot wait");
+    assert_eq!((id, error.kind), (3, ErrorKind::StoreUnavailable));
+    assert!(
+        error.message.contains("no host") && !error.message.contains(database.host()),
+        "{error}"
+    );
+    database.again();
+    for _ in 0..2 {
+        let (id, outcome) = stream.reply().await;
+        assert_eq!(text(&outcome.expect("it has waited")), id.to_string());
+    }
+    assert_eq!(text(&caller.invoke(add("a", 300_000)).await.expect("served")), "3");
 }
 
 #[tokio::test]

@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use arc_swap::ArcSwap;
 use callboard_statestore::{
     ActorCommit, BroadcastChange, BroadcastStep, Claimed, CommitBatch, Error, InboxInsert,
     OutboxDone, ShardClaim, StateStore, Verdict,
@@ -143,6 +144,8 @@ struct Shared {
     waiting: AtomicUsize,
     /// A bit per lane whose commits fail; lanes beyond the last bit share it.
     down: AtomicU64,
+    /// Why the latest of them failed.
+    cause: ArcSwap<String>,
     starved: AtomicBool,
 }
 
@@ -171,7 +174,9 @@ impl<'a> Failures<'a> {
         Self { shared, lane, count: 0, pause: RETRY_MS.0 }
     }
 
-    async fn one_more(&mut self) {
+    async fn one_more(&mut self, why: &str) {
+        // The details may name hosts and users of the database, which are none of a caller's business.
+        self.shared.cause.store(Arc::new(why.split(':').next().unwrap_or(why).to_owned()));
         self.count += 1;
         if self.count >= FAILURES_UNTIL_DOWN {
             self.shared.set_down(self.lane, true);
@@ -223,6 +228,12 @@ impl WriteQueue {
     #[must_use]
     pub fn is_down(&self) -> bool {
         self.shared.down.load(Ordering::Relaxed) != 0
+    }
+
+    /// Why, in a few words.
+    #[must_use]
+    pub fn cause(&self) -> Arc<String> {
+        self.shared.cause.load_full()
     }
 }
 
@@ -451,7 +462,7 @@ impl Committer {
                 }
                 Err(Error::Unavailable(why)) => {
                     tracing::warn!(%why, failures = failures.count + 1, "a commit failed and is repeated");
-                    failures.one_more().await;
+                    failures.one_more(&why).await;
                 }
                 Err(Error::OutcomeUnknown(why)) => {
                     tracing::warn!(%why, "the outcome of a commit is unknown; its actors start over");
@@ -522,7 +533,7 @@ impl Committer {
                 Err(error) => {
                     tracing::warn!(%error, failures = failures.count + 1,
                         "claiming shards again after a lost commit");
-                    failures.one_more().await;
+                    failures.one_more("the database did not confirm a commit").await;
                 }
             }
         }

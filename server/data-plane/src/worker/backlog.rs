@@ -14,7 +14,7 @@ use callboard_types::{CallError, Epoch, ErrorKind, limits, shard::key_hash};
 use rows::Page;
 pub(super) use rows::{Backlog, Row};
 
-use super::{Worker, outage, shutting_down, types::ShardState};
+use super::{Worker, shutting_down, types::ShardState};
 use crate::{
     activation::outcome::id_hash,
     call::ReplyTo,
@@ -192,7 +192,7 @@ impl Worker {
         let slot = self.types.get(type_id).and_then(Option::as_ref);
         let shard = slot.and_then(|slot| slot.shards.get(routed.shard as usize));
         if self.in_outage || self.outbox.store_is_down() {
-            return outage::store_is_down();
+            return self.store_unavailable();
         }
         let (kind, text) = if shard.is_none_or(|shard| shard.state != ShardState::Held) {
             (ErrorKind::DeadlineExceeded, "before the actor's shard was taken over")

@@ -29,7 +29,7 @@ impl Worker {
             self.held += 1;
             self.in_outage = true;
         } else {
-            let error = routed.call.refused_for(store_is_down());
+            let error = routed.call.refused_for(self.store_unavailable());
             self.refuse(routed.call.reply_to, error);
         }
         None
@@ -48,12 +48,13 @@ impl Worker {
     pub(super) fn too_late(&self) -> Tick {
         self.now.plus_millis(if self.in_outage { NOTICE_MS } else { 0 })
     }
-}
 
-pub(super) fn store_is_down() -> CallError {
-    CallError::new(
-        ErrorKind::StoreUnavailable,
-        "the state store cannot be written at the moment, and the node's log says why; the call was not run. Retry it \
-         with the same request id",
-    )
+    /// What those hear who cannot wait any longer.
+    pub(super) fn store_unavailable(&self) -> CallError {
+        let text = format!(
+            "the state store cannot be written at the moment ({}); the call was not run. Retry it with the same request id",
+            self.outbox.store_failure()
+        );
+        CallError::new(ErrorKind::StoreUnavailable, text)
+    }
 }

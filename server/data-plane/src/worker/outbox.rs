@@ -115,6 +115,11 @@ impl Outbox {
         self.writes.is_down()
     }
 
+    /// Why they do.
+    pub(super) fn store_failure(&self) -> String {
+        self.writes.cause().to_string()
+    }
+
     /// True if everything was handed over.
     pub(super) fn is_idle(&self) -> bool {
         self.unsent_writes.is_empty() && self.unsent_reads.is_empty()
