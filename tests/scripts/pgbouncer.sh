@@ -25,7 +25,7 @@ pool_mode = $mode
 listen_addr = 127.0.0.1
 listen_port = $(cat "$1/port")
 unix_socket_dir =
-auth_type = scram-sha-256
+auth_type = md5
 auth_file = $1/users
 pidfile = $1/pid
 ; Each test has a database, and so a pool, of its own.

@@ -50,12 +50,14 @@ create() {
     fi
     echo "$PASSWORD" >"$folder/password"
     chmod 644 "$folder/password"
+    # Tests connect thousands of times, and SCRAM is made to be slow. Roles that tests make have it.
     as_owner "$BIN/initdb" -D "$folder/data" -U "$USER_NAME" --pwfile="$folder/password" \
-        --auth=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 --no-sync >/dev/null
+        --auth=md5 --encoding=UTF8 --locale=C.UTF-8 --no-sync >/dev/null
     as_owner tee -a "$folder/data/postgresql.conf" >/dev/null <<CONF
 listen_addresses = '127.0.0.1'
 unix_socket_directories = '$folder'
 max_connections = 300
+password_encryption = scram-sha-256
 fsync = on
 full_page_writes = on
 synchronous_commit = on

@@ -92,11 +92,7 @@ impl Session for MySqlSession {
 
     /// No error is taken at its word: a member that loses its cluster fails a COMMIT that the others may have applied.
     async fn commit(&mut self) -> Result<(), Uncommitted> {
-        script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(|failure| match failure
-        {
-            Failure::Conflict(why) | Failure::Lost(why) => Uncommitted::Unknown(why),
-            Failure::Answered(error) => Uncommitted::Unknown(error.to_string()),
-        })
+        script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(Uncommitted::Unknown)
     }
 
     async fn roll_back(&mut self) -> Result<(), Failure> {

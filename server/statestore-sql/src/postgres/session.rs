@@ -120,8 +120,7 @@ impl Session for PgSession {
             Failure::Conflict(_) | Failure::Answered(Error::Unavailable(_)) => {
                 Uncommitted::RolledBack(failure)
             }
-            Failure::Answered(error) => Uncommitted::Unknown(error.to_string()),
-            Failure::Lost(why) => Uncommitted::Unknown(why),
+            Failure::Answered(_) | Failure::Lost(_) => Uncommitted::Unknown(failure),
         })
     }
 

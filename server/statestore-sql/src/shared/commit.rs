@@ -60,7 +60,7 @@ impl Lane {
             return match self.link.commit().await {
                 Ok(()) => Ok(verdicts),
                 Err(Uncommitted::RolledBack(failure)) => Err(failure),
-                Err(Uncommitted::Unknown(why)) => Ok(self.fate(batch, verdicts, &why).await?),
+                Err(Uncommitted::Unknown(why)) => self.fate(batch, verdicts, why).await,
             };
         }
         Err(Error::Unavailable("the spill tables are being emptied".into()).into())

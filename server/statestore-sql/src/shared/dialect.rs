@@ -1,6 +1,11 @@
 //! What a kind of database has to bring.
 
-use std::{collections::HashMap, fmt::Debug, io::ErrorKind, time::Duration};
+use std::{
+    collections::HashMap,
+    fmt::{self, Debug},
+    io::ErrorKind,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use callboard_statestore::{ActorCommit, Error};
@@ -144,12 +149,31 @@ impl Failure {
         Error::Fatal(format!("somebody else writes the rows of this node's shards: {text}")).into()
     }
 
+    /// What it means for a COMMIT that may be repeated, because it did not happen or does no harm twice.
+    pub(crate) fn repeatable(self) -> Self {
+        match self {
+            Self::Answered(_) => Self::Lost(self.to_string()),
+            passing => passing,
+        }
+    }
+
     /// What it means for a request of which nothing was committed.
     pub(crate) fn into_error(self) -> Error {
         match self {
             Self::Answered(error) => error,
             Self::Conflict(why) => Error::Unavailable(format!("the database is busy: {why}")),
             Self::Lost(why) => Error::Unavailable(why),
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Conflict(why)
+            | Self::Lost(why)
+            | Self::Answered(Error::Unavailable(why) | Error::Rejected(why)) => f.write_str(why),
+            Self::Answered(error) => write!(f, "{error}"),
         }
     }
 }
@@ -166,7 +190,7 @@ pub(crate) enum Uncommitted {
     /// The server said that it did not commit.
     RolledBack(Failure),
     /// Nobody knows yet.
-    Unknown(String),
+    Unknown(Failure),
 }
 
 /// What a server says of itself and of a session, by name.

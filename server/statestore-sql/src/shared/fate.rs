@@ -41,8 +41,8 @@ impl Lane {
         &mut self,
         batch: &CommitBatch,
         verdicts: Vec<Verdict>,
-        why: &str,
-    ) -> Result<Vec<Verdict>, Error> {
+        why: Failure,
+    ) -> Result<Vec<Verdict>, Failure> {
         let until = Instant::now() + self.link.server.fate_wait();
         let mut pause = PAUSE.0;
         let fate = loop {
@@ -50,23 +50,25 @@ impl Lane {
             match self.finish(looked).await {
                 Ok(fate) => break fate,
                 Err(Failure::Answered(error @ (Error::Fatal(_) | Error::Refused(_)))) => {
-                    return Err(error);
+                    return Err(error.into());
                 }
                 Err(failure) if Instant::now() >= until => {
-                    let now = failure.into_error();
-                    return Err(Error::OutcomeUnknown(format!("{why}; since then: {now}")));
+                    return Err(
+                        Error::OutcomeUnknown(format!("{why}; since then: {failure}")).into()
+                    );
                 }
                 Err(_) => sleep(pause).await,
             }
             pause = (pause * 2).min(PAUSE.1);
         };
-        tracing::info!(why, ?fate, "a commit whose answer was lost was looked up");
+        tracing::info!(%why, ?fate, "a commit whose answer was lost was looked up");
         metrics::counter!("callboard_store_commits_looked_up_total").increment(1);
         match fate {
             Fate::Committed => Ok(verdicts),
-            Fate::RolledBack => Err(Error::Unavailable(format!("{why}; it was rolled back"))),
+            Fate::RolledBack => Err(why.repeatable()),
             Fate::Unknowable => {
-                Err(Error::OutcomeUnknown(format!("{why}; its shards have another owner by now")))
+                Err(Error::OutcomeUnknown(format!("{why}; its shards have another owner by now"))
+                    .into())
             }
         }
     }

@@ -111,7 +111,7 @@ impl Lane {
             Ok(done) => match self.link.commit().await {
                 Ok(()) => Ok(done),
                 Err(Uncommitted::RolledBack(failure)) => Err(failure),
-                Err(Uncommitted::Unknown(why)) => Err(Failure::Lost(why)),
+                Err(Uncommitted::Unknown(why)) => Err(why.repeatable()),
             },
             Err(failure) => {
                 self.link.roll_back().await;

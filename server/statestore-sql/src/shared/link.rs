@@ -94,15 +94,19 @@ impl Link {
         }
     }
 
-    /// Commits the open transaction. The connection goes if the outcome is not known.
+    /// Commits the open transaction. The connection goes if it may still be in it.
     pub(crate) async fn commit(&mut self) -> Result<(), Uncommitted> {
         let wait = self.server.answer_wait();
         let session = self.session().map_err(Uncommitted::RolledBack)?;
-        let silent = |_| Err(Uncommitted::Unknown("the database did not answer to COMMIT".into()));
+        let silent = |_| {
+            Err(Uncommitted::Unknown(Failure::Lost("the database did not answer to COMMIT".into())))
+        };
         let answer = timeout(wait, session.commit()).await.unwrap_or_else(silent);
         match &answer {
             Ok(()) => {}
-            Err(Uncommitted::RolledBack(_)) => self.roll_back().await,
+            Err(Uncommitted::RolledBack(_) | Uncommitted::Unknown(Failure::Conflict(_))) => {
+                self.roll_back().await;
+            }
             Err(Uncommitted::Unknown(_)) => self.session = None,
         }
         answer

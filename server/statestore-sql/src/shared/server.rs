@@ -197,7 +197,10 @@ impl Server {
             Unusable::Away(_) => false,
         };
         match failed {
-            _ if stage == Stage::Running || !failed.iter().any(lasts) => Error::Unavailable(text),
+            _ if stage == Stage::Running => {
+                Error::Unavailable(format!("no host of the database takes writes: {text}"))
+            }
+            _ if !failed.iter().any(lasts) => Error::Unavailable(text),
             [(_, Unusable::Standby(_))] => Error::Refused(format!(
                 "{text}. Name the primary in store.url, or all hosts with commas between them"
             )),

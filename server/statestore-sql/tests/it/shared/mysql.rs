@@ -3,7 +3,7 @@
 use callboard_statestore::{Error, StateStore};
 use callboard_types::{ActorId, limits};
 
-use super::{Kind, kind::flavor, mysql_server::Mysql, open, refusal};
+use super::{Kind, commit_whatever_it_takes, kind::flavor, mysql_server::Mysql, open, refusal};
 use crate::{batch, commit, id, revision, turn};
 
 #[tokio::test]
@@ -28,13 +28,11 @@ async fn settings_of_the_server_are_refused_at_the_start_and_an_outage_later() {
         assert!(why.contains(cause), "{why}");
         server.sql(&format!("SET GLOBAL {setting} = DEFAULT"));
     }
+    let others = open(server.url()).await;
     // The first costs the connection, and the second keeps a new one from being made.
     for (change, cause) in [
         ("SET GLOBAL read_only = ON", "takes no writes"),
-        (
-            "SET GLOBAL read_only = OFF; ALTER USER callboard WITH MAX_USER_CONNECTIONS 1",
-            "connections",
-        ),
+        ("SET GLOBAL read_only = OFF, GLOBAL max_connections = 10", "connections"),
     ] {
         server.sql(change);
         let answer = store.commit(batch(vec![turn("a", 0, b"1")])).await;
@@ -43,8 +41,8 @@ async fn settings_of_the_server_are_refused_at_the_start_and_an_outage_later() {
             "{answer:?}"
         );
     }
-    server.sql("ALTER USER callboard WITH MAX_USER_CONNECTIONS 0");
-    commit(&store, vec![turn("a", 0, b"1")]).await;
+    others.close().await;
+    commit_whatever_it_takes(&store, &batch(vec![turn("a", 0, b"1")])).await;
     assert_eq!(server.sql("SELECT count(*) FROM callboard.store_meta"), "2");
 }
 
