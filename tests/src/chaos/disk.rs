@@ -53,6 +53,16 @@ impl Disk {
         Ok(disk)
     }
 
+    /// A disk in memory that may grow to half of it.
+    ///
+    /// # Errors
+    /// What keeps it from being mounted.
+    pub fn roomy(mount_point: &Path) -> Result<Self, Error> {
+        fs::create_dir_all(mount_point).map_err(Error::io("making a mount point"))?;
+        run(Command::new("mount").args(["-t", "tmpfs", "none"]).arg(mount_point))?;
+        Ok(Self { mount_point: mount_point.into(), image: None })
+    }
+
     /// Finds out whether a disk here can lose its power, with a small one.
     ///
     /// # Errors

@@ -21,8 +21,8 @@ const STAYS_FULL: Duration = Duration::from_secs(5);
 /// Pause between two writes.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What PostgreSQL and InnoDB say of a full disk.
-const CAUSES: [&str; 2] = ["No space left on device", "is full"];
+/// What a refusal must say.
+const CAUSE: &str = "the database's disk is full";
 
 /// Fills the disk until a caller is told so, and makes room again.
 ///
@@ -61,8 +61,7 @@ async fn until_told(shared: &Shared, nodes: u8) -> Result<(), Error> {
             if error.retry() == Retry::Never {
                 return Err(Error::failed(format!("a write was refused for good: {last}")));
             }
-            let has_cause = CAUSES.iter().any(|cause| last.contains(cause));
-            if error.kind == ErrorKind::StoreUnavailable && has_cause {
+            if error.kind == ErrorKind::StoreUnavailable && last.contains(CAUSE) {
                 return Ok(());
             }
         }

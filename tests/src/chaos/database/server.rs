@@ -10,7 +10,7 @@ use std::{
 
 use super::{Engine, START_MAX, postgres};
 use crate::{
-    chaos::{Error, process::Process},
+    chaos::{Error, disk::Disk, process::Process},
     net::{self, Namespace, Port},
 };
 
@@ -31,6 +31,8 @@ pub(super) struct Server {
     engine: Engine,
     namespace: Namespace,
     folder: PathBuf,
+    /// A member that comes back syncs thousands of files, which is slow on a real disk and means nothing to SIGKILL.
+    _disk: Option<Disk>,
 }
 
 impl Server {
@@ -43,7 +45,8 @@ impl Server {
     ) -> Result<Self, Error> {
         std::fs::create_dir_all(folder).map_err(Error::io("making a database's folder"))?;
         let process = Process::new("the database", &folder.with_extension("log"));
-        Ok(Self { port, process, engine, namespace, folder: folder.into() })
+        let disk = engine.is_replicated().then(|| Disk::roomy(folder)).transpose()?;
+        Ok(Self { port, process, engine, namespace, folder: folder.into(), _disk: disk })
     }
 
     /// Starts it as one of the kinds of `server.sh`, unless it runs.

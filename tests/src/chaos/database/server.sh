@@ -36,7 +36,7 @@ restapi: { listen: "$address:8008", connect_address: "$address:8008" }
 etcd3: { host: "${peers[0]}:2379" }
 watchdog: { mode: "off" }
 bootstrap:
-  initdb: [no-sync, no-locale, encoding: UTF8]
+  initdb: [no-sync, no-locale, encoding: UTF8, wal-segsize: "2"]
   dcs:
     # Most of an outage is this wait for the dead primary's key to expire.
     ttl: 7
