@@ -27,6 +27,7 @@ use crate::{
 };
 
 mod commit;
+mod shrink;
 mod workflow;
 
 /// Ids of messages that one [`Job::Expire`] drops at most: commits wait for it.
@@ -67,7 +68,8 @@ pub(crate) struct Writer {
 impl Writer {
     /// Runs jobs until nobody can send any more or the store is closed.
     pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) -> Lane {
-        while let Some(job) = jobs.recv().await {
+        let mut shrinker = shrink::Shrinker::new();
+        while let Some(job) = shrinker.until_job(&mut self, &mut jobs).await {
             match job {
                 Job::Claim(claims, reply) => {
                     let done = self.claim(&claims).await;

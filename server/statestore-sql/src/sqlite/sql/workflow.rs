@@ -207,6 +207,8 @@ fn tombstones(rows: usize, deleted: bool) -> String {
     let update = Query::update()
         .table(Actors::Table)
         .value(Actors::Deleted, Expr::cust(value))
+        // This has the row removed and put in again. Only a removal merges the pages that lost their states.
+        .value("rowid", Expr::cust("rowid"))
         .cond_where(any_of([Actors::System, Actors::Type, Actors::Key], rows))
         .take();
     text(&update)

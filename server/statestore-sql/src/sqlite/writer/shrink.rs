@@ -1,0 +1,105 @@
+//! Gives free pages back to the file system, a few at a time between commits. The next checkpoint cuts the file.
+
+use std::{pin::Pin, time::Duration};
+
+use callboard_statestore::Error;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, Sleep, sleep},
+};
+
+use super::Writer;
+use crate::{columns::Columns, counter::unsigned, jobs::Job, sqlite::lane::Parameters};
+
+/// How often free pages are counted.
+const LOOK: Duration = Duration::from_secs(1);
+/// The same after it could not be done.
+const LOOK_AGAIN: Duration = Duration::from_secs(60);
+/// Less free space is left for the next commits.
+const FREE_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
+/// So is less than one part in so many of the file: expiring outcomes free pages all the time, and new ones need them.
+const FREE_PARTS: u64 = 10;
+/// How long commits should wait for a step, beside the sync that any commit takes.
+const STEP: Duration = Duration::from_millis(20);
+/// Least and most pages of a step.
+const STEP_PAGES: (u64, u64) = (256, 2_048);
+/// Commits have so many times as long as a step took before the next one.
+const PAUSE_STEPS: u32 = 2;
+
+const SIZES: &str =
+    "SELECT * FROM pragma_freelist_count, pragma_page_count, pragma_page_size, pragma_auto_vacuum";
+
+pub(super) struct Shrinker {
+    due: Pin<Box<Sleep>>,
+    step_pages: u64,
+    is_shrinking: bool,
+    has_advised: bool,
+}
+
+impl Shrinker {
+    pub(super) fn new() -> Self {
+        Self {
+            due: Box::pin(sleep(LOOK)),
+            step_pages: STEP_PAGES.0,
+            is_shrinking: false,
+            has_advised: false,
+        }
+    }
+
+    /// Takes the steps that fall due until the writer has its next job.
+    pub(super) async fn until_job(
+        &mut self,
+        writer: &mut Writer,
+        jobs: &mut mpsc::Receiver<Job>,
+    ) -> Option<Job> {
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut self.due => {}
+                job = jobs.recv() => return job,
+            }
+            let pause = self.step(writer).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "free space of the store is not given back for now");
+                writer.health.note(&error);
+                LOOK_AGAIN
+            });
+            self.due.as_mut().reset(Instant::now() + pause);
+        }
+    }
+
+    /// Returns the time until the next one.
+    async fn step(&mut self, writer: &mut Writer) -> Result<Duration, Error> {
+        writer.health.check()?;
+        let rows = writer.lane.fixed(SIZES).await?;
+        let number = |at| rows.first().map_or(Ok(0), |row| row.number(at)).map(unsigned);
+        let (free, pages, page_bytes, mode) = (number(0)?, number(1)?, number(2)?, number(3)?);
+        let free_bytes = free * page_bytes;
+        metrics::gauge!("callboard_store_free_bytes").set(free_bytes as f64);
+        let is_much = free_bytes >= FREE_BYTES_MIN && free >= pages / FREE_PARTS;
+        if !is_much && !self.is_shrinking {
+            return Ok(LOOK);
+        }
+        if mode == 0 {
+            if !std::mem::replace(&mut self.has_advised, true) {
+                tracing::info!(
+                    free_bytes,
+                    "a store that an earlier release made reuses its free space and cannot give it back; to change \
+                     that, stop the node and run `callboard vacuum` on its data folder once"
+                );
+            }
+            return Ok(LOOK);
+        }
+        let begun = Instant::now();
+        writer.begin().await?;
+        let text = format!("PRAGMA incremental_vacuum({})", self.step_pages);
+        let moved = writer.lane.execute(text.into(), Parameters::default()).await;
+        let took = begun.elapsed();
+        writer.end(moved.map(drop)).await?;
+        writer.count(self.step_pages * page_bytes);
+        writer.written.more.notify_one();
+        self.is_shrinking = free > self.step_pages;
+        let next = if took < STEP { self.step_pages * 2 } else { self.step_pages / 2 };
+        self.step_pages = next.clamp(STEP_PAGES.0, STEP_PAGES.1);
+        Ok(begun.elapsed() * PAUSE_STEPS)
+    }
+}
