@@ -268,7 +268,17 @@ impl Reads {
         }
         for (claims, to) in sorted.low_water {
             self.until_done(|| self.store.raise_low_water(&claims, to)).await?;
-            while self.until_done(|| self.store.expire()).await? {
+            // A backup keeps tables from being emptied for as long as it takes, and claims must not wait for that.
+            let expire = || async move {
+                match self.store.expire().await {
+                    Err(Error::Unavailable(why)) => {
+                        tracing::debug!(why, "outcomes expire later");
+                        Ok(false)
+                    }
+                    done => done,
+                }
+            };
+            while self.until_done(expire).await? {
                 tokio::task::yield_now().await;
             }
         }
