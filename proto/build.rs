@@ -8,6 +8,7 @@ const FILES: &[&str] = &[
     "callboard/host/v1/host.proto",
     "callboard/control/v1/access.proto",
     "callboard/control/v1/control.proto",
+    "callboard/control/v1/data.proto",
     "callboard/control/v1/dead_letters.proto",
     "callboard/control/v1/evolution.proto",
     "callboard/control/v1/node.proto",

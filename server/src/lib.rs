@@ -5,6 +5,7 @@
 //! * [`node`]: the composition root: who gets which handle, in what order things start and stop.
 //! * `adapters`: what the data plane needs, said in the control plane's words.
 //! * `admin`: health and metrics over HTTP. * `threads`: a runtime per shard worker.
+//! * [`backup`]: control plane and store in one file, and back.
 //! * [`recover`]: a control plane from what the store knows.
 //! * [`telemetry`]: logs and the metrics recorder.
 //!
@@ -12,6 +13,7 @@
 
 mod adapters;
 mod admin;
+pub mod backup;
 pub mod config;
 pub mod discovery;
 pub mod node;
@@ -20,6 +22,7 @@ pub mod telemetry;
 mod threads;
 
 pub use callboard_control_plane::{Tolerance, schedules::time_zones};
+pub use callboard_statestore_sql::vacuum;
 pub use config::Config;
 pub use node::Node;
 

@@ -135,7 +135,10 @@ impl Node {
         let store = Arc::new(membership::open_store(config).await?);
         let (stop, mut background) = (CancellationToken::new(), Background::default());
         // Boxed: the future holds every part of a node, and callers keep theirs on their stacks.
-        let starting = Box::pin(Self::start_over(config, &store, &stop, &mut background));
+        let starting = Box::pin(async {
+            store.check_whole().await?;
+            Self::start_over(config, &store, &stop, &mut background).await
+        });
         match starting.await {
             Ok(parts) => Ok(parts.into_node(config, store, stop, background)),
             Err(error) => {
@@ -198,7 +201,7 @@ impl Node {
 
         let process = process::Process::new(&config.log.filter, control_handle.view(), identity);
         let door = door_of(config, &control_handle, background).await?;
-        let (health, routes) = gateway::routes(&data, &control_handle, process).await;
+        let (health, routes) = gateway::routes(&data, &control_handle, store, process).await;
         let origins = config.origins().map_err(|error| settings(&error))?;
         let front = Front::new(data.gateway.clone(), door, routes, origins);
         // The store's tasks go beside the first worker.

@@ -44,19 +44,25 @@ const BATCH: usize = 1_000;
 #[boxed]
 pub async fn run(config: &Config, backup: Option<Vec<u8>>) -> Result<Recovered, Error> {
     check_folder(&config.node.data, config.store.is_shared())?;
-    let keys = node::encryption_keys(config)?;
-    let backup = backup.map(|sealed| keys.open(PLACE, sealed)).transpose();
-    let backup =
-        backup.map_err(|error| Error::Cluster(format!("the backup cannot be read: {error}")))?;
-    let made_of = backup.as_deref().map(inspect).transpose()?.map(|info| info.cluster_id);
+    let opened = backup.map(|sealed| open_backup(config, sealed)).transpose()?;
+    let (backup, made_of) = opened.unzip();
     let store = node::open_store(config).await?;
     let recovered = rebuild(config, backup, made_of, &store).await;
     store.close().await;
     recovered
 }
 
+/// Decrypts and checks a backup of the control plane. Returns it with the cluster that it was made of.
+pub(crate) fn open_backup(config: &Config, sealed: Vec<u8>) -> Result<(Vec<u8>, String), Error> {
+    let backup = node::encryption_keys(config)?.open(PLACE, sealed);
+    let backup =
+        backup.map_err(|error| Error::Cluster(format!("the backup cannot be read: {error}")))?;
+    let made_of = inspect(&backup)?.cluster_id;
+    Ok((backup, made_of))
+}
+
 /// Refuses a folder that another node may have used. Only its database may be there, if it is the node's own.
-fn check_folder(data: &Path, must_be_empty: bool) -> Result<(), Error> {
+pub(crate) fn check_folder(data: &Path, must_be_empty: bool) -> Result<(), Error> {
     let shown = data.display();
     if data.join("control/identity.json").exists() {
         return Err(Error::Cluster(format!(
@@ -115,6 +121,7 @@ async fn rebuild(
     made_of: Option<String>,
     store: &SqlStore,
 ) -> Result<Recovered, Error> {
+    store.check_whole().await?;
     let Some(cluster_id) = store.cluster_id().await? else {
         return Err(Error::Cluster(
             "the store does not belong to a cluster: there is nothing to recover. Restore the \
@@ -128,6 +135,16 @@ async fn rebuild(
              {cluster_id}"
         )));
     }
+    begin_anew(config, backup, cluster_id, store).await
+}
+
+/// Makes the control plane of a store that is known to be this cluster's.
+pub(crate) async fn begin_anew(
+    config: &Config,
+    backup: Option<Vec<u8>>,
+    cluster_id: String,
+    store: &SqlStore,
+) -> Result<Recovered, Error> {
     let epochs = fence(store, store.highest_epochs().await?).await?;
     let shards = epochs.len();
     let advertised = |given: &str, bound: std::net::SocketAddr| match given {

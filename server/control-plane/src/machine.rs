@@ -216,6 +216,11 @@ impl Machine {
         &self.schedules
     }
 
+    /// For a copy that becomes a backup; see [`Schedules::rewind`].
+    pub(crate) fn rewind_schedules(&mut self, earlier: &Self) {
+        self.schedules.rewind(&earlier.schedules);
+    }
+
     /// The API keys, and who may do what.
     #[must_use]
     pub fn access(&self) -> &Arc<Access> {

@@ -57,6 +57,24 @@ pub struct BackupInfo {
     pub types: usize,
 }
 
+/// What the cluster had agreed on at one moment.
+#[derive(Debug)]
+pub struct Agreed(pub(crate) State);
+
+impl Agreed {
+    /// True if no schedule was changed or has fired since an earlier moment.
+    #[must_use]
+    pub fn has_schedules_of(&self, earlier: &Self) -> bool {
+        self.0.schedules_version == earlier.0.schedules_version
+    }
+
+    /// Makes it fit a snapshot of the store from any time since an earlier moment: schedules that were made meanwhile
+    /// stay, and what has fired meanwhile is due again.
+    pub fn rewind_schedules(&mut self, earlier: &Self) {
+        self.0.machine.rewind_schedules(&earlier.0.machine);
+    }
+}
+
 /// Writes down a state.
 pub(crate) fn backup(state: &State) -> Vec<u8> {
     let backup = Backup {

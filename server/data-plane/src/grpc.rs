@@ -2,6 +2,7 @@
 
 pub mod control;
 pub mod convert;
+mod data;
 pub mod dead_letters;
 pub mod forward;
 pub mod gateway;

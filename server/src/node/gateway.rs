@@ -20,7 +20,8 @@ use callboard_proto::{
     control::v1::{
         access_service_server::AccessServiceServer,
         actor_types_service_server::ActorTypesServiceServer,
-        actors_service_server::ActorsServiceServer, cluster_service_server::ClusterServiceServer,
+        actors_service_server::ActorsServiceServer, backup_service_server::BackupServiceServer,
+        cluster_service_server::ClusterServiceServer, data_service_server::DataServiceServer,
         dead_letters_service_server::DeadLettersServiceServer,
         evolution_service_server::EvolutionServiceServer, hosts_service_server::HostsServiceServer,
         node_service_server::NodeServiceServer, quotas_service_server::QuotasServiceServer,
@@ -30,6 +31,7 @@ use callboard_proto::{
     gateway::v1::gateway_service_server::GatewayServiceServer,
     host::v1::host_service_server::HostServiceServer,
 };
+use callboard_statestore_sql::SqlStore;
 use callboard_transport::{accept, server::configure};
 use callboard_types::limits;
 use futures::future::BoxFuture;
@@ -39,6 +41,7 @@ use tonic::{service::Routes, transport::Server};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::process::Process;
+use crate::backup::Backups;
 
 /// How long connections may take to send their last replies when the node stops.
 const LAST_REPLIES: Duration = Duration::from_secs(1);
@@ -117,6 +120,7 @@ pub(super) async fn accept_until(
 pub(super) async fn routes(
     data: &DataHandle,
     control: &ControlHandle,
+    store: &Arc<SqlStore>,
     process: Process,
 ) -> (HealthReporter, Routes) {
     let (reporter, health) = tonic_health::server::health_reporter();
@@ -158,6 +162,8 @@ pub(super) async fn routes(
         )
         .add_service(HostServiceServer::new(data.hosts.clone()).max_decoding_message_size(most))
         .add_service(ActorsServiceServer::new(data.actors.clone()))
+        .add_service(DataServiceServer::new(data.actors.clone()).max_decoding_message_size(most))
+        .add_service(BackupServiceServer::new(Backups::new(control.clone(), store)))
         .add_service(HostsServiceServer::new(data.actors.clone()))
         .add_service(DeadLettersServiceServer::new(data.dead_letters.clone()))
         .add_service(SystemsServiceServer::new(Systems::new(view.clone())))

@@ -53,7 +53,6 @@ pub(crate) enum Question {
     /// Every fence row's epoch.
     Epochs(Reply<Vec<(ShardId, Epoch)>>),
     /// A pool of sea-orm's own, for work that takes long. Whoever asks closes it.
-    #[expect(dead_code, reason = "backups are about to ask")]
     Orm(Reply<sea_orm::DatabaseConnection>),
     Close,
 }

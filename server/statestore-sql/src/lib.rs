@@ -37,6 +37,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 mod columns;
 mod counter;
+pub mod dump;
 mod fences;
 mod health;
 mod jobs;
@@ -49,7 +50,7 @@ mod sqlite;
 mod workflow;
 
 pub use shared::{SharedOptions, address::without_password};
-pub use sqlite::SqliteOptions;
+pub use sqlite::{SqliteOptions, vacuum};
 
 use health::Health;
 use jobs::{Deliveries, Job, Letters, Listing, Question, Reply};

@@ -16,5 +16,6 @@ mod sql;
 mod thread;
 mod writer;
 
+pub use connect::vacuum;
 pub use options::SqliteOptions;
 pub(crate) use thread::start;

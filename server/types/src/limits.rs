@@ -239,6 +239,14 @@ pub const COMMIT_QUEUE_MAX: usize = 8_192;
 pub const PAGE_BYTES: usize = 1024 * 1024;
 /// Actors that one load reads at most.
 pub const LOAD_ACTORS_MAX: usize = 256;
+/// Actors that one request imports or purges.
+pub const BULK_ACTORS_MAX: usize = 2_048;
+/// Longest content type and message name of an imported state together, in bytes.
+pub const IMPORT_TYPE_BYTES_MAX: usize = 4_096;
+/// Full backups that a node sends at a time. Each has a thread and a connection to the store.
+pub const BACKUPS_MAX: usize = 2;
+/// How long a full backup waits for its reader, in milliseconds: its snapshot keeps the store from reusing space.
+pub const BACKUP_STALL_MS: u64 = 60_000;
 
 /// How often a call that nobody waits for is tried, unless its action says otherwise.
 pub const RETRY_ATTEMPTS_DEFAULT: u32 = 10;

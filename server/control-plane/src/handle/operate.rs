@@ -241,6 +241,14 @@ impl Handle {
     /// # Errors
     /// [`ErrorKind::StoreUnavailable`] if no majority of nodes can be reached.
     pub async fn backup(&self) -> Result<Vec<u8>, CallError> {
+        self.backup_of(&self.agreed().await?)
+    }
+
+    /// Everything that was agreed on before the call.
+    ///
+    /// # Errors
+    /// As for [`backup`](Self::backup).
+    pub async fn agreed(&self) -> Result<recover::Agreed, CallError> {
         let unknown = || {
             let text = "nobody leads the control plane with a majority of nodes now, so that nobody knows what was \
                         agreed on last; try again";
@@ -262,8 +270,15 @@ impl Handle {
         caught_up.map_err(|error| {
             CallError::new(ErrorKind::StoreUnavailable, format!("this node lags: {error}"))
         })?;
-        let state = self.proposer.replicated.read().clone();
-        let backup = recover::backup(&state);
+        Ok(recover::Agreed(self.proposer.replicated.read().clone()))
+    }
+
+    /// The [`backup`](Self::backup) of an earlier moment.
+    ///
+    /// # Errors
+    /// It cannot be encrypted.
+    pub fn backup_of(&self, agreed: &recover::Agreed) -> Result<Vec<u8>, CallError> {
+        let backup = recover::backup(&agreed.0);
         let sealed = self.cipher.seal(recover::PLACE, backup);
         sealed.map_err(|error| CallError::new(ErrorKind::Internal, error.to_string()))
     }

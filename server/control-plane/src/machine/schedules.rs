@@ -193,6 +193,19 @@ impl Schedules {
         results.collect()
     }
 
+    /// Puts schedules back as they were, but for those whose name stands for something newer.
+    pub(super) fn rewind(&mut self, earlier: &Self) {
+        for old in earlier.by_number.values() {
+            let now = self.get(&old.system, &old.name).cloned();
+            let has_gone_on = |now: &Arc<Schedule>| {
+                (now.number, now.generation) == (old.number, old.generation) && now != old
+            };
+            if now.as_ref().is_none_or(has_gone_on) {
+                self.put(now.as_ref(), Schedule::clone(old));
+            }
+        }
+    }
+
     /// Takes in a schedule as it is now, in the place of what it was.
     fn put(&mut self, before: Option<&Arc<Schedule>>, after: Schedule) -> Arc<Schedule> {
         if let Some(before) = before {

@@ -5,6 +5,7 @@
 //! undurable state meanwhile. Pure: no clock, no I/O; the worker passes the time and carries out [`Effect`]s.
 
 mod admission;
+mod bulk;
 mod commit;
 mod ends;
 mod extras;

@@ -20,6 +20,41 @@ pub enum Tool {
     Delete,
     /// Give it a past state again.
     Restore,
+    /// Give it a state from outside.
+    Import {
+        /// True if one that it has is overwritten.
+        replace: bool,
+    },
+    /// Delete it, take it out of memory, and leave no reply in its row.
+    Purge,
+}
+
+/// What an import came to. The number is the one byte of its reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Imported {
+    /// The actor had no state and no tags.
+    Created = 1,
+    /// It had others.
+    Replaced = 2,
+    /// It had the same.
+    Unchanged = 3,
+    /// It has others, and keeps them.
+    Conflict = 4,
+}
+
+impl Imported {
+    /// The reply of the import.
+    #[must_use]
+    pub fn encode(self) -> Payload {
+        octets(vec![self as u8])
+    }
+
+    /// What a reply says.
+    #[must_use]
+    pub fn decode(reply: &[u8]) -> Option<Self> {
+        let all = [Self::Created, Self::Replaced, Self::Unchanged, Self::Conflict];
+        all.into_iter().find(|one| reply == [*one as u8])
+    }
 }
 
 impl Tool {
@@ -31,6 +66,9 @@ impl Tool {
             "$deactivate" => Some(Self::Deactivate),
             "$delete" => Some(Self::Delete),
             "$restore" => Some(Self::Restore),
+            "$import" => Some(Self::Import { replace: false }),
+            "$replace" => Some(Self::Import { replace: true }),
+            "$purge" => Some(Self::Purge),
             _ => None,
         }
     }
@@ -43,13 +81,16 @@ impl Tool {
             Self::Deactivate => "$deactivate",
             Self::Delete => "$delete",
             Self::Restore => "$restore",
+            Self::Import { replace: false } => "$import",
+            Self::Import { replace: true } => "$replace",
+            Self::Purge => "$purge",
         }
     }
 
     /// True if it changes what is stored, so that it is applied once per request id.
     #[must_use]
     pub fn changes(self) -> bool {
-        matches!(self, Self::Delete | Self::Restore)
+        matches!(self, Self::Delete | Self::Restore | Self::Import { .. } | Self::Purge)
     }
 
     /// The call of a tool.

@@ -227,6 +227,19 @@ impl Outcomes {
         self.marks.is_full()
     }
 
+    /// Takes all outcomes out of the row. Those of calls from `floor` on may still be asked for, so they are spilled, and
+    /// expire with their pack. True if there were any.
+    pub fn empty_row(&mut self, floor: Millis) -> bool {
+        let any = !self.inline.is_empty();
+        for outcome in std::mem::take(&mut self.inline) {
+            if outcome.created_at >= floor {
+                self.let_go(outcome);
+            }
+        }
+        self.inline_bytes = 0;
+        any
+    }
+
     fn let_go(&mut self, outcome: StoredOutcome) {
         let hash = id_hash(&outcome.request_id);
         self.older.push_back((hash, outcome.created_at));

@@ -82,8 +82,8 @@ pub(super) fn size(call: &ForwardedCall) -> usize {
 /// What breaks a limit or a naming rule.
 pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallError> {
     let argument = convert::payload_from_proto(call.payload);
-    // What is restored is a state, and was taken by its size when it was one.
-    if Tool::named(&call.action) != Some(Tool::Restore) {
+    // What is restored or imported is a state, and was taken by its size when it was one.
+    if !matches!(Tool::named(&call.action), Some(Tool::Restore | Tool::Import { .. })) {
         convert::check_size(argument.data.len())?;
     }
     convert::check_metadata(&call.metadata)?;

@@ -25,7 +25,7 @@ pub use workflow::check_action;
 
 pub use crate::convert::*;
 
-fn tags_from_proto(tags: HashMap<String, String>) -> Bytes {
+pub(super) fn tags_from_proto(tags: HashMap<String, String>) -> Bytes {
     if tags.is_empty() {
         return Bytes::new();
     }

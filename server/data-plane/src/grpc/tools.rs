@@ -62,13 +62,10 @@ impl Actors {
         let now = (tick, self.router.clock().at(tick));
         let call = call(crate::call::draw_id(now.1), now, ReplyTo::Unary(to));
         self.router.send(queue, vec![route.carry(call)]).await;
-        outcome.await.unwrap_or_else(|_| {
-            let text = "the node stopped before it answered; what was asked for may have been done. Look, and ask again";
-            Err(CallError::new(ErrorKind::OutcomeUnknown, text))
-        })
+        outcome.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    fn one_actor(&self, id: Option<pb::ActorId>) -> Result<Route, CallError> {
+    pub(super) fn one_actor(&self, id: Option<pb::ActorId>) -> Result<Route, CallError> {
         let catalog = Arc::clone(&self.router.catalog());
         let route = self.router.route(&catalog, id.unwrap_or_default())?;
         if route.seat.is_some() {
@@ -153,6 +150,11 @@ impl Actors {
             CallError::new(ErrorKind::UnknownRevision, text)
         })
     }
+}
+
+pub(super) fn stopped() -> CallError {
+    let text = "the node stopped before it answered; what was asked for may have been done. Look, and ask again";
+    CallError::new(ErrorKind::OutcomeUnknown, text)
 }
 
 fn revision(row: &HistoryRow) -> PbRevision {

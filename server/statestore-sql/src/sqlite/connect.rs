@@ -2,10 +2,14 @@
 
 use std::{path::Path, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use callboard_migrations::{Refusal, SCHEMA_VERSION, migrate};
 use callboard_statestore::Error;
 use sea_orm::{ConnectOptions, Database, DatabaseConnection};
-use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{
+    ConnectOptions as _,
+    sqlite::{SqliteAutoVacuum, SqliteConnectOptions},
+};
 
 use crate::{
     SqliteOptions,
@@ -32,17 +36,13 @@ pub(crate) async fn open(
 ) -> Result<DatabaseConnection, Error> {
     let database = folder.database();
     refuse_foreign_file(&database)?;
-    let settings = options.clone();
-    // The address is only a form to fill in: the file's name is set below, because it may hold any character.
-    let mut connect = ConnectOptions::new("sqlite:store.db");
-    connect
-        .max_connections(CONNECTIONS_MAX)
-        .sqlx_logging(false)
-        .test_before_acquire(false)
-        .idle_timeout(None)
-        .max_lifetime(None)
-        .map_sqlx_sqlite_opts(move |base| pragmas(base.filename(&database), &settings));
-    let pool = Database::connect(connect).await.map_err(classify::db)?;
+    let settings = pragmas(SqliteConnectOptions::new().filename(&database), options);
+    // A database takes this before its first table only, and each connection that says it makes a commit.
+    let is_new = !database.metadata().is_ok_and(|file| file.len() > 0);
+    let first = settings.clone();
+    let pool =
+        pool(if is_new { first.auto_vacuum(SqliteAutoVacuum::Incremental) } else { first }).await?;
+    pool.get_sqlite_connection_pool().set_connect_options(settings);
     match migrate(&pool).await {
         Ok(()) => Ok(pool),
         Err(Refusal::Database(error)) => Err(classify::db(error)),
@@ -52,6 +52,53 @@ pub(crate) async fn open(
             folder.path().display()
         ))),
     }
+}
+
+pub(crate) async fn pool(settings: SqliteConnectOptions) -> Result<DatabaseConnection, Error> {
+    // The address is only a form to fill in: the file's name is in the settings, because it may hold any character.
+    let mut connect = ConnectOptions::new("sqlite:store.db");
+    connect
+        .max_connections(CONNECTIONS_MAX)
+        .sqlx_logging(false)
+        .test_before_acquire(false)
+        .idle_timeout(None)
+        .max_lifetime(None)
+        .map_sqlx_sqlite_opts(move |_| settings.clone().disable_statement_logging());
+    Database::connect(connect).await.map_err(classify::db)
+}
+
+/// Settings for backups and restores. Their rows and statements are large, and the checkpointer does not hear of them.
+pub(crate) fn for_dumps(folder: &Folder, options: &SqliteOptions) -> SqliteConnectOptions {
+    pragmas(SqliteConnectOptions::new().filename(folder.database()), options)
+        .row_buffer_size(16)
+        .statement_cache_capacity(2)
+        .pragma("cache_size", format!("-{}", options.cache_kib))
+        .pragma("wal_autocheckpoint", "10000")
+}
+
+/// Rewrites the database of a stopped node without its free space, and so that it gives space back by itself from then on.
+/// Returns its size in bytes before and after.
+///
+/// # Errors
+/// The folder has no database or is in use, or the disk is full. The database is as before then.
+#[boxed]
+pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
+    let database = path.join(super::folder::DATABASE);
+    let size = || match database.metadata() {
+        Ok(file) => Ok(file.len()),
+        Err(error) => {
+            Err(Error::Refused(format!("{} cannot be read: {error}", database.display())))
+        }
+    };
+    let before = size()?;
+    let (folder, options) = (Folder::hold(path)?, SqliteOptions::new(path));
+    let pool = open(&folder, &options).await?;
+    let mut lane = lane(&pool, options.cache_kib).await?;
+    pool.close().await.map_err(classify::db)?;
+    // The copy need not fit into memory.
+    lane.fixed("PRAGMA temp_store = FILE; PRAGMA auto_vacuum = INCREMENTAL; VACUUM; PRAGMA wal_checkpoint(TRUNCATE)").await?;
+    lane.close().await?;
+    Ok((before, size()?))
 }
 
 fn pragmas(base: SqliteConnectOptions, options: &SqliteOptions) -> SqliteConnectOptions {

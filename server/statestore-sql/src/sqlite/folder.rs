@@ -8,6 +8,9 @@ use std::{
 
 use callboard_statestore::Error;
 
+/// The database's file in a data folder.
+pub(crate) const DATABASE: &str = "store.db";
+
 /// A data folder that this process holds until the value is dropped.
 #[derive(Debug)]
 pub(crate) struct Folder {
@@ -55,7 +58,7 @@ impl Folder {
 
     /// The database file.
     pub(crate) fn database(&self) -> PathBuf {
-        self.path.join("store.db")
+        self.path.join(DATABASE)
     }
 
     /// The database's write-ahead log.

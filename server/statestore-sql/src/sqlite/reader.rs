@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::Bytes;
 use callboard_statestore::{ActorRecord, ActorSummary, Error, InboxRow};
 use callboard_types::{ActorId, Millis, ShardId, shard::key_hash};
-use sqlx::sqlite::SqliteRow;
+use sqlx::sqlite::{SqliteConnectOptions, SqliteRow};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     jobs::{Listing, Question, Reply},
     ring::{self, Ring},
     sqlite::{
-        fences,
+        connect, fences,
         lane::{Lane, Parameters},
         sql::{Shape, Statements, padded},
         writer::cluster_id,
@@ -35,6 +35,7 @@ pub(crate) struct Reader {
     pub(crate) lane: Lane,
     pub(crate) ring: Arc<Ring>,
     pub(crate) statements: Statements,
+    pub(crate) for_dumps: SqliteConnectOptions,
 }
 
 impl Reader {
@@ -99,7 +100,10 @@ impl Reader {
                     let fences = fences::read(&mut self.lane).await;
                     self.answer(reply, fences.map(|fences| fences.epochs()));
                 }
-                Question::Orm(_) => {}
+                Question::Orm(reply) => {
+                    let pool = connect::pool(self.for_dumps.clone()).await;
+                    self.answer(reply, pool);
+                }
                 Question::Close => break,
             }
         }

@@ -126,7 +126,12 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
     let mut readers = vec![];
     for lane in reader_lanes {
         let (ask, asked) = mpsc::channel::<Question>(WAITING_MAX);
-        let reader = Reader { lane, ring: Arc::clone(&ring), statements: Statements::default() };
+        let reader = Reader {
+            lane,
+            ring: Arc::clone(&ring),
+            statements: Statements::default(),
+            for_dumps: connect::for_dumps(&folder, options),
+        };
         questions.push(ask);
         readers.push(tokio::spawn(reader.run(asked)));
     }

@@ -287,6 +287,7 @@ impl Activation {
             self.busy_mut().mailbox.push_back(item);
         }
         self.review_waits(env, fx);
+        self.leave_after_import(env);
         self.settle_in_memory(env, fx);
         self.arm(env.now.plus_millis(env.definition.idle_timeout_ms), fx);
         Ok(())

@@ -24,6 +24,8 @@ impl Activation {
             Tool::Deactivate => return self.deactivate(env, fx),
             Tool::Delete => Self::delete,
             Tool::Restore => Self::restore,
+            Tool::Import { .. } => Self::import,
+            Tool::Purge => Self::purge,
         };
         let item = busy.mailbox.pop_front().expect("there is a front");
         carry_out(self, env, item, fx);
@@ -75,7 +77,7 @@ impl Activation {
     }
 
     /// Leaves a tombstone: the revision goes on from here, and so do stored outcomes.
-    fn delete(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
+    pub(super) fn delete(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
         let durability = env.definition.durability;
         let nothing = self.revision == Revision::ZERO || self.is_deleted();
         let durable = durability != Durability::Volatile;
@@ -128,7 +130,7 @@ impl Activation {
         self.settle(env, item, Ok(reply), (true, Vec::new()), fx);
     }
 
-    /// A turn asked for its actor to leave: as if an operator had.
+    /// The actor is to leave, as if an operator had asked for it.
     pub(super) fn leave_soon(&mut self, env: Env<'_>) {
         let mut call = Tool::Deactivate.call(
             Payload::default(),

@@ -5,7 +5,7 @@ use callboard_statestore::StateBlob;
 use callboard_types::{CallError, Durability, ErrorKind, SessionId, Tick, limits};
 
 use super::{
-    Activation, Busy, Effect, Env, Phase, Queued, Running, TurnCall, Work, is_last_attempt,
+    Activation, Busy, Effect, Env, Phase, Queued, Running, Tool, TurnCall, Work, is_last_attempt,
     retries::stopped,
 };
 use crate::{
@@ -93,7 +93,9 @@ impl Activation {
     }
 
     fn wants_init(&self, env: Env<'_>) -> bool {
-        let waiting = self.busy.as_ref().is_some_and(|busy| !busy.mailbox.is_empty());
+        // An actor that only waits to leave is not begun anew for that.
+        let stays = |item: &Queued| item.work != Work::Tool(Tool::Deactivate);
+        let waiting = self.busy.as_ref().is_some_and(|busy| busy.mailbox.iter().any(stays));
         (waiting || env.kept) && env.now >= self.init_not_before
     }
 

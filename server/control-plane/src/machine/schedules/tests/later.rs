@@ -62,3 +62,17 @@ fn the_hash_of_a_delayed_call_is_frozen() {
     let made = cluster.change(0, call(100, "1")).expect("made").expect("there");
     assert_eq!(made.later_hash(), 285_117_656_986_963_282_433_914_058_281_669_537_680);
 }
+
+#[test]
+fn a_backup_that_is_rewound_has_what_fired_meanwhile_and_what_was_made_meanwhile() {
+    let mut cluster = Cluster::new();
+    cluster.change(0, call(100, "1")).expect("made");
+    let earlier = cluster.machine.clone();
+    cluster.change(100, ended(1)).expect("agreed");
+    cluster.change(100, Change::Create(once("next", 200))).expect("made");
+    cluster.machine.rewind_schedules(&earlier);
+    let back = Machine::from(Stored::from(&cluster.machine));
+    assert_eq!(back, cluster.machine, "snapshots hold it");
+    let due = [0, 100].map(|after| back.schedules().next_due(Millis(after)));
+    assert_eq!(due, [Some(Millis(100)), Some(Millis(200))]);
+}

@@ -1,0 +1,164 @@
+//! `callboard.control.v1.DataService`: actors in bulk. Reads go to the store; changes are calls to the actors' owners.
+
+mod export;
+
+use callboard_proto::{
+    control::v1::{
+        ActorData, ExportActorsRequest, ExportActorsResponse, ImportActorsRequest,
+        ImportActorsResponse, ImportResult, PurgeActorsRequest, PurgeActorsResponse,
+        data_service_server::DataService,
+    },
+    types::v1 as pb,
+};
+use callboard_statestore::StateBlob;
+use callboard_transport::{door::Visitor, status::to_status};
+use callboard_types::{CallError, Durability, ErrorKind, Revision, Tick, limits};
+use futures::future::join_all;
+use tokio::sync::oneshot;
+use tonic::{Request, Response, Status};
+
+use super::{control::Actors, convert, tools::stopped};
+use crate::{
+    activation::operate::{Imported, Past, Tool},
+    budget::Part,
+    call::{Payload, Reply, ReplyTo, draw_id},
+    router::Route,
+};
+
+impl Actors {
+    async fn import(
+        &self,
+        visitor: &Visitor,
+        request: ImportActorsRequest,
+    ) -> Result<ImportActorsResponse, CallError> {
+        let calls = try_each(request.actors, |actor| self.check_import(visitor, actor))?;
+        if request.validate_only {
+            return Ok(ImportActorsResponse::default());
+        }
+        let replies = self.use_on_all(Tool::Import { replace: request.replace }, calls).await?;
+        let results = replies.iter().map(|reply| match Imported::decode(&reply.payload.data) {
+            Some(Imported::Created) => ImportResult::Created,
+            Some(Imported::Replaced) => ImportResult::Replaced,
+            Some(Imported::Unchanged) => ImportResult::Unchanged,
+            Some(Imported::Conflict) => ImportResult::Conflict,
+            None => ImportResult::Unspecified,
+        });
+        Ok(ImportActorsResponse { results: results.map(i32::from).collect() })
+    }
+
+    fn check_import(
+        &self,
+        visitor: &Visitor,
+        data: ActorData,
+    ) -> Result<(Route, Payload), CallError> {
+        let route = self.admitted(visitor, data.actor.unwrap_or_default())?;
+        let definition = &route.actor_type.definition;
+        if definition.durability == Durability::Volatile {
+            let text = format!("type {} is volatile and stores no state", definition.name);
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        let tags = convert::tags_from_proto(data.tags);
+        check_size("the tags have", tags.len(), limits::TAGS_BYTES_MAX)?;
+        let mut past = Past { revision: Revision::ZERO, state: None, tags };
+        if let Some(pb::Payload { content_type, type_url, data }) = data.state {
+            check_size("the state has", data.len(), limits::STATE_BYTES_MAX)?;
+            let names = content_type.len() + type_url.len();
+            check_size("content type and type URL have", names, limits::IMPORT_TYPE_BYTES_MAX)?;
+            past.state = Some(StateBlob { content_type, type_url, data });
+        }
+        Ok((route, past.encode()))
+    }
+
+    async fn purge(&self, visitor: &Visitor, actors: Vec<pb::ActorId>) -> Result<(), CallError> {
+        let calls = try_each(actors, |id| Ok((self.admitted(visitor, id)?, Payload::default())))?;
+        self.use_on_all(Tool::Purge, calls).await.map(drop)
+    }
+
+    fn admitted(&self, visitor: &Visitor, id: pb::ActorId) -> Result<Route, CallError> {
+        self.router.admit(visitor, &convert::target_of(&id))?;
+        self.one_actor(Some(id))
+    }
+
+    /// Carries out a tool with many actors. Each worker gets its calls at once, so that they share loads and commits.
+    async fn use_on_all(
+        &self,
+        tool: Tool,
+        calls: Vec<(Route, Payload)>,
+    ) -> Result<Vec<Reply>, CallError> {
+        self.router.budget().admit()?;
+        let tick = Tick::now();
+        let now = (tick, self.router.clock().at(tick));
+        let mut queues: Vec<_> = (0..self.router.queues()).map(|_| Vec::new()).collect();
+        let mut outcomes = Vec::with_capacity(calls.len());
+        for (route, mut argument) in calls {
+            let (to, outcome) = oneshot::channel();
+            argument.data = self.router.budget().hold(Part::Calls, argument.data);
+            let call = tool.call(argument, draw_id(now.1), now, ReplyTo::Unary(to));
+            queues[self.router.queue_of(&route)].push(route.carry(call));
+            outcomes.push(outcome);
+        }
+        for (queue, calls) in queues.into_iter().enumerate() {
+            if !calls.is_empty() {
+                self.router.send(queue, calls).await;
+            }
+        }
+        try_each(join_all(outcomes).await, |outcome| match outcome {
+            Ok(Err(error)) if error.kind == ErrorKind::UnknownAction => {
+                let text = "the actor's node runs an older release, which cannot import or purge; upgrade all nodes first";
+                Err(CallError::new(ErrorKind::ProtocolVersion, text))
+            }
+            Ok(outcome) => outcome,
+            Err(_) => Err(stopped()),
+        })
+    }
+}
+
+/// Maps the items of a batch. An error says which one it is about.
+fn try_each<T, U>(
+    items: Vec<T>,
+    map: impl Fn(T) -> Result<U, CallError>,
+) -> Result<Vec<U>, CallError> {
+    let limit = limits::BULK_ACTORS_MAX;
+    if items.len() > limit {
+        let text = format!("a batch has at most {limit} actors; nothing was done");
+        return Err(CallError::new(ErrorKind::InvalidArgument, text).with("limit", limit));
+    }
+    let items = items.into_iter().enumerate();
+    items.map(|(index, item)| map(item).map_err(|error| error.with("index", index))).collect()
+}
+
+fn check_size(what: &str, bytes: usize, limit: usize) -> Result<(), CallError> {
+    if bytes <= limit {
+        return Ok(());
+    }
+    let text = format!("{what} {bytes} bytes, over the limit of {limit}");
+    Err(CallError::new(ErrorKind::StateTooLarge, text).with("limit", limit))
+}
+
+#[tonic::async_trait]
+impl DataService for Actors {
+    async fn export_actors(
+        &self,
+        request: Request<ExportActorsRequest>,
+    ) -> Result<Response<ExportActorsResponse>, Status> {
+        let page = self.export(&Visitor::of(&request), request.get_ref()).await;
+        page.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn import_actors(
+        &self,
+        request: Request<ImportActorsRequest>,
+    ) -> Result<Response<ImportActorsResponse>, Status> {
+        let results = self.import(&Visitor::of(&request), request.into_inner()).await;
+        results.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn purge_actors(
+        &self,
+        request: Request<PurgeActorsRequest>,
+    ) -> Result<Response<PurgeActorsResponse>, Status> {
+        let purged = self.purge(&Visitor::of(&request), request.into_inner().actors).await;
+        purged.map_err(|error| to_status(&error))?;
+        Ok(Response::new(PurgeActorsResponse {}))
+    }
+}

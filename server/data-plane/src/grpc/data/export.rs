@@ -1,0 +1,116 @@
+//! A page of an export. It ends by the bytes that were read, whether or not their actors were wanted.
+
+use callboard_proto::control::v1::{ActorData, ExportActorsRequest, ExportActorsResponse};
+use callboard_statestore::{ActorRecord, ActorSummary, Error};
+use callboard_transport::door::Visitor;
+use callboard_types::{ActorId, CallError, Target, actor_id::check_field, limits};
+use futures::future::{OptionFuture, join};
+use prost::Message as _;
+
+use crate::{convert, grpc::control::Actors, store::not_read};
+
+/// Most actors of one listing. Activations wait for the same readers of the store.
+const LISTED_MAX: usize = 4 * limits::LOAD_ACTORS_MAX;
+/// What reading an actor counts for beside its state, in bytes.
+const ROW_BYTES: usize = 64;
+
+/// A page that is being filled.
+struct Page<'a> {
+    request: &'a ExportActorsRequest,
+    response: ExportActorsResponse,
+    bytes: usize,
+}
+
+impl Page<'_> {
+    /// Takes the wanted ones of actors that were loaded. False if it is full.
+    fn add(&mut self, ids: &[ActorId], records: Vec<Option<ActorRecord>>) -> bool {
+        for (id, record) in ids.iter().zip(records) {
+            let Some(record) = record.filter(|record| !record.deleted) else { continue };
+            let tags = convert::tags_to_proto(&record.tags);
+            if self.request.tags.iter().any(|(name, value)| tags.get(name) != Some(value)) {
+                continue;
+            }
+            let mut data =
+                ActorData { actor: Some(convert::actor_id_to_proto(id)), ..ActorData::default() };
+            if !self.request.names_only {
+                (data.state, data.tags) =
+                    (record.state.as_ref().map(convert::state_to_proto), tags);
+            }
+            self.bytes += data.encoded_len();
+            self.response.actors.push(data);
+            if self.bytes >= limits::PAGE_BYTES {
+                self.response.next_after_key = id.key.to_string();
+                return false;
+            }
+        }
+        true
+    }
+}
+
+impl Actors {
+    pub(super) async fn export(
+        &self,
+        visitor: &Visitor,
+        request: &ExportActorsRequest,
+    ) -> Result<ExportActorsResponse, CallError> {
+        let ExportActorsRequest { r#type, key_prefix, only_key, after_key, .. } = request;
+        let system = convert::system_or_default(&request.system);
+        let target = match only_key.as_str() {
+            "" => Target::keys(system, r#type, key_prefix),
+            key => Target::actor(system, r#type, key),
+        };
+        self.router.admit(visitor, &target)?;
+        let known = self.router.catalog().require(system, r#type).map(drop);
+        known.map_err(|unknown| self.router.unless_behind(unknown))?;
+        check_field("key_prefix", key_prefix, limits::KEY_BYTES_MAX)?;
+        check_field("after_key", after_key, limits::KEY_BYTES_MAX)?;
+        self.router.budget().admit()?;
+        let mut page = Page { request, response: ExportActorsResponse::default(), bytes: 0 };
+        if only_key.is_empty() {
+            self.scan(system, &mut page).await.map_err(|error| not_read(&error))?;
+        } else if only_key > after_key && only_key.starts_with(key_prefix) {
+            let ids = [ActorId::parse(system, r#type, only_key)?];
+            page.add(&ids, self.store.load(&ids).await.map_err(|error| not_read(&error))?);
+        }
+        Ok(page.response)
+    }
+
+    async fn scan(&self, system: &str, page: &mut Page<'_>) -> Result<(), Error> {
+        let ExportActorsRequest { r#type, key_prefix, after_key, .. } = page.request;
+        // Listing large states costs as much as loading them, so listings grow with what is known of their size.
+        let (mut limit, mut rows, mut bytes) = (2, 0, 0);
+        let mut listed = self.store.list(system, r#type, key_prefix, after_key, limit).await?;
+        loop {
+            let is_last = listed.len() < limit;
+            let ids = fitting(listed, &mut bytes);
+            let Some(last) = ids.last() else { return Ok(()) };
+            rows += ids.len();
+            let room = limits::PAGE_BYTES.saturating_sub(bytes);
+            limit = (room / (bytes / rows) + 1).min(limit * 32).min(LISTED_MAX);
+            let goes_on = room > 0 && !is_last;
+            let next =
+                goes_on.then(|| self.store.list(system, r#type, key_prefix, &last.key, limit));
+            let (records, next) = join(self.store.load(&ids), OptionFuture::from(next)).await;
+            if !page.add(&ids, records?) {
+                return Ok(());
+            }
+            if room == 0 {
+                page.response.next_after_key = last.key.to_string();
+            }
+            listed = next.transpose()?.unwrap_or_default();
+        }
+    }
+}
+
+/// The first actors of a listing, up to the one with which a page has its bytes.
+fn fitting(listed: Vec<ActorSummary>, bytes: &mut usize) -> Vec<ActorId> {
+    let mut ids = Vec::with_capacity(listed.len());
+    for row in listed {
+        *bytes += ROW_BYTES + usize::try_from(row.state_bytes).unwrap_or(limits::PAGE_BYTES);
+        ids.push(row.id);
+        if *bytes >= limits::PAGE_BYTES {
+            break;
+        }
+    }
+    ids
+}

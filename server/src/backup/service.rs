@@ -1,0 +1,150 @@
+//! `callboard.control.v1.BackupService`. Each backup has a thread, so that no SQL runs where calls are served.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use callboard_control_plane::{Handle, recover::Agreed};
+use callboard_proto::control::v1::{
+    CreateBackupRequest, CreateBackupResponse, backup_service_server::BackupService,
+};
+use callboard_statestore_sql::{SqlStore, dump::Snapshot};
+use callboard_transport::{door::Visitor, status::to_status};
+use callboard_types::{CallError, ErrorKind, Target, Tick, limits};
+use futures::{
+    StreamExt as _, TryFutureExt as _,
+    stream::{self, BoxStream},
+};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::file::Writer;
+use crate::threads;
+
+/// How often a snapshot is taken in the hope that no schedule changes meanwhile.
+const ATTEMPTS_MAX: u32 = 50;
+
+#[derive(Clone)]
+pub(crate) struct Backups {
+    control: Handle,
+    store: Arc<SqlStore>,
+    places: Arc<Semaphore>,
+}
+
+impl Backups {
+    pub(crate) fn new(control: Handle, store: &Arc<SqlStore>) -> Self {
+        Self {
+            control,
+            store: Arc::clone(store),
+            places: Arc::new(Semaphore::new(limits::BACKUPS_MAX)),
+        }
+    }
+
+    async fn send(&self, to: mpsc::Sender<CreateBackupResponse>) -> Result<(), CallError> {
+        let mut snapshot = Snapshot::prepare(&self.store).await.map_err(not_read)?;
+        let (agreed, warning) = self.moment(&mut snapshot).await?;
+        let mut out = Out { to, file: Writer::default(), warning };
+        let (pieces, mut read) = mpsc::channel(1);
+        let passing = async {
+            // The snapshot locks its tables before its first piece, and should do so soon.
+            let mut next: Option<Vec<u8>> = read.recv().await;
+            out.frame(&self.control.backup_of(&agreed)?).await?;
+            while let Some(piece) = next {
+                out.frame(&piece).await?;
+                next = read.recv().await;
+            }
+            Ok(())
+        };
+        tokio::try_join!(snapshot.send(pieces).map_err(not_read), passing)?;
+        out.frame(&[]).await
+    }
+
+    /// Takes the snapshot between two looks at the control plane. The second knows every type that has rows; schedules
+    /// fit the rows exactly if they are the same in both. Otherwise there is a warning.
+    async fn moment(&self, snapshot: &mut Snapshot) -> Result<(Agreed, String), CallError> {
+        let mut attempts = 0;
+        loop {
+            let begun = Tick::now();
+            let before = self.control.agreed().await?;
+            snapshot.take().await.map_err(not_read)?;
+            let mut after = self.control.agreed().await?;
+            if after.has_schedules_of(&before) {
+                return Ok((after, String::new()));
+            }
+            attempts += 1;
+            if attempts == ATTEMPTS_MAX {
+                let ms = Tick::now().micros_since(begun).div_ceil(1_000);
+                after.rewind_schedules(&before);
+                let warning = format!(
+                    "schedules changed without a pause: those that fired or were deleted within {ms} ms of the backup's \
+                     moment may fire again after a restore"
+                );
+                return Ok((after, warning));
+            }
+        }
+    }
+}
+
+/// The way to the backup's reader.
+struct Out {
+    to: mpsc::Sender<CreateBackupResponse>,
+    file: Writer,
+    warning: String,
+}
+
+impl Out {
+    async fn frame(&mut self, body: &[u8]) -> Result<(), CallError> {
+        let stall = Duration::from_millis(limits::BACKUP_STALL_MS);
+        let frame = Bytes::from(self.file.frame(body));
+        for chunk in frame.chunks(limits::PAGE_BYTES) {
+            let warning = std::mem::take(&mut self.warning);
+            let message = CreateBackupResponse { chunk: frame.slice_ref(chunk), warning };
+            self.to.send_timeout(message, stall).await.map_err(|_| {
+                let text = format!(
+                    "the backup was given up: nothing of it was read for {} s",
+                    stall.as_secs()
+                );
+                CallError::new(ErrorKind::DeadlineExceeded, text)
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn not_read(error: impl std::fmt::Display) -> CallError {
+    CallError::new(ErrorKind::StoreUnavailable, format!("no backup was made: {error}"))
+}
+
+#[tonic::async_trait]
+impl BackupService for Backups {
+    type CreateBackupStream = BoxStream<'static, Result<CreateBackupResponse, Status>>;
+
+    async fn create_backup(
+        &self,
+        request: Request<CreateBackupRequest>,
+    ) -> Result<Response<Self::CreateBackupStream>, Status> {
+        let access = Arc::clone(&self.control.view().borrow().access);
+        Visitor::of(&request)
+            .check(&access, &Target::CLUSTER)
+            .map_err(|error| to_status(&error))?;
+        let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
+            let text = "the node sends as many backups as it may; wait for one to end";
+            to_status(
+                &CallError::new(ErrorKind::MailboxFull, text).with("limit", limits::BACKUPS_MAX),
+            )
+        })?;
+        let ((to, chunks), (done, end)) = (mpsc::channel(2), oneshot::channel());
+        let backups = self.clone();
+        let work = move || async move {
+            let sent = Box::pin(backups.send(to)).await;
+            drop(place);
+            let _gone = done.send(sent);
+        };
+        threads::spawn("backup".to_owned(), work).map_err(|error| to_status(&not_read(error)))?;
+        let failure = stream::once(end).filter_map(|end| async {
+            let sent = end.unwrap_or_else(|_| Err(not_read("its thread ended; see the log")));
+            sent.err().map(|error| Err(to_status(&error)))
+        });
+        Ok(Response::new(ReceiverStream::new(chunks).map(Ok).chain(failure).boxed()))
+    }
+}

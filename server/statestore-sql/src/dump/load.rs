@@ -1,0 +1,173 @@
+//! Fills an empty store, a transaction per piece.
+//!
+//! Until that is finished the store belongs to a cluster that does not exist, so no node of any release serves from it.
+
+use async_recursion::async_recursion as boxed;
+use callboard_migrations::tables::{SpillSlot, StoreMeta};
+use callboard_statestore::Error;
+use sea_orm::{
+    ConnectionTrait as _, DatabaseConnection, DbBackend, Value,
+    sea_query::{Asterisk, Expr, ExprTrait as _, OnConflict, Query},
+};
+
+use super::{
+    Cell, Piece, failed,
+    tables::{self, Kind, Table},
+};
+use crate::{SqlStore, jobs::Question};
+
+/// The name of that cluster.
+const UNFINISHED: &str = "(unfinished restore)";
+
+/// Loads the pieces of a [`Snapshot`](super::Snapshot). The store must be opened anew to know of them.
+#[derive(Debug)]
+pub struct Loader {
+    pool: DatabaseConnection,
+    tables: Vec<Table>,
+    loaded: u64,
+}
+
+impl Loader {
+    /// Begins on a store that is empty, or holds nothing but a restore that was never finished.
+    ///
+    /// # Errors
+    /// The store has data, and is left as it is; or what the database says.
+    #[boxed]
+    pub async fn begin(store: &SqlStore) -> Result<Self, Error> {
+        let cluster = store.cluster_id().await?;
+        let in_use = |whose: &str| {
+            failed(format!(
+                "it holds the data of {whose}, and a full backup needs an empty one. To keep that data and rebuild the \
+                 control plane alone, use `callboard cluster recover --backup FILE`"
+            ))
+        };
+        if let Some(cluster) = cluster.as_ref().filter(|cluster| *cluster != UNFINISHED) {
+            return Err(in_use(&format!("cluster {cluster}")));
+        }
+        let loader =
+            Self { pool: store.ask(Question::Orm).await?, tables: tables::all(), loaded: 0 };
+        if cluster.is_some() {
+            for table in loader.tables.iter().filter(|table| !table.is_slots()) {
+                let delete = Query::delete().from_table(table.name.clone()).take();
+                loader.pool.execute(&delete).await.map_err(failed)?;
+            }
+        } else if loader.count().await? > 0 {
+            return Err(in_use("an unnamed cluster"));
+        }
+        store.bind_cluster(UNFINISHED).await?;
+        Ok(loader)
+    }
+
+    /// Inserts the rows of a piece.
+    ///
+    /// # Errors
+    /// The piece is of a newer release, or what the database says.
+    #[boxed]
+    pub async fn load(&mut self, piece: &[u8]) -> Result<(), Error> {
+        let piece: Piece = postcard::from_bytes(piece).map_err(failed)?;
+        let newer = |name: &str| {
+            failed(format!(
+                "it has no place for {name:?}; restore with the release that made the backup"
+            ))
+        };
+        let table = self.tables.iter().find(|table| table.name.to_string() == piece.table);
+        let table = table.ok_or_else(|| newer(&piece.table))?;
+        let column = |name: &String| {
+            let known = table.columns.iter().find(|(known, _)| known.to_string() == *name);
+            known.cloned().ok_or_else(|| newer(name))
+        };
+        let (columns, kinds): (Vec<_>, Vec<_>) =
+            piece.columns.iter().map(column).collect::<Result<_, _>>()?;
+        let mut insert = Query::insert();
+        insert.into_table(table.name.clone()).columns(columns);
+        if table.is_slots() {
+            let mut known = OnConflict::column(SpillSlot::Slot);
+            known.update_column(SpillSlot::HoldsUntil);
+            insert.on_conflict(known);
+        } else {
+            self.loaded += piece.rows.len() as u64;
+        }
+        let backend = self.pool.get_database_backend();
+        for row in piece.rows {
+            let values =
+                row.into_iter().zip(&kinds).map(|(cell, kind)| value(cell, *kind, backend));
+            insert.values(values.collect::<Result<Vec<_>, _>>()?).map_err(failed)?;
+        }
+        self.pool.execute(&insert).await.map(drop).map_err(failed)
+    }
+
+    /// Makes sure that the store has as many rows as were loaded.
+    ///
+    /// # Errors
+    /// It has not, or what the database says.
+    #[boxed]
+    pub async fn end(self) -> Result<(), Error> {
+        let (stored, loaded) = (self.count().await?, self.loaded);
+        if stored != loaded {
+            return Err(failed(format!(
+                "it has {stored} rows after {loaded} were restored: somebody else writes to it"
+            )));
+        }
+        self.pool.close().await.map_err(failed)
+    }
+
+    async fn count(&self) -> Result<u64, Error> {
+        let mut rows = 0;
+        for table in self.tables.iter().filter(|table| !table.is_slots()) {
+            let count =
+                Query::select().expr(Expr::col(Asterisk).count()).from(table.name.clone()).take();
+            for row in self.pool.query_all(&count).await.map_err(failed)? {
+                rows += row.try_get_by_index::<i64>(0).map_err(failed)?.unsigned_abs();
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl SqlStore {
+    /// Gives a store that a [`Loader`] filled to its cluster.
+    ///
+    /// # Errors
+    /// What the database says.
+    #[boxed]
+    pub async fn finish_restore(&self, cluster: &str) -> Result<(), Error> {
+        let pool = self.ask(Question::Orm).await?;
+        let update = Query::update()
+            .table(StoreMeta::Table)
+            .value(StoreMeta::Value, cluster)
+            .and_where(Expr::col(StoreMeta::Name).eq("cluster_id"))
+            .and_where(Expr::col(StoreMeta::Value).eq(UNFINISHED))
+            .take();
+        pool.execute(&update).await.map_err(failed)?;
+        pool.close().await.map_err(failed)?;
+        self.bind_cluster(cluster).await
+    }
+
+    /// Refuses a store that a restore has begun to fill.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] says what to do; or as for every read.
+    #[boxed]
+    pub async fn check_whole(&self) -> Result<(), Error> {
+        match self.cluster_id().await?.as_deref() {
+            Some(UNFINISHED) => Err(failed(
+                "a restore into it was not finished. Run `callboard restore` again, with an empty data folder",
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn value(cell: Cell, kind: Kind, backend: DbBackend) -> Result<Expr, Error> {
+    let bytes = match cell {
+        Cell::Number(number) => return Ok(number.into()),
+        Cell::Null => None,
+        Cell::Bytes(bytes) => Some(Vec::from(bytes)),
+    };
+    Ok(Expr::val(match (kind, backend) {
+        (Kind::Name | Kind::ForeignText, DbBackend::Sqlite) | (Kind::Name, DbBackend::Postgres) => {
+            Value::from(bytes.map(String::from_utf8).transpose().map_err(failed)?)
+        }
+        _ => Value::from(bytes),
+    }))
+}

@@ -1,0 +1,72 @@
+//! The tables and columns that hold data. What belongs to one database or one opening of it is left out.
+
+use callboard_migrations::{
+    SCHEMA_VERSION,
+    tables::{
+        Actors, Broadcast, BroadcastDone, DeadLetter, History, Inbox, Outbox, SPILL_TABLES,
+        ShardFence, Spill, SpillSlot, spill_table,
+    },
+};
+use sea_orm::sea_query::{Alias, DynIden, IntoIden};
+
+const _: () = assert!(SCHEMA_VERSION == 2, "list what the new step adds here, or backups lose it");
+
+/// What a column holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Number,
+    /// Text, but bytes in MySQL.
+    Name,
+    /// Bytes, but text in SQLite.
+    ForeignText,
+    Blob,
+}
+
+#[derive(Debug)]
+pub(super) struct Table {
+    pub(super) name: DynIden,
+    pub(super) columns: Vec<(DynIden, Kind)>,
+}
+
+impl Table {
+    /// True for the table whose rows say what spill tables hold. An empty store may have them.
+    pub(super) fn is_slots(&self) -> bool {
+        self.name == SpillSlot::Table.into_iden()
+    }
+}
+
+macro_rules! table {
+    ($of:ident; $($kind:ident: $($column:ident)+;)+) => {
+        table!($of::Table => $of; $($kind: $($column)+;)+)
+    };
+    ($name:expr => $of:ident; $($kind:ident: $($column:ident)+;)+) => {
+        Table {
+            name: $name.into_iden(),
+            columns: vec![$($(($of::$column.into_iden(), Kind::$kind)),+),+],
+        }
+    };
+}
+
+pub(super) fn spills() -> impl Iterator<Item = Table> {
+    (0..SPILL_TABLES).map(|slot| {
+        table!(Alias::new(spill_table(slot)) => Spill;
+            Name: System Type Key; Number: KeyHash Wide UntilMs FromMs; Blob: Data;)
+    })
+}
+
+pub(super) fn all() -> Vec<Table> {
+    let others = [
+        table!(SpillSlot; Number: Slot HoldsUntil;),
+        table!(ShardFence; Name: System Type; Number: Shard Epoch Node LowWater;),
+        table!(Actors; Name: System Type Key; Number: Shard Revision UpdatedAt SpilledUntil Deleted;
+            ForeignText: ContentType TypeUrl; Blob: Tags Outcomes State;),
+        table!(History; Name: System Type Key; Number: Revision SettledAt;
+            ForeignText: ContentType TypeUrl; Blob: Tags State;),
+        table!(Inbox; Name: System Type Key; Number: Shard Sequence; Blob: Call;),
+        table!(Outbox; Name: System Type Key; Number: Shard Sequence DueAt; Blob: Item;),
+        table!(DeadLetter; Name: Id System Type Key; Number: DiedAt; Blob: Letter;),
+        table!(Broadcast; Name: System Type Id Cursor; Number: Shard Sequence CameAt; Blob: Item;),
+        table!(BroadcastDone; Name: System Type Id; Number: Shard CameAt;),
+    ];
+    spills().chain(others).collect()
+}
