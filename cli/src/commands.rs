@@ -8,6 +8,7 @@ mod cluster;
 mod completions;
 mod config;
 mod context;
+mod data;
 mod dead_letters;
 mod dev;
 mod generate;
@@ -26,6 +27,7 @@ mod state;
 mod subscribe;
 mod systems;
 mod types;
+mod vacuum;
 mod version;
 
 use std::{future::Future, process::ExitCode};
@@ -87,10 +89,18 @@ pub(crate) enum Command {
     /// Look at the cluster, and change who belongs to it
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Write down what the cluster agreed on, for `restore`
+    /// Write the states and tags of actors as JSON Lines
+    Export(data::ExportArgs),
+    /// Give actors the states and tags that `export` wrote
+    Import(data::ImportArgs),
+    /// Delete actors by key or tag, with their history, schedules and dead letters
+    Purge(data::PurgeArgs),
+    /// Write down what the cluster agreed on, or with --full all its data, for `restore`
     Backup(backup::BackupArgs),
-    /// Begin a lost cluster anew from a backup and its state store
+    /// Begin a lost cluster anew from a backup
     Restore(restore::RestoreArgs),
+    /// Rewrite the SQLite store of a stopped node without its free space
+    Vacuum(vacuum::VacuumArgs),
     /// Make certificates for nodes and clients
     Certs(certs::CertsArgs),
     /// Give names to ways to nodes, so that nobody types addresses and keys
@@ -121,6 +131,7 @@ impl Command {
             Self::Dev(_)
                 | Self::Serve(_)
                 | Self::Restore(_)
+                | Self::Vacuum(_)
                 | Self::Certs(_)
                 | Self::Context(_)
                 | Self::Generate(_)
@@ -150,6 +161,10 @@ impl Command {
             Self::Access(command) => client(command.run(global)),
             Self::Quotas(command) => client(command.run(global)),
             Self::Cluster(command) => return command.run(global),
+            Self::Export(args) => client(args.run(global)),
+            Self::Import(args) => client(args.run(global)),
+            Self::Purge(args) => client(args.run(global)),
+            Self::Vacuum(args) => args.run(global),
             Self::Backup(args) => client(args.run(global)),
             Self::Restore(args) => args.run(global),
             Self::Certs(args) => args.run(global),

@@ -8,7 +8,8 @@ use callboard_proto::{
     control::v1::{
         access_service_client::AccessServiceClient,
         actor_types_service_client::ActorTypesServiceClient,
-        actors_service_client::ActorsServiceClient, cluster_service_client::ClusterServiceClient,
+        actors_service_client::ActorsServiceClient, backup_service_client::BackupServiceClient,
+        cluster_service_client::ClusterServiceClient, data_service_client::DataServiceClient,
         dead_letters_service_client::DeadLettersServiceClient,
         evolution_service_client::EvolutionServiceClient, hosts_service_client::HostsServiceClient,
         node_service_client::NodeServiceClient, quotas_service_client::QuotasServiceClient,
@@ -36,6 +37,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer this side waits than an invocation may take, so that the server's own, better explained answer to a
 /// missed deadline arrives first. For the same reason no grpc-timeout is sent: tonic's client enforces it as well.
 const ANSWER_GRACE: Duration = Duration::from_millis(500);
+
+/// Pause before a call is made again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Replies may carry a descriptor set, which gRPC's default of 4 MiB need not hold.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
@@ -110,6 +114,16 @@ impl Connection {
     /// What is stored and active.
     pub(crate) fn actors(&self) -> ActorsServiceClient<Line> {
         ActorsServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Actors in bulk.
+    pub(crate) fn data(&self) -> DataServiceClient<Line> {
+        DataServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Full backups.
+    pub(crate) fn backups(&self) -> BackupServiceClient<Line> {
+        BackupServiceClient::new(self.line.clone())
     }
 
     /// What could not be delivered.
@@ -203,6 +217,24 @@ impl Connection {
             )
             .retry(Retry::SameId)
             .advice("allow more time with --timeout")),
+        }
+    }
+
+    /// Makes a call that can be repeated without harm, again while the node is away or busy, for the chosen timeout.
+    pub(crate) async fn answer_retrying<T>(
+        &self,
+        call: impl AsyncFn() -> Result<Response<T>, Status>,
+    ) -> Result<T, Failure> {
+        let begun = tokio::time::Instant::now();
+        loop {
+            match self.answer(call()).await {
+                Err(failure)
+                    if failure.exit() == Exit::Unavailable && begun.elapsed() < self.timeout =>
+                {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                answer => return answer,
+            }
         }
     }
 

@@ -102,6 +102,12 @@ impl Failure {
         self
     }
 
+    /// Says where in its input the command failed.
+    pub(crate) fn at(mut self, place: &str) -> Self {
+        self.message = format!("{place}: {}", self.message);
+        self
+    }
+
     /// Sets what the person can do about it.
     pub(crate) fn advice(mut self, advice: impl Into<String>) -> Self {
         self.advice = Some(advice.into());

@@ -11,6 +11,7 @@ mod connection;
 mod contexts;
 mod duration;
 mod failure;
+mod new_file;
 mod output;
 mod payload;
 mod security;

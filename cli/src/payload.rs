@@ -10,7 +10,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use crate::failure::Failure;
 
 /// The content type of JSON text.
-const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 
 /// The longest JSON that is sent, in bytes: what else a request has must fit beside it.
 pub(crate) const SENT_BYTES_MAX: usize = limits::MESSAGE_BYTES_MAX - 256 * 1024;
@@ -74,6 +74,11 @@ pub(crate) fn from_value(value: prost_types::Value) -> Json {
 fn kind(payload: &Payload) -> String {
     let named = payload.content_type.split(';').next().unwrap_or_default();
     named.trim().to_ascii_lowercase()
+}
+
+/// True if its content type says that it is JSON text.
+pub(crate) fn is_json(payload: &Payload) -> bool {
+    payload.content_type == JSON || kind(payload) == JSON
 }
 
 /// What is needed to read a payload: true if only the type's descriptors can tell.

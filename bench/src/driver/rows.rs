@@ -1,6 +1,7 @@
 //! The rows of the table, in groups that share processes. What is asked stands beside the measurement, once.
 
 mod cluster;
+mod data;
 mod databases;
 mod durable;
 mod joins;
@@ -48,6 +49,7 @@ enum Kind {
     Pipe,
     Broadcast,
     Quota,
+    Data,
     Schedules,
     ClusterSchedules,
 }
@@ -74,6 +76,7 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["pipe"], kind: Kind::Pipe },
     Group { rows: &["broadcast"], kind: Kind::Broadcast },
     Group { rows: &["quota"], kind: Kind::Quota },
+    Group { rows: &["export-import"], kind: Kind::Data },
     Group { rows: &["schedules"], kind: Kind::Schedules },
     Group { rows: &["cluster-schedules"], kind: Kind::ClusterSchedules },
     Group { rows: &["cluster-forwarding"], kind: Kind::Forwarding },
@@ -109,6 +112,7 @@ impl Group {
             Kind::Effects => talk::measure_effects(bench).await,
             Kind::Pipe => talk::measure_pipe(bench).await,
             Kind::Broadcast => talk::measure_broadcast(bench).await,
+            Kind::Data => data::measure(bench).await,
             Kind::Quota => quota::measure(bench).await,
             Kind::Schedules => schedules::measure(bench).await,
             Kind::ClusterSchedules => schedules::measure_cluster(bench).await,

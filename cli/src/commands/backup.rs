@@ -1,30 +1,31 @@
 //! `callboard backup FILE`.
 
-use std::{
-    fs::{self, File},
-    io::Write,
-    os::unix::fs::OpenOptionsExt as _,
-    path::PathBuf,
+use std::{io::Write as _, path::PathBuf};
+
+use callboard_proto::control::v1::{
+    BackupControlPlaneRequest, CreateBackupRequest, CreateBackupResponse,
 };
-
-use callboard_proto::control::v1::BackupControlPlaneRequest;
 use clap::Args;
-use tokio_stream::StreamExt;
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use tonic::Status;
 
-use crate::{args::Global, failure::Failure};
+use crate::{args::Global, connection::Connection, failure::Failure, new_file};
 
 /// Where the backup goes.
 #[derive(Args)]
 #[command(
-    after_help = "The file holds what the cluster agreed on: its name, systems, actor types with their descriptors, \
-    and who\nowned what. `callboard restore FILE` takes it. The state of actors is in the store: back that up \
-    with\nits own tools (pg_dump, or .backup of sqlite3), before or after this; `callboard restore --help` says why either \
-    will do."
+    after_help = "The file holds what the cluster agreed on: its name, systems, actor types, schedules, keys and \
+    rules.\nWith --full it also holds everything in the state store, as it was at the same moment; the cluster serves \
+    on.\nWithout it, back up the store with its own tools. `callboard restore FILE` takes both kinds."
 )]
 pub(crate) struct BackupArgs {
     /// The file to write; it must not exist
     #[arg(value_name = "FILE")]
     file: PathBuf,
+
+    /// Include the state store: actors, history, outcomes, accepted calls, outboxes and dead letters
+    #[arg(long)]
+    full: bool,
 }
 
 // === impl BackupArgs ===
@@ -33,35 +34,54 @@ impl BackupArgs {
     /// Writes the file. It is there whole, or not at all.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let path = &self.file;
-        let wrong = |error: std::io::Error| {
-            Failure::usage(format!("{} cannot be written: {error}", path.display()))
-                .advice("name a new file in a folder that you may write to")
-        };
-        if path.exists() {
-            return Err(wrong(std::io::ErrorKind::AlreadyExists.into()));
-        }
+        let wrong = |error: std::io::Error| new_file::unwritable(path, &error);
+        new_file::check_free(path)?;
+        // Only its owner may read it, and it goes if the backup fails.
+        let mut part = tempfile::Builder::new()
+            .prefix("backup-")
+            .suffix(".part")
+            .tempfile_in(new_file::folder(path))
+            .map_err(wrong)?;
         let connection = global.connect().await?;
-        let receiving = async {
-            let request = BackupControlPlaneRequest {};
-            let mut client = connection.cluster();
-            let mut pieces = client.backup_control_plane(request).await?.into_inner();
-            let temporary = path.with_extension("part");
-            // Arguments of schedules are in it, which not everybody may read.
-            let mut options = File::options();
-            let mut file =
-                options.write(true).create_new(true).mode(0o600).open(&temporary).map_err(wrong)?;
-            let mut bytes = 0;
-            while let Some(piece) = pieces.next().await {
-                let chunk = piece.inspect_err(|_| drop(fs::remove_file(&temporary)))?.chunk;
-                bytes += chunk.len();
-                file.write_all(&chunk).map_err(wrong)?;
+        let mut pieces = self.pieces(&connection).await?;
+        let mut bytes = 0;
+        loop {
+            let next = async { Ok(pieces.try_next().await?) };
+            let Some(piece) = connection.within_timeout(next, "no backup was written").await?
+            else {
+                break;
+            };
+            if !piece.warning.is_empty() {
+                global.talk().warn(&piece.warning);
             }
-            file.sync_all().map_err(wrong)?;
-            fs::rename(&temporary, path).map_err(wrong)?;
-            Ok::<_, Failure>(bytes)
-        };
-        let bytes = connection.within_timeout(receiving, "no backup was written").await?;
-        global.talk().note(&format!("{} has {bytes} bytes and a checksum", path.display()));
+            bytes += piece.chunk.len();
+            part.write_all(&piece.chunk).map_err(wrong)?;
+        }
+        if self.full {
+            let whole = callboard_server::backup::verify(part.path());
+            whole.map_err(|error| Failure::from(error).at("the backup was not kept"))?;
+        }
+        new_file::finish(part.path(), path)?;
+        let holds = if self.full { "" } else { "; actors are in it only with --full" };
+        global.talk().note(&format!("{} has {bytes} bytes and a checksum{holds}", path.display()));
         Ok(())
+    }
+
+    async fn pieces(
+        &self,
+        connection: &Connection,
+    ) -> Result<BoxStream<'static, Result<CreateBackupResponse, Status>>, Failure> {
+        if self.full {
+            let request = CreateBackupRequest {};
+            return Ok(connection
+                .answer(connection.backups().create_backup(request))
+                .await?
+                .boxed());
+        }
+        let request = BackupControlPlaneRequest {};
+        let pieces = connection.answer(connection.cluster().backup_control_plane(request)).await?;
+        Ok(pieces
+            .map_ok(|piece| CreateBackupResponse { chunk: piece.chunk, warning: String::new() })
+            .boxed())
     }
 }

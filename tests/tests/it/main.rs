@@ -11,6 +11,7 @@ mod cli_node;
 mod cli_types;
 mod cli_values;
 mod cluster;
+mod data;
 mod dead_letters;
 mod encryption;
 mod evolution;

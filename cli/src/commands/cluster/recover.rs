@@ -2,7 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use callboard_server::recover;
+use callboard_server::{
+    Config,
+    backup::control_plane,
+    recover::{self, Recovered},
+};
 use clap::Args;
 
 use crate::{
@@ -17,7 +21,7 @@ use crate::{
     after_help = "For a cluster that lost the data folders of most of its voters. Stop every node first, give them \
     all empty\ndata folders, run this on one of them, start it with `callboard serve`, and let the others join it.\n\
     The store keeps its actors; what they own is granted anew, in epochs above all that the store has.\n\
-    With a backup it does what `callboard restore` does. Without one, actor types come back when hosts register them."
+    Of a backup it takes the control plane alone. Without one, actor types come back when hosts register them."
 )]
 pub(crate) struct RecoverArgs {
     /// What `callboard backup` wrote; without it, types and systems come back when hosts register them
@@ -45,7 +49,7 @@ pub(in crate::commands) fn rebuild(
 ) -> Result<(), Failure> {
     let loaded = settings.load(global)?;
     let read = |path: &Path| {
-        std::fs::read(path)
+        control_plane(path)
             .map_err(|error| Failure::usage(format!("{} cannot be read: {error}", path.display())))
     };
     let backup = backup.map(read).transpose()?;
@@ -55,14 +59,19 @@ pub(in crate::commands) fn rebuild(
             "stop every node, use an empty data folder, a whole backup, and the cluster's own store.url",
         )
     })?;
+    report(&recovered, &loaded.config, global);
+    Ok(())
+}
+
+/// Says how to go on.
+pub(in crate::commands) fn report(recovered: &Recovered, config: &Config, global: &Global) {
     global.talk().note(&format!(
         "cluster {} begins anew with node {} in {}; epochs of {} shards are known from the store.\n\
          Start it with `callboard serve` and the same settings, then let the other nodes join with \
          empty data folders",
         recovered.cluster_id,
         recovered.node,
-        loaded.config.node.data.display(),
+        config.node.data.display(),
         recovered.shards
     ));
-    Ok(())
 }

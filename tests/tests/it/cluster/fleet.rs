@@ -182,6 +182,11 @@ impl Fleet {
         &self.store
     }
 
+    /// Nodes that start from now on have an empty database.
+    pub(super) fn lose_store(&mut self) {
+        self.store = tokio::task::block_in_place(|| Postgres::shared().database());
+    }
+
     /// The settings of every node.
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
         let peers: Vec<&str> = self.members.iter().map(|member| member.peer.as_str()).collect();

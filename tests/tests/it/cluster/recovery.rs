@@ -1,4 +1,5 @@
-//! A cluster whose nodes lost all their folders comes back from its database, with a backup and without one.
+//! A cluster whose nodes lost all their folders comes back from its database, with a backup and without one; and from a
+//! full backup alone.
 
 use std::{collections::BTreeMap, fs, process::Output};
 
@@ -8,6 +9,7 @@ use callboard_tests::{
 };
 
 use super::{Client, Fleet, Hosts, WHOLE_AGAIN, callboard, fleet};
+use crate::data::{Operator, bank::Bank, line, state_of};
 
 /// How many actors there are.
 const KEYS: usize = 24;
@@ -126,4 +128,29 @@ async fn a_lost_cluster_is_restored_from_its_backup_with_every_acknowledged_add(
 async fn a_lost_cluster_without_a_backup_comes_back_when_hosts_register_again() {
     let fleet = lost(|_| {}).await;
     comes_back(fleet, &["cluster", "recover"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_lost_its_database_too_comes_back_from_a_full_backup_taken_under_load() {
+    let mut fleet = Fleet::start(3).await;
+    let gateways = fleet.gateways();
+    let hosts = Hosts::start(&gateways).await;
+    // Through each node, so that a state that is larger than any argument travels to its owner.
+    let large = line("Counter", "large", &state_of(1_500_000));
+    for gateway in &gateways {
+        Operator::at(gateway).import(&large).await;
+    }
+    drop(hosts);
+    let operator = Operator::at(&gateways[(fleet.leader().await + 1) % 3]);
+    let bank = Bank::back_up(&operator, &gateways).await;
+    for at in 0..3 {
+        fleet.kill(at);
+        fleet.member(at).lose();
+    }
+    fleet.lose_store();
+    let output = fleet.run_as(1, &["restore", operator.path("backup").to_str().expect("text")]);
+    assert!(output.status.success(), "{output:?}");
+    fleet.start_all_again().await;
+    bank.check(&operator, &gateways).await;
+    assert!(operator.ok("export --type Counter").await == large);
 }

@@ -1,0 +1,63 @@
+//! Actors in bulk, through the command line as an operator moves them.
+
+use std::{
+    fs::{self, File},
+    io::{BufWriter, Write as _},
+    path::Path,
+};
+
+use tokio::process::Command;
+
+use crate::{
+    driver::{
+        Bench,
+        table::{Row, thousands},
+    },
+    error::Error,
+    measure,
+    payload::PAYLOAD_BYTES,
+};
+
+const EXPORTED_PER_SECOND_MIN: f64 = 50_000.0;
+/// A million in under four minutes.
+const IMPORTED_PER_SECOND_MIN: f64 = 5_000.0;
+
+/// Imports actors into an empty node, exports them, and backs them up.
+pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
+    let stage = bench.stage(&bench.folder("data")).await?;
+    let [given, exported, backup] =
+        ["given.jsonl", "exported.jsonl", "full.backup"].map(|name| bench.folder(name));
+    let mut file = BufWriter::new(File::create(&given)?);
+    for key in 0..bench.scale.actors {
+        writeln!(
+            file,
+            r#"{{"system":"default","type":"BenchDurable","key":"{key:09}","state":"{key:PAYLOAD_BYTES$}"}}"#
+        )?;
+    }
+    file.flush()?;
+    let actors = bench.scale.actors as f64;
+    let run = async |verb: &str, file: &Path| {
+        let mut command = Command::new(&bench.node_bin);
+        command.args(["-q", "--server", stage.node.address()]).args(verb.split(' ')).arg(file);
+        let begun = measure::now();
+        let output = command.kill_on_drop(true).output().await?;
+        if !output.status.success() {
+            return Err(Error::failed(String::from_utf8_lossy(&output.stderr)));
+        }
+        let rate = actors / begun.elapsed().as_secs_f64();
+        let name = format!("{verb} of {} actors", thousands(actors));
+        Ok((Row::figure(name, format!("{}/s", thousands(rate))), rate))
+    };
+    let (import, imported) = run("import", &given).await?;
+    let (export, rate) = run("export", &exported).await?;
+    let (full, _) = run("backup --full", &backup).await?;
+    stage.stop().await?;
+    if fs::read(given)? != fs::read(exported)? {
+        return Err(Error::failed("the export differs from what was imported"));
+    }
+    Ok(vec![
+        import.asks("≥ 5,000/s", imported >= IMPORTED_PER_SECOND_MIN),
+        export.asks("≥ 50,000/s", rate >= EXPORTED_PER_SECOND_MIN),
+        full,
+    ])
+}

@@ -1,0 +1,45 @@
+//! `callboard export|import|purge`: actors in bulk.
+
+mod export;
+mod import;
+mod input;
+mod line;
+mod purge;
+mod selection;
+
+use std::time::Duration;
+
+pub(crate) use export::ExportArgs;
+pub(crate) use import::ImportArgs;
+pub(crate) use purge::PurgeArgs;
+use tokio::time::Instant;
+
+use crate::{failure::Failure, output::Talk};
+
+/// The item of a batch that the node's refusal is about.
+fn culprit<'a, T>(failure: &Failure, batch: &'a [T]) -> Option<&'a T> {
+    batch.get(failure.fact("index")?.parse::<usize>().ok()?)
+}
+
+/// Says now and then how far a long command has got.
+struct Progress {
+    talk: Talk,
+    last: Instant,
+}
+
+impl Progress {
+    const EVERY: Duration = Duration::from_secs(5);
+
+    fn new(talk: Talk) -> Self {
+        Self { talk, last: Instant::now() }
+    }
+
+    fn say(&mut self, text: &str) {
+        if self.last.elapsed() >= Self::EVERY {
+            self.last = Instant::now();
+            self.talk.note(text);
+        } else {
+            self.talk.detail(text);
+        }
+    }
+}

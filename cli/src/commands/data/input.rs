@@ -1,0 +1,149 @@
+//! The lines of an import as batches. A thread reads ahead, so that a pipe that is silent holds up nothing else.
+
+use std::{
+    collections::HashSet,
+    fs::File,
+    io::{self, BufRead, BufReader, Read as _},
+    path::PathBuf,
+};
+
+use callboard_proto::{control::v1::ActorData, types::v1::ActorId};
+use callboard_types::{limits, text};
+use clap::Args;
+use tokio::sync::mpsc;
+
+use super::{line, selection::Selection};
+use crate::{failure::Failure, payload::SENT_BYTES_MAX};
+
+/// Which lines are read.
+#[derive(Args, Clone)]
+pub(super) struct Input {
+    /// JSON Lines as `callboard export` writes them; - for stdin
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    #[command(flatten)]
+    selection: Selection,
+
+    /// Put the actors into this system, whichever their lines name
+    #[arg(long, value_name = "NAME")]
+    into_system: Option<String>,
+
+    /// Leave out the lines before this one
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    pub(super) from_line: u64,
+}
+
+/// The actors of one request, each at most once: what comes later in a file happens later.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) actors: Vec<ActorData>,
+    /// The line of each.
+    pub(super) lines: Vec<u64>,
+    names: HashSet<ActorId>,
+    bytes: usize,
+}
+
+impl Input {
+    /// True if it can be read twice.
+    pub(super) fn is_file(&self) -> bool {
+        self.file != *"-" && self.file.is_file()
+    }
+
+    pub(super) fn place(&self, line: u64) -> String {
+        match self.file == *"-" {
+            true => format!("stdin, line {line}"),
+            false => format!("{}, line {line}", self.file.display()),
+        }
+    }
+
+    /// Begins to read. Lines without a system belong to `system`.
+    pub(super) fn batches(&self, system: &str) -> mpsc::Receiver<Result<Batch, Failure>> {
+        let (input, system) = (self.clone(), system.to_owned());
+        let (to, batches) = mpsc::channel(1);
+        std::thread::spawn(move || {
+            let last = input.read(&system, |batch| to.blocking_send(Ok(batch)).is_ok());
+            let _gone = to.blocking_send(last);
+        });
+        batches
+    }
+
+    /// Sends batches that are full while they are taken, and returns the last one.
+    fn read(&self, system: &str, send: impl Fn(Batch) -> bool) -> Result<Batch, Failure> {
+        self.selection.check()?;
+        let unreadable = |error: io::Error| {
+            Failure::usage(format!("{} cannot be read: {error}", self.file.display()))
+        };
+        let mut reader: Box<dyn BufRead> = match self.file == *"-" {
+            true => Box::new(io::stdin().lock()),
+            false => Box::new(BufReader::new(File::open(&self.file).map_err(unreadable)?)),
+        };
+        let mut batch = Batch::default();
+        for _ in 1..self.from_line {
+            if reader.skip_until(b'\n').map_err(unreadable)? == 0 {
+                return Err(
+                    Failure::usage("the input ends before it").at(&self.place(self.from_line))
+                );
+            }
+        }
+        for number in self.from_line.max(1).. {
+            let mut bytes = Vec::new();
+            let mut bounded = reader.by_ref().take(SENT_BYTES_MAX as u64);
+            let length = bounded.read_until(b'\n', &mut bytes).map_err(unreadable)?;
+            if length == 0 {
+                break;
+            }
+            let actor = self
+                .actor(bytes, system)
+                .map_err(|why| Failure::usage(why).at(&self.place(number)))?;
+            let Some((id, actor)) = actor else { continue };
+            let is_full = batch.actors.len() == limits::BULK_ACTORS_MAX
+                || batch.bytes + length > limits::PAGE_BYTES;
+            if (is_full || batch.names.contains(&id)) && !send(std::mem::take(&mut batch)) {
+                break;
+            }
+            batch.names.insert(id);
+            batch.actors.push(actor);
+            batch.lines.push(number);
+            batch.bytes += length;
+        }
+        Ok(batch)
+    }
+
+    /// The actor of a line, unless the line is blank or not selected.
+    fn actor(&self, bytes: Vec<u8>, system: &str) -> Result<Option<(ActorId, ActorData)>, String> {
+        if bytes.starts_with(b"\x1f\x8b") {
+            return Err("it is compressed; use `gzip -dc FILE | callboard import -`".into());
+        }
+        if bytes.len() == SENT_BYTES_MAX {
+            let most = limits::STATE_BYTES_MAX;
+            return Err(format!(
+                "it is too long for one actor, whose state has at most {most} bytes"
+            ));
+        }
+        if str::from_utf8(&bytes).is_err_and(|error| error.error_len().is_none()) {
+            return Err("it ends in the middle of a character: the file is cut off".into());
+        }
+        let text = text::decode(bytes).map_err(|why| why.replacen("line 1", "it", 1))?;
+        if text.trim().is_empty() {
+            return Ok(None);
+        }
+        let mut data = line::read(text.trim_end())?;
+        let id = data.actor.get_or_insert_default();
+        if !self.selection.has(id, &data.tags) {
+            return Ok(None);
+        }
+        match &self.into_system {
+            Some(into) => id.system.clone_from(into),
+            None if id.system.is_empty() => system.clone_into(&mut id.system),
+            None if system != "default" && id.system != system => {
+                return Err(format!(
+                    "the actor is of system {:?}, not of --system; --into-system moves it",
+                    id.system
+                ));
+            }
+            None => {}
+        }
+        Ok(Some((id.clone(), data)))
+    }
+}

@@ -1,0 +1,263 @@
+//! `callboard purge`: finds what belongs to some actors, asks, and deletes exactly that.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    io::{self, IsTerminal as _},
+};
+
+use callboard_proto::{
+    control::v1::{
+        DeleteScheduleRequest, DropDeadLetterRequest, ListDeadLettersRequest, ListSchedulesRequest,
+        PurgeActorsRequest,
+    },
+    types::v1::ActorId,
+};
+use callboard_types::limits;
+use clap::{ArgGroup, Args};
+use futures::future::try_join_all;
+use serde::Serialize;
+
+use super::{Progress, culprit, selection::Selection};
+use crate::{
+    args::Global,
+    connection::Connection,
+    failure::{Exit, Failure},
+    output::{self, Noun},
+};
+
+/// The largest page that the server gives.
+const PAGE_SIZE: u32 = 1_000;
+/// Schedules, or dead letters, that are deleted at a time.
+const AT_A_TIME: usize = 64;
+
+/// Whose data is deleted.
+#[derive(Args)]
+#[command(
+    group(ArgGroup::new("whose").args(["types", "keys", "prefix", "tags"]).required(true).multiple(true)),
+    after_help = "Deletes the actors' states, tags and history, the schedules that call them, and dead letters from or \
+    to them.\nTheir keys stay, and recent replies until they expire. Stop their traffic first: any later call makes a \
+    new actor.\n\nExamples:\n  \
+    callboard purge --tag customer=acme --dry-run\n  \
+    callboard purge --prefix acme/ --yes"
+)]
+pub(crate) struct PurgeArgs {
+    #[command(flatten)]
+    selection: Selection,
+
+    /// List what would be deleted, and delete nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// What is to go, in one system.
+#[derive(Default)]
+struct Found {
+    /// Types and keys.
+    actors: BTreeSet<(String, String)>,
+    schedules: Vec<String>,
+    letters: Vec<String>,
+}
+
+/// A line of a dry run.
+#[derive(Serialize)]
+struct Item {
+    resource: &'static str,
+    name: String,
+}
+
+impl Noun for Item {
+    const KIND: &'static str = "PurgeItem";
+    const COLUMNS: &'static [&'static str] = &["RESOURCE", "NAME"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.resource.to_owned(), self.name.clone()]
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+}
+
+// === impl PurgeArgs ===
+
+impl PurgeArgs {
+    /// Deletes what is selected, once that is confirmed.
+    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let system = if global.system.is_empty() { "default" } else { &global.system };
+        let connection = global.connect().await?;
+        let mut found =
+            Found { actors: self.actors(&connection, system).await?, ..Found::default() };
+        self.find_the_rest(&connection, system, &mut found).await?;
+        let counts @ [actors, schedules, letters] =
+            [found.actors.len(), found.schedules.len(), found.letters.len()];
+        let what = format!(
+            "{actors} actors, {schedules} schedules and {letters} dead letters of system {system}"
+        );
+        if self.dry_run {
+            global.printer().list(&found.into_items(), false)?;
+            global.talk().note(&format!("would delete {what}"));
+            return Ok(());
+        }
+        if !self.yes && counts != [0; 3] {
+            confirm(&format!("this deletes {what} at {} for good", connection.address())).await?;
+        }
+        let deleted = found.delete(&connection, system, Progress::new(global.talk())).await;
+        deleted
+            .map_err(|failure| failure.advice_also("give the command again to delete the rest"))?;
+        global.talk().note(&format!("deleted {what}"));
+        Ok(())
+    }
+
+    async fn actors(
+        &self,
+        connection: &Connection,
+        system: &str,
+    ) -> Result<BTreeSet<(String, String)>, Failure> {
+        let mut actors = BTreeSet::new();
+        let mut scan = self.selection.scan(connection, system).await?.names_only();
+        while let Some(page) = scan.next_page(connection).await? {
+            actors.extend(
+                page.into_iter().filter_map(|data| data.actor).map(|id| (id.r#type, id.key)),
+            );
+        }
+        // An actor that is named in full need not be listed: it may be in memory only, or a tombstone with replies.
+        let Selection { types, keys, tags, .. } = &self.selection;
+        for name in types.iter().filter(|_| tags.is_empty()) {
+            actors.extend(keys.iter().map(|key| (name.clone(), key.clone())));
+        }
+        Ok(actors)
+    }
+
+    async fn find_the_rest(
+        &self,
+        connection: &Connection,
+        system: &str,
+        found: &mut Found,
+    ) -> Result<(), Failure> {
+        // By its key, an actor is selected even if it was never stored.
+        let is_theirs = |id: Option<ActorId>| {
+            id.filter(|id| id.system.is_empty() || id.system == system).is_some_and(|id| {
+                self.selection.has(&id, &HashMap::new())
+                    || found.actors.contains(&(id.r#type, id.key))
+            })
+        };
+        let mut next = Some(String::new());
+        while let Some(page_token) = next {
+            let request = ListSchedulesRequest {
+                system: system.to_owned(),
+                page_size: PAGE_SIZE,
+                page_token,
+                ..Default::default()
+            };
+            let page = connection.answer(connection.schedules().list_schedules(request)).await?;
+            let all = page.schedules.into_iter();
+            found
+                .schedules
+                .extend(all.filter_map(|one| is_theirs(one.spec?.target).then_some(one.name)));
+            next = Some(page.next_page_token).filter(|token| !token.is_empty());
+        }
+        let mut next = Some(String::new());
+        while let Some(page_token) = next {
+            let request = ListDeadLettersRequest {
+                system: system.to_owned(),
+                page_size: PAGE_SIZE,
+                page_token,
+                ..Default::default()
+            };
+            let page =
+                connection.answer(connection.dead_letters().list_dead_letters(request)).await?;
+            let all = page.letters.into_iter();
+            found.letters.extend(all.filter_map(|one| {
+                (is_theirs(one.source) || is_theirs(one.target)).then_some(one.id)
+            }));
+            next = Some(page.next_page_token).filter(|token| !token.is_empty());
+        }
+        Ok(())
+    }
+}
+
+impl Found {
+    fn into_items(self) -> Vec<Item> {
+        let actors = self.actors.into_iter().map(|(of, key)| ("actor", format!("{of}/{key}")));
+        let schedules = self.schedules.into_iter().map(|name| ("schedule", name));
+        let letters = self.letters.into_iter().map(|id| ("dead-letter", id));
+        actors
+            .chain(schedules)
+            .chain(letters)
+            .map(|(resource, name)| Item { resource, name })
+            .collect()
+    }
+
+    /// Actors go last: schedules would bring them back, and a second run finds the rest by their tags.
+    async fn delete(
+        self,
+        connection: &Connection,
+        system: &str,
+        mut progress: Progress,
+    ) -> Result<(), Failure> {
+        let purge = async |actors: &[ActorId]| {
+            let purge = async || {
+                connection.data().purge_actors(PurgeActorsRequest { actors: actors.to_vec() }).await
+            };
+            connection.answer_retrying(purge).await.map_err(|failure| {
+                match culprit(&failure, actors) {
+                    Some(id) => failure.at(&format!("{}/{}", id.r#type, id.key.escape_debug())),
+                    None => failure,
+                }
+            })
+        };
+        // Deleting schedules takes less permission: whoever may not purge is refused before that.
+        purge(&[]).await?;
+        let delete_schedule = async |name: &String| {
+            let request = DeleteScheduleRequest {
+                system: system.to_owned(),
+                name: name.clone(),
+                ..Default::default()
+            };
+            connection.answer(connection.schedules().delete_schedule(request)).await
+        };
+        for names in self.schedules.chunks(AT_A_TIME) {
+            try_join_all(names.iter().map(&delete_schedule)).await?;
+        }
+        let drop_letter = async |id: &String| {
+            let request = DropDeadLetterRequest { id: id.clone() };
+            match connection.answer(connection.dead_letters().drop_dead_letter(request)).await {
+                Err(failure) if failure.exit() != Exit::NotFound => Err(failure),
+                _ => Ok(()),
+            }
+        };
+        for ids in self.letters.chunks(AT_A_TIME) {
+            try_join_all(ids.iter().map(&drop_letter)).await?;
+        }
+        let mut left = self.actors.into_iter().map(|(r#type, key)| ActorId {
+            system: system.to_owned(),
+            r#type,
+            key,
+        });
+        while left.len() > 0 {
+            progress.say(&format!("{} actors to go", left.len()));
+            // Each is loaded with its state, however large that is.
+            purge(&left.by_ref().take(limits::LOAD_ACTORS_MAX).collect::<Vec<_>>()).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn confirm(what: &str) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() {
+        return Err(Failure::usage(format!("{what}, and there is no terminal to confirm it"))
+            .advice("see the list with --dry-run, then add --yes"));
+    }
+    output::say(&format!("{what}. Type yes to go on:"));
+    // On a thread that nobody waits for, so that Ctrl-C ends the command.
+    let (to, typed) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || to.send(io::stdin().lines().next()));
+    match typed.await {
+        Ok(Some(Ok(answer))) if answer.trim().eq_ignore_ascii_case("yes") => Ok(()),
+        _ => Err(Failure::new(Exit::Interrupted, "INTERRUPTED", "nothing was deleted")),
+    }
+}

@@ -1,0 +1,145 @@
+//! Which actors a command is about, and reading them in order.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+use callboard_proto::{
+    control::v1::{ActorData, ExportActorsRequest, ListActorTypesRequest},
+    types::v1::ActorId,
+};
+use clap::{Args, builder::NonEmptyStringValueParser};
+use serde::Serialize;
+
+use crate::{
+    connection::Connection,
+    failure::{Exit, Failure},
+};
+
+/// Conditions that an actor must all meet. None can be empty: an unset variable of a script must not stand for everybody.
+#[derive(Args, Clone, Serialize)]
+pub(super) struct Selection {
+    /// Only actors of this type; may be repeated
+    #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) types: Vec<String>,
+
+    /// Only actors with this key; may be repeated
+    #[arg(long = "key", value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) keys: Vec<String>,
+
+    /// Only keys that begin with this
+    #[arg(long, value_name = "TEXT", conflicts_with = "keys", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) prefix: Option<String>,
+
+    /// Only actors with this tag; if repeated, with all of them
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = tag)]
+    pub(super) tags: Vec<(String, String)>,
+}
+
+fn tag(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write it as NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+impl Selection {
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        let mut names = BTreeSet::new();
+        match self.tags.iter().find(|(name, _)| !names.insert(name)) {
+            Some((name, _)) => Err(Failure::usage(format!(
+                "--tag names {name:?} twice, and an actor has one value for it"
+            ))
+            .advice("give the command once for each value")),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn has(&self, id: &ActorId, tags: &HashMap<String, String>) -> bool {
+        (self.types.is_empty() || self.types.contains(&id.r#type))
+            && (self.keys.is_empty() || self.keys.contains(&id.key))
+            && self.prefix.as_ref().is_none_or(|prefix| id.key.starts_with(prefix))
+            && self.tags.iter().all(|(name, value)| tags.get(name) == Some(value))
+    }
+
+    /// Plans reading the actors of a system, or of all if it is empty.
+    pub(super) async fn scan(
+        &self,
+        connection: &Connection,
+        system: &str,
+    ) -> Result<Scan, Failure> {
+        self.check()?;
+        let mut keys: BTreeSet<&str> = self.keys.iter().map(String::as_str).collect();
+        if keys.is_empty() {
+            keys.insert("");
+        }
+        let mut requests = VecDeque::new();
+        for (system, name) in self.types_in(connection, system).await? {
+            requests.extend(keys.iter().map(|key| ExportActorsRequest {
+                system: system.clone(),
+                r#type: name.clone(),
+                key_prefix: self.prefix.clone().unwrap_or_default(),
+                only_key: (*key).to_owned(),
+                tags: self.tags.iter().cloned().collect(),
+                ..ExportActorsRequest::default()
+            }));
+        }
+        Ok(Scan(requests))
+    }
+
+    async fn types_in(
+        &self,
+        connection: &Connection,
+        system: &str,
+    ) -> Result<BTreeSet<(String, String)>, Failure> {
+        // Whoever may see only some keys of a type cannot list it.
+        if !system.is_empty() && !self.types.is_empty() {
+            return Ok(self.types.iter().map(|name| (system.to_owned(), name.clone())).collect());
+        }
+        let request = ListActorTypesRequest { system: system.to_owned() };
+        let listed = connection.answer(connection.types().list_actor_types(request)).await?.types;
+        let named = listed.into_iter().filter_map(|one| Some((one.system, one.definition?.name)));
+        let types: BTreeSet<_> =
+            named.filter(|(_, name)| self.types.is_empty() || self.types.contains(name)).collect();
+        let text =
+            match self.types.iter().find(|name| types.iter().all(|(_, known)| known != *name)) {
+                Some(name) => format!("no system has a type {name:?}"),
+                None if types.is_empty() && !system.is_empty() => {
+                    format!("system {system:?} has no actor types")
+                }
+                None => return Ok(types),
+            };
+        Err(Failure::new(Exit::NotFound, "UNKNOWN_TYPE", text)
+            .advice("see what is registered with `callboard types list --all-systems`"))
+    }
+}
+
+/// What is still to be read, by system, type and key.
+pub(super) struct Scan(VecDeque<ExportActorsRequest>);
+
+impl Scan {
+    pub(super) fn names_only(mut self) -> Self {
+        self.0.iter_mut().for_each(|request| request.names_only = true);
+        self
+    }
+
+    /// Leaves out this actor and those before it.
+    pub(super) fn skip_through(&mut self, last: &ActorId) {
+        self.0.retain_mut(|request| {
+            let order = (&request.system, &request.r#type).cmp(&(&last.system, &last.r#type));
+            if order.is_eq() {
+                request.after_key.clone_from(&last.key);
+            }
+            order.is_ge()
+        });
+    }
+
+    pub(super) async fn next_page(
+        &mut self,
+        connection: &Connection,
+    ) -> Result<Option<Vec<ActorData>>, Failure> {
+        let Some(request) = self.0.pop_front() else { return Ok(None) };
+        let read = async || connection.data().export_actors(request.clone()).await;
+        let page = connection.answer_retrying(read).await?;
+        if !page.next_after_key.is_empty() {
+            self.0.push_front(ExportActorsRequest { after_key: page.next_after_key, ..request });
+        }
+        Ok(Some(page.actors))
+    }
+}

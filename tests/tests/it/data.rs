@@ -1,0 +1,137 @@
+//! Data that is moved, deleted, backed up and restored, through the command line.
+
+mod backup;
+pub(crate) mod bank;
+mod export;
+mod import;
+mod purge;
+mod space;
+
+use std::{
+    fs,
+    path::PathBuf,
+    process::{Output, Stdio},
+    time::Duration,
+};
+
+use callboard_proto::types::v1::Durability;
+use callboard_server::config::Secret;
+use callboard_tests::{
+    PATIENCE,
+    local::{LocalNode, host::definition},
+    postgres::Postgres,
+};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::process::Command;
+
+const KEY: &str = "first:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+
+/// Somebody with the command line, a node's address, and a folder to work in.
+pub(crate) struct Operator {
+    pub(crate) server: String,
+    token: String,
+    folder: TempDir,
+}
+
+impl Operator {
+    pub(crate) fn at(server: &impl ToString) -> Self {
+        Self {
+            server: server.to_string(),
+            token: String::new(),
+            folder: tempfile::tempdir().expect("a folder"),
+        }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.path(name), content).expect("written");
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.path(name)).expect("it was written")
+    }
+
+    /// Runs a command whose words have no blanks. It may end with `< FILE`.
+    async fn run(&self, line: &str) -> Output {
+        let (line, input) = match line.split_once(" < ") {
+            Some((line, name)) => (line, fs::File::open(self.path(name)).expect("a file").into()),
+            None => (line, Stdio::null()),
+        };
+        let mut command = Command::new(crate::node::callboard());
+        command
+            .args(line.split(' '))
+            .env("CALLBOARD_SERVER", &self.server)
+            .env("CALLBOARD_TOKEN", &self.token);
+        command.current_dir(&self.folder).stdin(input).output().await.expect("the binary runs")
+    }
+
+    pub(crate) async fn ok(&self, line: &str) -> String {
+        let output = self.run(line).await;
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    async fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.ok(&format!("-o json {line}")).await).expect("a document")
+    }
+
+    async fn fails(&self, line: &str, code: i32, says: &[&str]) {
+        let output = self.run(line).await;
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{line}: {said}");
+        assert!(says.iter().all(|part| said.contains(part)), "{line}: {said} lacks {says:?}");
+    }
+
+    pub(crate) async fn import(&self, lines: &str) {
+        self.write("in", lines);
+        self.ok("import in").await;
+    }
+}
+
+/// An actor's line as an export has it.
+pub(crate) fn line(actor_type: &str, key: &str, rest: &str) -> String {
+    format!(r#"{{"system":"default","type":"{actor_type}","key":"{key}",{rest}}}"#) + "\n"
+}
+
+/// The field of a state that is a text of so many bytes.
+pub(crate) fn state_of(bytes: usize) -> String {
+    format!(r#""state":"{}""#, "x".repeat(bytes - 2))
+}
+
+/// A node that knows the types `Cart`, `Draft` and `Mood`, and has no host.
+async fn shop(store: &str, keys: &str) -> (LocalNode, Operator) {
+    let node = LocalNode::start_with(|config| {
+        store.clone_into(&mut config.store.url);
+        config.store.encryption_keys = Secret(keys.to_owned());
+    })
+    .await;
+    let types = [
+        ("Cart", Durability::Durable),
+        ("Draft", Durability::Snapshot),
+        ("Mood", Durability::Volatile),
+    ];
+    for (name, durability) in types {
+        node.host(definition(name, durability, &["add", "total?"])).await.close().await;
+    }
+    let operator = Operator::at(&node.address());
+    (node, operator)
+}
+
+/// An empty store of each kind, SQLite last.
+async fn stores() -> Vec<String> {
+    let made = tokio::task::spawn_blocking(|| vec![Postgres::shared().database(), String::new()]);
+    made.await.expect("databases")
+}
+
+async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
+    let looking = async {
+        while !is_so().await {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, looking).await.unwrap_or_else(|_| panic!("never so: {what}"));
+}

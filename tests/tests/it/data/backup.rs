@@ -1,0 +1,77 @@
+//! Full backups of one node, and their way from store to store.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use callboard_server::{Config, Node, config::Secret};
+use callboard_tests::local::LocalNode;
+
+use super::{KEY, Operator, bank::Bank, export::varied, shop, stores};
+
+/// Starts the node of a folder that was restored into.
+async fn start(operator: &mut Operator, folder: &str, store: &str, keys: &str) -> LocalNode {
+    let node = LocalNode::start_with(|config| {
+        config.node.data = operator.path(folder);
+        store.clone_into(&mut config.store.url);
+        config.store.encryption_keys = Secret(keys.to_owned());
+    })
+    .await;
+    operator.server = node.address().to_string();
+    node
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn payments_add_up_after_a_backup_under_load_has_passed_through_every_kind_of_store() {
+    let (mut node, mut operator) = shop("", KEY).await;
+    operator.import(&varied()).await;
+    let bank = Bank::back_up(&operator, std::slice::from_ref(&operator.server)).await;
+    operator.fails("restore backup --data none", 6, &["key \"first\""]).await;
+    operator.write("keys", KEY);
+    fs::set_permissions(operator.path("keys"), fs::Permissions::from_mode(0o600)).expect("private");
+    for (at, store) in stores().await.iter().enumerate() {
+        node.stop().await;
+        let settings = format!("--set store.url={store} --set store.encryption_keys_file=keys");
+        operator.ok(&format!("restore backup --data {at} {settings}")).await;
+        node = start(&mut operator, &at.to_string(), store, KEY).await;
+        assert!(operator.ok("export --type Cart --type Draft").await == varied(), "{store}");
+        fs::remove_file(operator.path("backup")).expect("removed");
+        operator.ok("backup --full backup").await;
+    }
+    bank.check(&operator, std::slice::from_ref(&operator.server)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_a_damaged_backup_nor_half_a_restore_passes_for_whole() {
+    let (_node, mut operator) = shop("", "").await;
+    operator.import(&varied()).await;
+    operator.ok("backup --full backup").await;
+    let whole = operator.read("backup");
+    let flipped = |at: usize| [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat();
+    for (bytes, cause) in [
+        (whole[..whole.len() / 2].to_vec(), "cut off"),
+        // Exactly its last frame.
+        (whole[..whole.len() - 24].to_vec(), "cut off"),
+        (flipped(whole.len() / 2), "damaged"),
+        (flipped(24), "damaged"),
+        (flipped(0), "backup"),
+        (whole.repeat(2), "follows its end"),
+    ] {
+        operator.write("bad", bytes);
+        operator.fails("restore bad --data new", 6, &[cause]).await;
+        assert!(!operator.path("new").exists());
+    }
+
+    operator
+        .fails("restore backup --data new --set store.url=sqlite:new?max_pages=500", 6, &["full"])
+        .await;
+    let refused =
+        Node::start(&Config::dev(operator.path("new"), 0, 0)).await.expect_err("half a store");
+    assert!(refused.to_string().contains("not finished"), "{refused}");
+    operator.fails("cluster recover --data new", 6, &["not finished"]).await;
+    operator.ok("restore backup --data new").await;
+
+    fs::remove_dir_all(operator.path("new/control")).expect("removed");
+    operator.fails("restore backup --data new", 6, &["needs an empty one"]).await;
+    operator.ok("cluster recover --backup backup --data new").await;
+    let _restored = start(&mut operator, "new", "", "").await;
+    assert!(operator.ok("export").await == varied());
+}
