@@ -59,7 +59,7 @@ pub(crate) fn with_token<T>(message: T, token: Option<&str>) -> Request<T> {
 }
 
 /// Makes a key for somebody who has one role everywhere.
-async fn key_for(node: &LocalNode, role: Role) -> String {
+pub(crate) async fn key_for(node: &LocalNode, role: Role) -> String {
     let everywhere = Rule { role: role.into(), ..Rule::default() };
     let name = role.as_str_name().to_lowercase();
     let request = CreateApiKeyRequest { name, lasts_ms: 0, rules: vec![everywhere] };

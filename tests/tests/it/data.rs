@@ -19,6 +19,7 @@ use callboard_server::config::Secret;
 use callboard_tests::{
     PATIENCE,
     local::{LocalNode, host::definition},
+    mysql::Mysql,
     postgres::Postgres,
 };
 use serde_json::Value;
@@ -123,7 +124,9 @@ async fn shop(store: &str, keys: &str) -> (LocalNode, Operator) {
 
 /// An empty store of each kind, SQLite last.
 async fn stores() -> Vec<String> {
-    let made = tokio::task::spawn_blocking(|| vec![Postgres::shared().database(), String::new()]);
+    let made = tokio::task::spawn_blocking(|| {
+        vec![Postgres::shared().database(), Mysql::mariadb().database(), String::new()]
+    });
     made.await.expect("databases")
 }
 

@@ -1,11 +1,11 @@
 //! What is exported, in which order, and how an export goes on.
 
-use callboard_proto::types::v1::Durability;
+use callboard_proto::{control::v1::Role, types::v1::Durability};
 use callboard_tests::local::{ScriptedHost, caller::actor, host::definition};
 use callboard_types::limits;
 
 use super::{KEY, Operator, line, shop, state_of, stores};
-use crate::access::{ADMIN, asking};
+use crate::access::{ADMIN, asking, key_for};
 
 /// States of every form, and more of them than a page or a batch takes.
 pub(super) fn varied() -> String {
@@ -106,7 +106,8 @@ async fn rules_about_single_keys_hold_for_actors_in_bulk() {
     let mut host = ScriptedHost::connect_as(node.channel().await, ADMIN).await.expect("welcome");
     let cart = definition("Cart", Durability::Durable, &["add"]);
     host.register("default", vec![cart]).await.expect("registered");
-    let mut operator = Operator { token: ADMIN.to_owned(), ..Operator::at(&node.address()) };
+    let mut operator =
+        Operator { token: key_for(&node, Role::Admin).await, ..Operator::at(&node.address()) };
     let lines = ["a", "vip"].map(|key| line("Cart", key, r#""state":1"#));
     operator.import(&lines.concat()).await;
     let token = operator.ok("keys create clerk --role operator -o name").await;

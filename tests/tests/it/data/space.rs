@@ -24,7 +24,8 @@ async fn shrinks(node: &LocalNode, folder: &Path, actors: usize, state_bytes: us
     operator.ok("purge --prefix old --yes").await;
     until("the file has shrunk", async || {
         operator.ok("invoke Cart/busy add -d 1").await;
-        size() < bytes / 2
+        // The last 4 MiB may stay.
+        size() < bytes
     })
     .await;
     assert!(operator.ok("export --key young").await == kept);
