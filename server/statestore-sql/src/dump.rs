@@ -12,6 +12,7 @@ use callboard_statestore::Error;
 use serde::{Deserialize, Serialize};
 
 pub use load::Loader;
+pub(crate) use load::UNFINISHED;
 pub use snapshot::Snapshot;
 
 /// Rows of one table. Backups hold it, so its encoding is frozen.

@@ -6,7 +6,8 @@ use async_recursion::async_recursion as boxed;
 use callboard_migrations::tables::{SpillSlot, StoreMeta};
 use callboard_statestore::Error;
 use sea_orm::{
-    ConnectionTrait as _, DatabaseConnection, DbBackend, Value,
+    ConnectionTrait as _, DatabaseConnection, DbBackend, QueryResult, StatementBuilder,
+    TransactionTrait as _, Value,
     sea_query::{Asterisk, Expr, ExprTrait as _, OnConflict, Query},
 };
 
@@ -17,7 +18,7 @@ use super::{
 use crate::{SqlStore, jobs::Question};
 
 /// The name of that cluster.
-const UNFINISHED: &str = "(unfinished restore)";
+pub(crate) const UNFINISHED: &str = "(unfinished restore)";
 
 /// Loads the pieces of a [`Snapshot`](super::Snapshot). The store must be opened anew to know of them.
 #[derive(Debug)]
@@ -49,7 +50,7 @@ impl Loader {
         if cluster.is_some() {
             for table in loader.tables.iter().filter(|table| !table.is_slots()) {
                 let delete = Query::delete().from_table(table.name.clone()).take();
-                loader.pool.execute(&delete).await.map_err(failed)?;
+                run(&loader.pool, &delete).await?;
             }
         } else if loader.count().await? > 0 {
             return Err(in_use("an unnamed cluster"));
@@ -93,7 +94,7 @@ impl Loader {
                 row.into_iter().zip(&kinds).map(|(cell, kind)| value(cell, *kind, backend));
             insert.values(values.collect::<Result<Vec<_>, _>>()?).map_err(failed)?;
         }
-        self.pool.execute(&insert).await.map(drop).map_err(failed)
+        run(&self.pool, &insert).await.map(drop)
     }
 
     /// Makes sure that the store has as many rows as were loaded.
@@ -116,7 +117,7 @@ impl Loader {
         for table in self.tables.iter().filter(|table| !table.is_slots()) {
             let count =
                 Query::select().expr(Expr::col(Asterisk).count()).from(table.name.clone()).take();
-            for row in self.pool.query_all(&count).await.map_err(failed)? {
+            for row in run(&self.pool, &count).await? {
                 rows += row.try_get_by_index::<i64>(0).map_err(failed)?.unsigned_abs();
             }
         }
@@ -138,7 +139,7 @@ impl SqlStore {
             .and_where(Expr::col(StoreMeta::Name).eq("cluster_id"))
             .and_where(Expr::col(StoreMeta::Value).eq(UNFINISHED))
             .take();
-        pool.execute(&update).await.map_err(failed)?;
+        run(&pool, &update).await?;
         pool.close().await.map_err(failed)?;
         self.bind_cluster(cluster).await
     }
@@ -156,6 +157,16 @@ impl SqlStore {
             _ => Ok(()),
         }
     }
+}
+
+/// In a transaction, because a pooler may otherwise parse the statement in one session and run it in another.
+async fn run(
+    pool: &DatabaseConnection,
+    statement: &impl StatementBuilder,
+) -> Result<Vec<QueryResult>, Error> {
+    let transaction = pool.begin().await.map_err(failed)?;
+    let rows = transaction.query_all(statement).await.map_err(failed)?;
+    transaction.commit().await.map(|()| rows).map_err(failed)
 }
 
 fn value(cell: Cell, kind: Kind, backend: DbBackend) -> Result<Expr, Error> {

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     columns::Columns,
+    dump::UNFINISHED,
     health::Health,
     jobs::{Job, Reply, foreign},
     ring::Ring,
@@ -124,7 +125,9 @@ impl Lane {
         let recorded = self.record_cluster(cluster).await;
         let stored = self.finish(recorded).await?;
         if stored == cluster {
-            self.link.server.cluster.get_or_init(|| stored);
+            if stored != UNFINISHED {
+                self.link.server.cluster.get_or_init(|| stored);
+            }
             return Ok(());
         }
         Err(foreign(&self.link.server.address.to_string(), &stored, cluster).into())
