@@ -26,14 +26,14 @@ test_tiers=(
   rust
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together web
+  examples_typescript examples_python examples_together web mysql
   crash deploys sim chaos failover full_database demo docker
 )
 # Most of these keep one processor busy, and the others wait a lot: side by side they need two thirds of the time.
 test_beside=(
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together web
+  examples_typescript examples_python examples_together web mysql
   demo docker
 )
 
@@ -96,6 +96,15 @@ tier_examples_together() { tests/scripts/order-saga.sh test; }
 
 # Users' own services over gRPC, Connect and HTTP/JSON, and in Chromium.
 tier_web() { tests/scripts/web.sh; }
+
+# What the tier `rust` asks of MariaDB, of MySQL 8. Tests with a server of their own take a minute each there:
+# CALLBOARD_MYSQL_TESTS=mysql asks for all.
+tier_mysql() {
+  command -v micromamba >/dev/null || { echo "mysql: NOT RUN: MySQL is installed with micromamba, and there is none"; return; }
+  # shellcheck disable=SC2086
+  CALLBOARD_TEST_MYSQL=1 cargo test --workspace --locked --test it -- \
+    ${CALLBOARD_MYSQL_TESTS:-conformance::mysql kill::mysql unknown::mysql}
+}
 
 # One node on its own disk: kills and, where this user may mount disks, power cuts under load; then the test of the test,
 # which must find losses.

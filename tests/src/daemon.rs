@@ -1,5 +1,5 @@
-//! A database server that one of `tests/scripts/` runs. This file, `postgres.rs` and `mysql.rs` need nothing but the standard
-//! library and each other, so that other crates can include them. Whatever goes wrong is a panic.
+//! A database server that one of `tests/scripts/` runs. This file, `postgres.rs` and `mysql.rs` need nothing but the
+//! standard library and each other, so that other crates can include them. Whatever goes wrong is a panic.
 
 use std::{
     io::{BufRead, BufReader},

@@ -39,8 +39,8 @@ pub fn request(register: u64, deadline: Duration) -> InvokeRequest {
     }
 }
 
-/// Writes to [`ACTORS`] actors at once through all nodes, with a long deadline, until each write is acknowledged. Returns the
-/// first refusal of each write that had to be sent again.
+/// Writes to [`ACTORS`] actors at once through all nodes, with a long deadline, until each write is acknowledged. Returns
+/// the first refusal of each write that had to be sent again.
 ///
 /// # Errors
 /// If one is refused for good, or not acknowledged in time.

@@ -5,8 +5,8 @@
 //! control plane's snapshot has some of that, and its log the rest. `commands-5` also removed a type and set a reminder
 //! anew. `commands-10` went on from there with keys and a quota, `commands-11` with a policy and a rollout.
 //!
-//! The two named `26fb2f1` were written by that commit, and have a history and a key beyond ASCII as well. For PostgreSQL the
-//! folder holds what `pg_dump --no-owner --no-privileges --rows-per-insert 1000` made of the store.
+//! The two named `26fb2f1` were written by that commit, and have a history and a key beyond ASCII as well. For PostgreSQL
+//! the folder holds what `pg_dump --no-owner --no-privileges --rows-per-insert 1000` made of the store.
 
 use std::{
     io::Write as _,
@@ -21,7 +21,7 @@ use callboard_tests::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::shell::Shell;
+use crate::{node::callboard, shell::Shell};
 
 const FOLDERS: [&[u8]; 4] = [
     include_bytes!("upgrade/commands-4.tar.gz"),
@@ -67,6 +67,18 @@ async fn stores_that_commit_26fb2f1_filled_open_and_are_whole() {
         assert_eq!(listed(&shell, &["actors", "history", "Counter/b"], "revision"), [3, 2, 1]);
         is_whole(&shell).await;
     }
+}
+
+/// It was made of `commands-11`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_full_backup_of_every_format_is_restored_whole() {
+    let backup = unpacked(include_bytes!("upgrade/full-backup-1.tar.gz"));
+    let data = tempfile::tempdir().expect("a folder");
+    let mut restore = Command::new(callboard());
+    restore.arg("restore").arg(backup.path().join("full.backup")).arg("--data").arg(data.path());
+    let restored = restore.output().expect("the binary runs");
+    assert!(restored.status.success(), "{restored:?}");
+    is_whole(&Shell::on(data)).await;
 }
 
 async fn is_whole(shell: &Shell) {

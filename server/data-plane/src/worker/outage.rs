@@ -1,5 +1,5 @@
-//! Calls of durable actors while commits fail. A database that fails over is back within seconds, so callers wait for it, and
-//! their calls are not run meanwhile: whoever has waited in vain is told that nothing happened.
+//! Calls of durable actors while commits fail. A database that fails over is back within seconds, so callers wait for it,
+//! and their calls are not run meanwhile: whoever has waited in vain is told that nothing happened.
 
 use callboard_types::{CallError, Durability, ErrorKind, Tick};
 

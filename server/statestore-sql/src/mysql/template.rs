@@ -1,8 +1,8 @@
 //! Puts parameters into a statement.
 //!
-//! These databases have no arrays: a prepared statement would need another text for each number of rows, and a round trip for
-//! each text. So values stand in the text, as decimal or hexadecimal digits and never as themselves: there is nothing to
-//! escape, and no character set or `sql_mode` reads them differently.
+//! These databases have no arrays: a prepared statement would need another text for each number of rows, and a round trip
+//! for each text. So values stand in the text, as decimal or hexadecimal digits and never as themselves: there is nothing
+//! to escape, and no character set or `sql_mode` reads them differently.
 //!
 //! | in a template | stands for |
 //! |---|---|

@@ -22,7 +22,8 @@ use crate::{
 const COMMIT: &str = "SET LOCAL statement_timeout = 0; COMMIT";
 
 /// A lock is written to the log, so its COMMIT waits until the standby has that and everything before; on a primary that was
-/// replaced, for ever. It is exclusive so that only one session waits there: the server does not notice when its client goes.
+/// replaced, for ever. It is exclusive so that only one session waits there: the server does not notice when its client
+/// goes.
 const WITNESS: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version' FOR UPDATE";
 
 /// A transaction that waits while another node migrates, and stays open while this one does.
