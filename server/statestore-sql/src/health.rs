@@ -65,6 +65,10 @@ impl Health {
         self.closing.store(true, Ordering::Release);
     }
 
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.load(Ordering::Acquire)
+    }
+
     /// Refuses work if the store has failed. After a failed write or sync, what the file holds is unknown: repeating
     /// would report success for pages that never reached the disk.
     pub(crate) fn check(&self) -> Result<(), Error> {
@@ -78,9 +82,7 @@ impl Health {
     pub(crate) fn gone(&self) -> Error {
         match self.failed.get() {
             Some(why) => Error::Fatal(why.clone()),
-            None if self.closing.load(Ordering::Acquire) => {
-                Error::Unavailable("the store is closed".into())
-            }
+            None if self.is_closing() => Error::Unavailable("the store is closed".into()),
             None => Error::Fatal("a task of the store ended; see the log".into()),
         }
     }

@@ -5,6 +5,7 @@
 //! the touched actors start over from their rows. A discarded commit takes along those that were computed on top of it,
 //! up to the word of the worker that the actor has started over.
 
+mod failures;
 mod group;
 mod parts;
 
@@ -14,7 +15,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
-    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -26,21 +26,20 @@ use callboard_types::{ActorId, Epoch, NodeId, ShardId, Tick, limits};
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::{mpsc, watch};
 
-use self::group::Group;
+use self::{
+    failures::{Failures, UNCONFIRMED},
+    group::Group,
+};
 use crate::{
     metrics,
     workers::{Message, Slot, Workers, Written},
 };
 
-/// First and longest pause before a failed batch is repeated, in milliseconds.
-const RETRY_MS: (u64, u64) = (10, 500);
 /// Jobs that are taken into one transaction in any case, if they wait: below that a transaction costs more than it
 /// shares.
 const GROUP_JOBS_MIN: usize = 64;
 /// Messages of jobs that are taken from the queue at a time.
 const QUEUE_TAKES: usize = 64;
-/// Failures in a row after which new calls wait for the store instead of being run.
-const FAILURES_UNTIL_DOWN: u32 = 3;
 
 #[derive(Debug)]
 enum Payload {
@@ -158,36 +157,6 @@ impl Shared {
         } else if self.down.load(Ordering::Relaxed) & bit != 0 {
             self.down.fetch_and(!bit, Ordering::Relaxed);
         }
-    }
-}
-
-/// How often a lane's transaction has failed in a row, and how long to wait before it is tried again.
-struct Failures<'a> {
-    shared: &'a Shared,
-    lane: usize,
-    count: u32,
-    pause: u64,
-}
-
-impl<'a> Failures<'a> {
-    fn none(shared: &'a Shared, lane: usize) -> Self {
-        Self { shared, lane, count: 0, pause: RETRY_MS.0 }
-    }
-
-    async fn one_more(&mut self, why: &str) {
-        // The details may name hosts and users of the database, which are none of a caller's business.
-        self.shared.cause.store(Arc::new(why.split(':').next().unwrap_or(why).to_owned()));
-        self.count += 1;
-        if self.count >= FAILURES_UNTIL_DOWN {
-            self.shared.set_down(self.lane, true);
-        }
-        metrics::commit_failed();
-        tokio::time::sleep(Duration::from_millis(self.pause)).await;
-        self.pause = (self.pause * 2).min(RETRY_MS.1);
-    }
-
-    fn over(self) {
-        self.shared.set_down(self.lane, false);
     }
 }
 
@@ -455,7 +424,7 @@ impl Committer {
     ) -> Option<Vec<Option<Verdict>>> {
         let mut failures = Failures::none(&self.shared, lane);
         loop {
-            match self.store.commit(batch.clone()).await {
+            match failures.watch(self.store.commit(batch.clone())).await {
                 Ok(verdicts) => {
                     failures.over();
                     return Some(verdicts.into_iter().map(Some).collect());
@@ -533,7 +502,7 @@ impl Committer {
                 Err(error) => {
                     tracing::warn!(%error, failures = failures.count + 1,
                         "claiming shards again after a lost commit");
-                    failures.one_more("the database did not confirm a commit").await;
+                    failures.one_more(UNCONFIRMED).await;
                 }
             }
         }

@@ -24,6 +24,9 @@ use super::{
 };
 use crate::{columns::Columns, counter::signed, fences::shard_of};
 
+/// How long the outcome is looked for: beyond any failover. After that the batch's actors start over from their rows, which
+/// costs a snapshot actor what it had not saved.
+const PATIENCE: Duration = Duration::from_secs(600);
 /// First and longest pause between two attempts to find out.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
@@ -43,7 +46,7 @@ impl Lane {
         verdicts: Vec<Verdict>,
         why: Failure,
     ) -> Result<Vec<Verdict>, Failure> {
-        let until = Instant::now() + self.link.server.fate_wait();
+        let until = Instant::now() + PATIENCE;
         let mut pause = PAUSE.0;
         let fate = loop {
             let looked = self.look(batch, &verdicts).await;
@@ -52,7 +55,7 @@ impl Lane {
                 Err(Failure::Answered(error @ (Error::Fatal(_) | Error::Refused(_)))) => {
                     return Err(error.into());
                 }
-                Err(failure) if Instant::now() >= until => {
+                Err(failure) if Instant::now() >= until || self.health.is_closing() => {
                     return Err(
                         Error::OutcomeUnknown(format!("{why}; since then: {failure}")).into()
                     );

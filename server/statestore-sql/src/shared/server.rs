@@ -82,11 +82,6 @@ impl Server {
         self.lease
     }
 
-    /// How long the outcome of a commit is looked for before the data plane is told that it is not known.
-    pub(crate) fn fate_wait(&self) -> Duration {
-        self.lease * 2
-    }
-
     /// False if a newer connection found another primary. The former one may well go on answering, with old rows.
     pub(crate) fn is_current(&self, session: &dyn Session) -> bool {
         session.primary() == self.primary.load(Ordering::Relaxed)

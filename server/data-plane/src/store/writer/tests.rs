@@ -7,7 +7,7 @@ use callboard_types::Revision;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::*;
+use super::{failures::FAILURES_UNTIL_DOWN, *};
 use crate::workers::WriteVerdict;
 
 /// A memory store with two lanes, of which the first can be held up, and made to fail.

@@ -66,13 +66,13 @@ async fn a_row_that_only_the_primary_has_is_neither_acknowledged_nor_read() {
     primary.crash();
     primary.again();
     assert_eq!(primary.sql("SELECT revision FROM actors"), "2");
-    let answer = committing.await.expect("commit");
-    assert!(matches!(answer, Err(Error::OutcomeUnknown(_))), "{answer:?}");
     let read = store.load(&[id("a")]).await;
     assert!(matches!(&read, Err(Error::Unavailable(why)) if why.contains("standby")), "{read:?}");
     primary.crash();
     standby.again();
     standby.sql("SELECT pg_promote()");
+    let answer = committing.await.expect("commit");
+    assert!(matches!(answer, Err(Error::Unavailable(_))), "{answer:?}");
     assert_eq!(revision_whatever_it_takes(&store, "a").await, 1);
 }
 

@@ -1,0 +1,56 @@
+//! When a commit is repeated, and when the store counts as down.
+
+use std::{sync::Arc, time::Duration};
+
+use super::Shared;
+use crate::metrics;
+
+/// First and longest pause before a failed batch is repeated, in milliseconds.
+const RETRY_MS: (u64, u64) = (10, 500);
+/// Failures in a row after which new calls wait for the store instead of being run.
+pub(super) const FAILURES_UNTIL_DOWN: u32 = 3;
+/// The same for a commit that takes this long.
+const SILENCE_UNTIL_DOWN: Duration = Duration::from_secs(5);
+
+pub(super) const UNCONFIRMED: &str = "the database has not confirmed a commit";
+
+/// How often a lane's transaction has failed in a row, and how long to wait before it is tried again.
+pub(super) struct Failures<'a> {
+    shared: &'a Shared,
+    lane: usize,
+    pub(super) count: u32,
+    pause: u64,
+}
+
+impl<'a> Failures<'a> {
+    pub(super) fn none(shared: &'a Shared, lane: usize) -> Self {
+        Self { shared, lane, count: 0, pause: RETRY_MS.0 }
+    }
+
+    pub(super) async fn one_more(&mut self, why: &str) {
+        // The details may name hosts and users of the database, which are none of a caller's business.
+        self.shared.cause.store(Arc::new(why.split(':').next().unwrap_or(why).to_owned()));
+        self.count += 1;
+        if self.count >= FAILURES_UNTIL_DOWN {
+            self.shared.set_down(self.lane, true);
+        }
+        metrics::commit_failed();
+        tokio::time::sleep(Duration::from_millis(self.pause)).await;
+        self.pause = (self.pause * 2).min(RETRY_MS.1);
+    }
+
+    /// Waits for a commit. One whose answer was lost neither fails nor ends while the store looks it up.
+    pub(super) async fn watch<T>(&self, mut commit: impl Future<Output = T> + Unpin) -> T {
+        if let Ok(answer) = tokio::time::timeout(SILENCE_UNTIL_DOWN, &mut commit).await {
+            return answer;
+        }
+        tracing::warn!("{UNCONFIRMED}; calls wait for it");
+        self.shared.cause.store(Arc::new(UNCONFIRMED.to_owned()));
+        self.shared.set_down(self.lane, true);
+        commit.await
+    }
+
+    pub(super) fn over(self) {
+        self.shared.set_down(self.lane, false);
+    }
+}
