@@ -136,7 +136,7 @@ impl Node {
         let (stop, mut background) = (CancellationToken::new(), Background::default());
         // Boxed: the future holds every part of a node, and callers keep theirs on their stacks.
         let starting = Box::pin(async {
-            store.check_whole().await?;
+            membership::patiently(|| store.check_whole()).await?;
             Self::start_over(config, &store, &stop, &mut background).await
         });
         match starting.await {

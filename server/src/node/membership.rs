@@ -34,7 +34,7 @@ pub(crate) fn encryption_keys(config: &Config) -> Result<Keys, Error> {
 pub(crate) async fn open_store(config: &Config) -> Result<SqlStore, Error> {
     let keys = encryption_keys(config)?;
     let store = connect_store(config).await?;
-    match Encrypted::check(&store, &keys).await {
+    match patiently(|| Encrypted::check(&store, &keys)).await {
         Ok(()) => Ok(store),
         Err(error) => {
             store.close().await;
@@ -53,19 +53,26 @@ async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
     }
     let mut options = SharedOptions::new(&config.store.url);
     options.lease = Duration::from_millis(config.cluster.lease_ms);
+    Ok(patiently(|| SqlStore::open_shared(options.clone())).await?)
+}
+
+/// Repeats a step of the start while the database is away: it may fail over at any of them.
+pub(super) async fn patiently<T, Step: Future<Output = Result<T, callboard_statestore::Error>>>(
+    step: impl Fn() -> Step,
+) -> Result<T, callboard_statestore::Error> {
     let until = tokio::time::Instant::now() + STORE_PATIENCE;
     let mut told = String::new();
     loop {
         // An attempt is not cut short: it may be migrating.
-        let why = match SqlStore::open_shared(options.clone()).await {
+        let why = match step().await {
             Err(callboard_statestore::Error::Unavailable(why)) => why,
-            opened => return Ok(opened?),
+            done => return done,
         };
         if tokio::time::Instant::now() >= until {
-            return Err(Error::Store(callboard_statestore::Error::Refused(format!(
+            return Err(callboard_statestore::Error::Refused(format!(
                 "{why}. That was tried for {} s; start or mend the database, or store.url",
                 STORE_PATIENCE.as_secs()
-            ))));
+            )));
         }
         if why != told {
             tracing::warn!(%why, "the state store is not there yet; it is tried again");
@@ -119,7 +126,7 @@ pub(super) fn places(config: &Config) -> Result<Vec<Place>, Error> {
 
 /// What a node with an empty folder becomes. A store that has a cluster is never given another one.
 async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Error> {
-    let taken = store.cluster_id().await?;
+    let taken = patiently(|| store.cluster_id()).await?;
     // The control plane writes it when it is a member, and never before.
     let is_new = !config.node.data.join("control/identity.json").exists();
     let places = places(config)?;
@@ -169,7 +176,7 @@ pub(super) async fn bind_store(
         loop {
             match store.cluster_id().await {
                 Ok(None) if node != FOUNDER => {}
-                Ok(_) => return store.bind_cluster(cluster).await,
+                Ok(_) => return patiently(|| store.bind_cluster(cluster)).await,
                 Err(callboard_statestore::Error::Unavailable(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -186,5 +193,5 @@ pub(super) async fn bind_store(
         }
     }
     let keys = encryption_keys(config)?;
-    Ok(Arc::new(Encrypted::open(Arc::clone(store) as _, keys).await?))
+    Ok(Arc::new(patiently(|| Encrypted::open(Arc::clone(store) as _, keys.clone())).await?))
 }
