@@ -48,7 +48,7 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     pub(crate) quick: bool,
     /// Measure only the rows whose name contains this; may be repeated. The baselines they need are measured too.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
     /// Print the rows' names and measure nothing.
     #[arg(long)]
