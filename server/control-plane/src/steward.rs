@@ -294,9 +294,9 @@ impl Steward {
             let nodes = membership.nodes().map(|(node, at)| (*node, at.addr.clone()));
             let group =
                 Group { addresses: nodes.collect(), voters: membership.voter_ids().collect() };
-            // A change that is under way ends by itself.
-            if membership.get_joint_config().len() > 1 {
-                return None;
+            // No change of this leader's is under way, so one broke off between its two steps, and nobody else ends it.
+            if let [_, .., voters] = membership.get_joint_config().as_slice() {
+                return Some(Change::Elect(voters.clone()));
             }
             let matched: BTreeMap<u64, u64> = metrics
                 .replication
