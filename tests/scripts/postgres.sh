@@ -57,6 +57,9 @@ create() {
 listen_addresses = '127.0.0.1'
 unix_socket_directories = '$folder'
 max_connections = 300
+# A standby that replays does not cancel a test's statement.
+max_standby_archive_delay = -1
+max_standby_streaming_delay = -1
 password_encryption = scram-sha-256
 fsync = on
 full_page_writes = on

@@ -41,7 +41,7 @@ async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_re
     assert!(why.contains("standby") && why.contains("Name the primary"), "{why}");
     let store = open_with(impatient(&url)).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
-    standby.sql("SELECT pg_promote()");
+    standby.sql("SELECT pg_promote(false)");
     let (verdicts, _) = commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
     assert_eq!(verdicts, [Verdict::Committed]);
     let stored = |server: &Postgres| server.sql("SELECT revision FROM actors");
@@ -70,7 +70,7 @@ async fn a_row_that_only_the_primary_has_is_neither_acknowledged_nor_read() {
     assert!(matches!(&read, Err(Error::Unavailable(why)) if why.contains("standby")), "{read:?}");
     primary.crash();
     standby.again();
-    standby.sql("SELECT pg_promote()");
+    standby.sql("SELECT pg_promote(false)");
     let answer = committing.await.expect("commit");
     assert!(matches!(answer, Err(Error::Unavailable(_))), "{answer:?}");
     assert_eq!(revision_whatever_it_takes(&store, "a").await, 1);
@@ -86,7 +86,7 @@ async fn a_primary_that_turns_read_only_is_left_and_a_silent_host_passed_over() 
     primary.sql("ALTER SYSTEM SET default_transaction_read_only = on");
     primary.sql("SELECT pg_reload_conf()");
     until(&primary, "SELECT current_setting('transaction_read_only')::bool").await;
-    standby.sql("SELECT pg_promote()");
+    standby.sql("SELECT pg_promote(false)");
     commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
     assert_eq!(standby.sql("SELECT revision FROM actors"), "2");
     assert_eq!(revision(&store, "a").await, 2);
