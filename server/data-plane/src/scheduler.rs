@@ -67,6 +67,8 @@ pub struct Scheduler {
     ends: mpsc::Receiver<DeliveryEnd>,
     tell_after: Tick,
     pass_after: Tick,
+    /// The time at which it last looked for what is due.
+    looked_at: Millis,
 }
 
 impl std::fmt::Debug for Scheduler {
@@ -96,6 +98,7 @@ impl Scheduler {
             ends,
             tell_after: Tick::default(),
             pass_after: Tick::default(),
+            looked_at: Millis::default(),
         }
     }
 
@@ -159,7 +162,8 @@ impl Scheduler {
             wake = wake.min(self.tell_after);
         }
         wake = wake.min(self.firings.next_pause().max(self.pass_after));
-        if let Some(due) = self.schedules.next_due(now.wall) {
+        // Nothing else wakes the loop for what has fallen due since it looked.
+        if let Some(due) = self.schedules.next_due(self.looked_at.min(now.wall)) {
             let millis = u64::try_from(due.0.saturating_sub(now.wall.0)).unwrap_or(0);
             wake = wake.min(now.tick.plus_millis(millis.min(SLEEP_MAX_MS)));
         }
@@ -176,6 +180,7 @@ impl Scheduler {
     /// Fires what is due, as far as there is room.
     async fn fire(&mut self) {
         let began = self.now();
+        self.looked_at = began.wall;
         let catalog = self.router.catalog_reader().load_full();
         if !self.lease.holds_for(began.tick, catalog.view.version) {
             // Others may own the targets by now. What was due meanwhile is looked for when the lease is back.

@@ -1,6 +1,9 @@
 //! Occurrences as the node's copy of the cluster has their targets.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
+use callboard_statestore::memory::MemoryStore;
 use callboard_types::{
     Action, ClusterView, DueCursor, Epoch, Kind, ShardOwner, TypeDefinition, TypeView,
 };
@@ -9,8 +12,14 @@ use prost_types::{
     DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet,
     field_descriptor_proto::{Label, Type},
 };
+use tokio::sync::watch;
 
 use super::*;
+use crate::{
+    budget::Budget,
+    forward::{ForwardQueue, Peers},
+    workers::{self, Workers},
+};
 
 const ME: NodeId = NodeId(1);
 const DUE: Millis = Millis(1_700_000_000_000);
@@ -111,4 +120,51 @@ fn an_unknown_type_is_hopeless_only_once_views_cannot_lag_any_more() {
     assert!(matches!(at(DUE), Place::Unknown));
     assert!(matches!(at(DUE.plus(UNKNOWN_PATIENCE)), Place::Unknown));
     assert!(matches!(at(DUE.plus(UNKNOWN_PATIENCE + 1)), Place::Hopeless(_)));
+}
+
+/// The only schedule of a quiet cluster, which falls due right after the first look at it.
+#[derive(Debug, Default)]
+struct JustMissed(OnceLock<Millis>);
+
+#[async_trait::async_trait]
+impl Schedules for JustMissed {
+    fn changed(&self) -> watch::Receiver<u64> {
+        watch::channel(0).1
+    }
+
+    fn due(&self, _: DueCursor, until: Millis, _: usize) -> Vec<Occurrence> {
+        self.0.get_or_init(|| until.plus(1));
+        Vec::new()
+    }
+
+    fn next_due(&self, after: Millis) -> Option<Millis> {
+        self.0.get().copied().filter(|due| *due > after)
+    }
+
+    async fn ended(&self, _: Vec<OccurrenceEnd>) -> Result<(), CallError> {
+        unreachable!("nothing is fired")
+    }
+
+    async fn once(&self, _: String, _: Occurrence, _: u64) -> Result<String, CallError> {
+        unreachable!("nobody calls")
+    }
+}
+
+#[tokio::test]
+async fn what_falls_due_between_a_look_and_the_sleep_is_not_slept_through() {
+    let workers = Workers::new(vec![mpsc::channel(1).0]);
+    let (catalog, _) = workers::follow(watch::channel(Arc::default()).1, workers.clone());
+    let peers = Peers::new(None, Budget::new(u64::MAX));
+    let (forwards, _) = ForwardQueue::new(ME, catalog.clone(), workers.clone(), peers);
+    let router = Router::new(ME, catalog, workers, forwards, Lease::unlimited());
+    let (schedules, store) = (Arc::<JustMissed>::default(), Arc::new(MemoryStore::new()));
+    let mut scheduler = Scheduler::new(router, Lease::unlimited(), schedules.clone(), store);
+
+    scheduler.fire().await;
+    while scheduler.now().wall < *schedules.0.get().expect("it has looked") {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(scheduler.sleep(false), Duration::ZERO);
+    scheduler.fire().await;
+    assert!(scheduler.sleep(false) > Duration::ZERO, "what was looked at does not keep it awake");
 }
