@@ -51,8 +51,7 @@ impl Worker {
         if follows && shard.backlog.is_new(routed.key_hash, id_hash(&call.request_id)) {
             return Some(routed);
         }
-        self.waiting.entry(place).or_default().push(routed);
-        self.held += 1;
+        self.park(routed);
         None
     }
 

@@ -63,9 +63,13 @@ impl Worker {
     /// Keeps a call until its shard is claimed. While the store knows a later epoch than the view, that is until the view
     /// has caught up.
     pub(super) fn wait_for_claim(&mut self, routed: RoutedCall) {
-        let place = (routed.actor_type.view.id, routed.shard);
-        self.claim_shard(place);
-        self.waiting.entry(place).or_default().push(routed);
+        self.claim_shard((routed.actor_type.view.id, routed.shard));
+        self.park(routed);
+    }
+
+    /// Keeps a call with those that wait for its shard.
+    pub(super) fn park(&mut self, routed: RoutedCall) {
+        self.waiting.entry((routed.actor_type.view.id, routed.shard)).or_default().push(routed);
         self.held += 1;
     }
 

@@ -25,8 +25,7 @@ impl Worker {
         );
         let has_time = routed.call.deadline > self.now.plus_millis(NOTICE_MS);
         if has_caller && has_time && !routed.call.delivery && !self.refusing {
-            self.waiting.entry((routed.actor_type.view.id, routed.shard)).or_default().push(routed);
-            self.held += 1;
+            self.park(routed);
             self.in_outage = true;
         } else {
             let error = routed.call.refused_for(self.store_unavailable());
