@@ -96,6 +96,31 @@ pub async fn is_current<'a>(db: impl IntoSchemaManagerConnection<'a>) -> Result<
     Ok(schema >= SCHEMA_VERSION)
 }
 
+/// A table of somebody else that has the name of one of ours. The steps would take it for their own.
+///
+/// # Errors
+/// What the database says.
+pub async fn foreign_table<'a>(
+    db: impl IntoSchemaManagerConnection<'a>,
+) -> Result<Option<&'static str>, DbErr> {
+    /// Names that applications use too, each with a column that tells ours from theirs.
+    const COMMON: [(&str, &str); 6] = [
+        ("actors", "spilled_until"),
+        ("inbox", "call"),
+        ("outbox", "shard"),
+        ("dead_letter", "died_at"),
+        ("broadcast", "came_at"),
+        ("history", "type_url"),
+    ];
+    let manager = SchemaManager::new(db);
+    for (table, column) in COMMON {
+        if manager.has_table(table).await? && !manager.has_column(table, column).await? {
+            return Ok(Some(table));
+        }
+    }
+    Ok(None)
+}
+
 async fn version(db: &SchemaManagerConnection<'_>, name: &str) -> Result<Option<i64>, DbErr> {
     let query = Query::select()
         .column(StoreMeta::Value)

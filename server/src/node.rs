@@ -181,7 +181,7 @@ impl Node {
         }
         let (control, control_handle) = opened.start().await?;
         let (cluster, node) = (control.cluster_id(), control_handle.node());
-        let state = match membership::bind_store(config, store, cluster, node).await {
+        let state = match membership::bind_store(config, store, cluster, &control_handle).await {
             Ok(state) => state,
             Err(error) => {
                 control.shutdown().await;

@@ -160,6 +160,11 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Store(_) if config.store.is_shared() => {
             ("STORE", "check that the database at store.url answers and is this cluster's")
         }
+        Error::Store(_)
+            if !config.store.url.is_empty() && !config.store.url.starts_with("sqlite:") =>
+        {
+            ("STORE", "give the URL alone, as in postgres://user:password@host/database")
+        }
         Error::Store(_) => {
             ("STORE", "one node at a time holds a data folder; --data names another")
         }

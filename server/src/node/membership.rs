@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use callboard_control_plane::{FirstStart, Options, Seeds};
+use callboard_control_plane::{FirstStart, Handle, Options, Seeds};
 use callboard_statestore::{
     StateStore,
     encrypted::{Encrypted, Keys},
@@ -167,31 +167,28 @@ pub(super) async fn bind_store(
     config: &Config,
     store: &Arc<SqlStore>,
     cluster: &str,
-    node: NodeId,
+    control: &Handle,
 ) -> Result<Arc<dyn StateStore>, Error> {
     /// The number of the node that began the cluster.
     const FOUNDER: NodeId = NodeId(1);
 
-    let named = async {
-        loop {
-            match store.cluster_id().await {
-                Ok(None) if node != FOUNDER => {}
-                Ok(_) => return patiently(|| store.bind_cluster(cluster)).await,
-                Err(callboard_statestore::Error::Unavailable(_)) => {}
-                Err(error) => return Err(error),
-            }
-            tokio::time::sleep(STORE_PAUSE).await;
-        }
-    };
-    match tokio::time::timeout(NAME_PATIENCE, named).await {
-        Ok(bound) => bound?,
-        Err(_) => {
+    // Hosts register at nodes that have come past this, so a cluster with types has named its store long ago.
+    let has_served = !control.view().borrow().types.is_empty();
+    let may_name = control.node() == FOUNDER && !has_served;
+    // Only answers count: a database that is away is not the wrong one.
+    let mut waited = Duration::ZERO;
+    while !may_name && patiently(|| store.cluster_id()).await?.is_none() {
+        if has_served || waited >= NAME_PATIENCE {
             return Err(Error::Cluster(format!(
-                "this node joined cluster {cluster}, and its store does not have that cluster's name: \
-                 set store.url to the database that the other nodes have"
+                "this node belongs to cluster {cluster}, and its store does not have that cluster's name, so its \
+                 actors are not there: set store.url to the store that the cluster has used. `callboard backup --full` \
+                 and `callboard restore` move it to another one; an empty data folder begins a new cluster"
             )));
         }
+        tokio::time::sleep(STORE_PAUSE).await;
+        waited += STORE_PAUSE;
     }
+    patiently(|| store.bind_cluster(cluster)).await?;
     let keys = encryption_keys(config)?;
     Ok(Arc::new(patiently(|| Encrypted::open(Arc::clone(store) as _, keys.clone())).await?))
 }

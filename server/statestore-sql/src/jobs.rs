@@ -100,6 +100,6 @@ pub(crate) struct Letters {
 pub(crate) fn foreign(place: &str, stored: &str, ours: &str) -> Error {
     Error::Refused(format!(
         "{place} holds the data of cluster {stored}, and this node belongs to cluster {ours}. Give the node the store \
-         of its own cluster, or an empty one"
+         of its own cluster; a new cluster needs an empty one"
     ))
 }

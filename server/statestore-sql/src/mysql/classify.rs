@@ -33,7 +33,8 @@ pub(super) fn statement(error: &sqlx::Error) -> Failure {
             Failure::passing("the database is short of something", &text)
         }
         // A table or a right is gone: somebody is at work on the database.
-        1044 | 1049 | 1054 | 1142 | 1146 | 1176 | 1412 => {
+        1044 | 1142 => Failure::passing("the database's user lacks a right", &text),
+        1049 | 1054 | 1146 | 1176 | 1412 => {
             Failure::passing("the database's schema is not what it was", &text)
         }
         1062 => Failure::taken(&text),

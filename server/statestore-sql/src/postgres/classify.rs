@@ -60,6 +60,7 @@ fn answered(code: &str, severity: PgSeverity, message: &str) -> Failure {
         "25006" => Failure::Lost(format!("the database takes no writes: {text}")),
         _ if code.starts_with("53") => passing("the database is short of something"),
         // A table or a right is gone: somebody is at work on the database.
+        "42501" => passing("the database's role lacks a right"),
         _ if code.starts_with("42") => passing("the database's schema is not what it was"),
         // A plan or a transaction that this connection should not have; the next one has not.
         "0A000" => Failure::Lost(text),

@@ -12,7 +12,7 @@ use crate::{
     columns::Columns,
     counter::signed,
     shared::{
-        dialect::{Failure, SCHEMA_LOCK_TABLE, Session, Uncommitted},
+        dialect::{Failure, SCHEMA_LOCK_TABLE, Session, Timeline, Uncommitted},
         rows::{self, Parameters, Row, Value},
         sql::Statement,
     },
@@ -37,6 +37,7 @@ const ADVISORY_LOCK: &str = "SELECT pg_advisory_xact_lock(4848104927104811)";
 pub(super) struct PgSession {
     pub(super) connection: PgConnection,
     pub(super) primary: u64,
+    pub(super) timeline: Option<Timeline>,
     /// What opens a transaction; behind a pooler, with all settings.
     pub(super) begin: String,
     pub(super) pooled: bool,
@@ -81,6 +82,10 @@ impl PgSession {
 impl Session for PgSession {
     fn primary(&self) -> u64 {
         self.primary
+    }
+
+    fn timeline(&self) -> Option<Timeline> {
+        self.timeline
     }
 
     async fn confirm(&mut self) -> Result<(), Failure> {

@@ -1,13 +1,13 @@
 //! What the server must be, and what the sessions of a store set.
 
 use callboard_types::shard::key_hash;
-use sqlx::{Connection, PgConnection, postgres::PgConnectOptions};
+use sqlx::{ConnectOptions as _, Connection, PgConnection, postgres::PgConnectOptions};
 
 use super::{
     classify,
     session::{PgSession, script},
 };
-use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Unusable};
+use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Timeline, Unusable};
 
 /// The oldest release that has everything: `tcp_user_timeout`, `data_sync_retry` and plans that are not copied into
 /// their user came with 12.
@@ -18,6 +18,9 @@ const FACTS: &str = "SELECT 'version', version(); SELECT name, setting FROM pg_s
     'data_sync_retry', 'transaction_isolation', 'idle_in_transaction_session_timeout', 'lock_timeout', 'statement_timeout')";
 
 const STARTED: &str = "SELECT 'started', pg_postmaster_start_time()::text";
+
+const TIMELINE: &str = "SELECT 'system', system_identifier::text FROM pg_control_system(); \
+    SELECT 'number', left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)";
 
 /// Whoever stops in the middle of a transaction loses it, and with it the locks on fence rows, before its lease has half
 /// passed.
@@ -50,7 +53,7 @@ pub(super) async fn open(
     let (pooled, serializable) = (target.modes.pooled, target.modes.serializable || is_distributed);
     let limit = target.patience.as_millis().to_string();
     let mut settings = Vec::from(LIMITS.map(|name| (name, limit.as_str())));
-    let mut primary = 0;
+    let (mut primary, mut timeline) = (0, None);
     if !is_distributed {
         check(&facts, target.modes.storage_syncs)?;
         if target.is_first && !pooled {
@@ -59,6 +62,7 @@ pub(super) async fn open(
         settings.extend(PLANNER);
         settings.push(("tcp_user_timeout", &limit));
         primary = key_hash(Facts::new(&script(&mut connection, STARTED).await?).get("started"));
+        timeline = read_timeline(&mut connection).await;
     }
     let isolation = if serializable { "serializable" } else { "read committed" };
     let set = |scope: &str| -> String {
@@ -75,11 +79,28 @@ pub(super) async fn open(
     let facts = Facts::new(&script(&mut connection, &format!("{begin}; {FACTS}; ROLLBACK")).await?);
     facts.took("transaction_isolation", isolation)?;
     LIMITS.iter().try_for_each(|name| facts.took(name, &limit))?;
-    Ok(PgSession { connection, primary, begin, pooled, serializable, in_transaction: false })
+    Ok(PgSession {
+        connection,
+        primary,
+        timeline,
+        begin,
+        pooled,
+        serializable,
+        in_transaction: false,
+    })
+}
+
+/// Some managed databases do not tell. If the connection is lost, the next statement says so.
+async fn read_timeline(connection: &mut PgConnection) -> Option<Timeline> {
+    let facts = Facts::new(&script(connection, TIMELINE).await.ok()?);
+    let number = u32::from_str_radix(facts.get("number"), 16).ok()?;
+    Some(Timeline { system: key_hash(facts.get("system")), number })
 }
 
 async fn connect(options: &PgConnectOptions) -> Result<PgConnection, Unusable> {
-    PgConnection::connect_with(options).await.map_err(|error| classify::connecting(&error))
+    // The driver would warn of each wait for a lock, with the statement.
+    let options = options.clone().disable_statement_logging();
+    PgConnection::connect_with(&options).await.map_err(|error| classify::connecting(&error))
 }
 
 /// Refuses a server on which an acknowledged commit could be lost, or that lacks what the store needs.

@@ -70,6 +70,11 @@ impl Address {
             Family::of(url).ok_or("it starts neither with postgres:// nor with mysql://")?;
         let parts = Parts::of(url)
             .ok_or("it is not of the form user:password@host:port,host:port/database?name=value")?;
+        if parts.database.contains('=') {
+            return Err(
+                "its parameters must follow the database's name as ?name=value&name=value".into()
+            );
+        }
         let mut said = parts.parameters();
         let mut take = |name: &str, or: &str| said.remove(name).unwrap_or_else(|| encoded(or));
         let login = match (take("user", parts.user), take("password", parts.password.unwrap_or("")))
@@ -84,7 +89,7 @@ impl Address {
         }
         let hosts = hosts(parts.hosts, &mut said)?;
         let (modes, ssl_mode) = (modes(family, &mut said)?, ssl_mode(&mut said)?);
-        let for_driver = for_driver(family, said)?;
+        let for_driver = for_driver(family, said, ssl_mode == PREFER)?;
         Ok(Self { family, hosts, modes, login, database, ssl_mode, for_driver })
     }
 
@@ -121,7 +126,8 @@ impl Address {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the database {} at {}", decoded(&self.database), decoded(&self.hosts.join(",")))
+        let name = if self.database.is_empty() { "of the user's name" } else { &self.database };
+        write!(f, "the database {} at {}", decoded(name), decoded(&self.hosts.join(",")))
     }
 }
 
@@ -292,7 +298,7 @@ fn ssl_mode(said: &mut Said) -> Result<(&'static str, &'static str), String> {
 }
 
 /// What is left for the driver, which would log the values of parameters that it does not know.
-fn for_driver(family: Family, mut said: Said) -> Result<Said, String> {
+fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said, String> {
     let known: &[&str] = match family {
         Family::Postgres => &["hostaddr", "application_name", "options"],
         Family::MySql => &["socket", "charset", "collation"],
@@ -300,15 +306,25 @@ fn for_driver(family: Family, mut said: Said) -> Result<Said, String> {
     let is_known = |name: &str| {
         FILES.contains(&name) || known.contains(&name.split('[').next().unwrap_or_default())
     };
-    for (name, _) in said.extract_if(.., |name, _| !is_known(name)) {
-        // MySQL's clients have a dozen ways to ask for TLS, and none may be passed over.
-        if family == Family::MySql && (name.contains("ssl") || name.contains("tls")) {
-            return Err(format!(
-                "{name} is not known; TLS is set by sslmode, {}",
-                FILES.join(", ")
-            ));
+    for (name, value) in said.extract_if(.., |name, _| !is_known(name)) {
+        // Clients have a dozen ways to ask for TLS, and none may end in plain text.
+        let is_about_tls = ["ssl", "tls", "channel_binding"].iter().any(|word| name.contains(word))
+            || value.contains("sslmode");
+        let is_optional = ["0", "false", "disable", "prefer"].contains(&value.as_str());
+        if is_about_tls && (family == Family::MySql || may_be_plain) && !is_optional {
+            let files = FILES.join(", ");
+            return Err(format!("{name} is not known; TLS is set by sslmode, {files}"));
         }
-        tracing::warn!(name, "a parameter of store.url is not known and has no effect");
+        let advice = match name.as_str() {
+            "schema" | "currentschema" => {
+                ": tables are in the first schema of the role's search_path"
+            }
+            "pgbouncer" => ": a pooler in transaction mode needs pool_mode=transaction",
+            _ => "",
+        };
+        // Without a value it may be what follows the & in a password.
+        let name = if value.is_empty() { "redacted" } else { &name };
+        tracing::warn!(name, "a parameter of store.url is not known and has no effect{advice}");
     }
     Ok(said)
 }

@@ -37,6 +37,11 @@ pub(crate) trait Session: Debug + Send {
     /// Tells one primary from the next. The same for all members of a database in which every member has the truth.
     fn primary(&self) -> u64;
 
+    /// None where the server does not tell.
+    fn timeline(&self) -> Option<Timeline> {
+        None
+    }
+
     /// Waits until everything that the server shows is as durable as an acknowledged commit.
     async fn confirm(&mut self) -> Result<(), Failure>;
 
@@ -61,6 +66,15 @@ pub(crate) trait Session: Debug + Send {
 
     /// Says goodbye to the server.
     async fn close(self: Box<Self>);
+}
+
+/// Where a primary stands in the history of its database.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeline {
+    /// The same for a primary and its standbys. A major upgrade makes another one, and counts anew.
+    pub(crate) system: u64,
+    /// Rises with each promotion.
+    pub(crate) number: u32,
 }
 
 /// One host, and how it is to be used. Not `Debug`: the URL holds the password.

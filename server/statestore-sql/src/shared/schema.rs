@@ -1,6 +1,6 @@
 //! Brings the schema up to date before the first connection is used, one node at a time.
 
-use callboard_migrations::{Refusal, SCHEMA_VERSION, is_current, migrate};
+use callboard_migrations::{Refusal, SCHEMA_VERSION, foreign_table, is_current, migrate};
 use callboard_statestore::Error;
 use sea_orm::{DatabaseConnection, DbErr, RuntimeErr, TransactionTrait};
 
@@ -8,6 +8,8 @@ use super::{
     dialect::{Failure, Session},
     server::{Server, Stage},
 };
+
+const OWN_DATABASE: &str = "Give Callboard a database of its own";
 
 impl Server {
     /// Verifies the server and migrates its schema.
@@ -32,6 +34,13 @@ impl Server {
             return Ok(());
         }
         guard.lock_schema().await.map_err(Failure::into_error)?;
+        let foreign = async { foreign_table(&pool.begin().await?).await };
+        if let Some(table) = foreign.await.map_err(|error| self.refused(error.into()))? {
+            return Err(Error::Refused(format!(
+                "{} has a table {table} of another application. {OWN_DATABASE}",
+                self.address
+            )));
+        }
         let migrated = async {
             if !self.address.modes.pooled {
                 return migrate(pool).await;
@@ -58,7 +67,10 @@ impl Server {
             Refusal::Database(error @ (DbErr::ConnectionAcquire(_) | DbErr::Conn(_))) => {
                 Error::Unavailable(error.to_string())
             }
-            Refusal::Database(error) => Error::Refused(format!("{}: {error}", self.address)),
+            // Such as steps of another application in sea-orm's own table.
+            Refusal::Database(error) => {
+                Error::Refused(format!("{}: {error}. {OWN_DATABASE}", self.address))
+            }
         }
     }
 }

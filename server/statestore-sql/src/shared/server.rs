@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        OnceLock,
+        Mutex, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::{
     Dialect, SharedOptions,
     address::Address,
-    dialect::{Failure, Session, Target, Unusable},
+    dialect::{Failure, Session, Target, Timeline, Unusable},
     rows::Parameters,
     socket, sql,
 };
@@ -28,6 +28,10 @@ const HEAD_START: Duration = Duration::from_millis(400);
 const OPENING_WAIT: Duration = Duration::from_secs(15);
 /// How long a host may take later, however short the lease: logging in takes a dozen round trips.
 const CONNECT_WAIT_MIN: Duration = Duration::from_secs(2);
+
+const HOST_CHANGES_TOTAL: &str = "callboard_store_host_changes_total";
+pub(super) const CONFLICTS_TOTAL: &str = "callboard_store_conflicts_total";
+pub(super) const LOOKED_UP_TOTAL: &str = "callboard_store_commits_looked_up_total";
 
 /// When in the life of a store a connection is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +54,8 @@ pub(crate) struct Server {
     host: AtomicUsize,
     /// What the newest connection leads to.
     primary: AtomicU64,
+    /// The latest that was used.
+    timeline: Mutex<Option<Timeline>>,
     lease: Duration,
     patience: Duration,
 }
@@ -66,12 +72,17 @@ impl Server {
             let unread = |why| Error::Refused(format!("{name} {file} cannot be read: {why}"));
             std::fs::File::open(&file).map_err(unread)?;
         }
+        // An alert on a rise misses the first event of a counter that was not there before.
+        for name in [HOST_CHANGES_TOTAL, CONFLICTS_TOTAL, LOOKED_UP_TOTAL] {
+            metrics::counter!(name).increment(0);
+        }
         Ok(Self {
             address,
             dialect,
             cluster: OnceLock::new(),
             host: AtomicUsize::new(0),
             primary: AtomicU64::new(0),
+            timeline: Mutex::default(),
             lease: options.lease,
             patience: options.patience(),
         })
@@ -126,7 +137,7 @@ impl Server {
         if self.host.swap(host, Ordering::Relaxed) != host && stage == Stage::Running {
             let host = &self.address.hosts[host];
             tracing::warn!(%host, "the store goes on at another host of the database");
-            metrics::counter!("callboard_store_host_changes_total").increment(1);
+            metrics::counter!(HOST_CHANGES_TOTAL).increment(1);
         }
     }
 
@@ -141,6 +152,7 @@ impl Server {
                 let unconfirmed = "a commit is not confirmed; is the synchronous standby there?";
                 let trusted = timeout(wait, self.trust(&mut *session)).await;
                 trusted.map_err(|_| Unusable::Away(unconfirmed.into()))??;
+                session.timeline().map_or(Ok(()), |timeline| self.go_on_with(timeline))?;
             }
             Ok((session, target))
         };
@@ -174,6 +186,23 @@ impl Server {
         match rows.first().map_or(Ok("nobody"), |row| row.text(0))? {
             stored if stored == ours => Ok(()),
             stored => Err(foreign("it", stored, ours).into()),
+        }
+    }
+
+    /// A former primary that somebody started again takes writes, and lacks all that were made since its failover.
+    fn go_on_with(&self, found: Timeline) -> Result<(), Unusable> {
+        let mut latest = self.timeline.lock().expect("nobody panics with it");
+        match *latest {
+            Some(used) if used.system == found.system && used.number > found.number => {
+                Err(Unusable::Away(format!(
+                    "it is a former primary (timeline {}, and this node has used {}); make it a standby",
+                    found.number, used.number
+                )))
+            }
+            _ => {
+                *latest = Some(found);
+                Ok(())
+            }
         }
     }
 

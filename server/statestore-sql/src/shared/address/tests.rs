@@ -24,6 +24,8 @@ fn a_password_may_hold_anything_and_is_never_shown() {
         "oracle://me:hunter2@db/jobs",
         "sqlserver://db;user=me;Password=hunter2",
         "db2://db/jobs;pwd=hunter2",
+        "jdbc:postgresql://db/jobs;user=me;password=hunter2",
+        "postgres://me@db/jobs&password=hunter2",
         "host=db password=hunter2",
         "me:hunter2@tcp(db)/jobs",
         "postgres://me:hunter2",
@@ -59,12 +61,17 @@ fn a_wish_for_tls_is_never_passed_over() {
         assert!(!Address::parse(&url).unwrap().may_be_plain());
     }
     assert_eq!(urls("postgres://db/a?sslrootcert=system"), ["postgres://db/a?sslmode=verify-full"]);
+    let neon = "postgres://db/a?sslmode=require&channel_binding=require";
+    assert_eq!(urls(neon), ["postgres://db/a?sslmode=require"]);
 }
 
 #[test]
 fn what_cannot_work_is_named() {
     for (url, named) in [
         ("mysql://db/jobs?useSSL=true", "usessl"),
+        ("postgres://db/jobs?ssl=true", "sslmode"),
+        ("postgres://db/jobs?sslmod=require", "sslmode"),
+        ("postgres://db/jobs?schema=public?sslmode=require", "sslmode"),
         ("mysql://db", "no database"),
         ("mysql://db/jobs?isolation=serializable", "read-committed"),
         ("postgres://db/jobs?sslmode=on", "verify-full"),

@@ -49,6 +49,20 @@ async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_re
     for _ in 0..options("").readers {
         assert_eq!(revision_whatever_it_takes(&store, "a").await, 2);
     }
+
+    // Nor when it confirms commits by itself, and its successor is away.
+    primary.sql("ALTER SYSTEM RESET synchronous_standby_names");
+    primary.sql("SELECT pg_reload_conf()");
+    standby.halt();
+    let named = async {
+        loop {
+            let refused = store.load(&[id("a")]).await.expect_err("its rows are old");
+            if refused.to_string().contains("former primary") {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), named).await.expect("the cause is named");
 }
 
 /// After a restart the primary shows a commit that the standby has never seen.

@@ -30,6 +30,13 @@ async fn nodes_that_open_an_empty_database_at_once_all_find_it_ready(kind: Kind)
     assert_eq!(url.sql("SELECT count(*) FROM seaql_migrations"), "2");
 }
 
+async fn a_table_of_another_application_is_named_and_not_taken_over(kind: Kind) {
+    let url = kind.empty_database();
+    url.sql("CREATE TABLE inbox (id INT PRIMARY KEY, note TEXT)");
+    let why = refusal(&url).await;
+    assert!(why.contains("table inbox of another application"), "{why}");
+}
+
 async fn data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do(kind: Kind) {
     let url = kind.empty_database();
     let store = open(&url).await;
@@ -92,6 +99,7 @@ async fn a_new_connection_to_the_data_of_another_cluster_is_not_used(kind: Kind)
 on_each!(
     a_wrong_password_or_database_is_named_at_once,
     nodes_that_open_an_empty_database_at_once_all_find_it_ready,
+    a_table_of_another_application_is_named_and_not_taken_over,
     data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do,
     the_store_belongs_to_the_cluster_that_named_it_first,
     the_highest_epoch_of_every_shard_can_be_listed,
