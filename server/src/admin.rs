@@ -13,6 +13,8 @@ use crate::telemetry;
 pub(crate) struct Readiness {
     /// True while the node serves.
     pub(crate) ready: bool,
+    /// Why it does not, unless it starts or stops.
+    pub(crate) obstacle: Option<String>,
     /// What an operator should know although the node serves. Empty if there is nothing.
     pub(crate) warning: String,
 }
@@ -43,9 +45,10 @@ pub(crate) async fn serve(
 }
 
 async fn readyz(State(ready): State<Arc<watch::Receiver<Readiness>>>) -> (StatusCode, String) {
-    let Readiness { ready, warning } = ready.borrow().clone();
+    let Readiness { ready, obstacle, warning } = ready.borrow().clone();
     if !ready {
-        return (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".into());
+        let why = obstacle.map(|why| why + "\n").unwrap_or_default();
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready\n{why}"));
     }
     let warning = if warning.is_empty() { warning } else { warning + "\n" };
     (StatusCode::OK, format!("ready\n{warning}"))

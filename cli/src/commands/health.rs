@@ -58,8 +58,8 @@ impl HealthArgs {
             return Ok(());
         }
         let message = format!("{} is {}", connection.address(), status.as_str_name());
-        Err(Failure::new(Exit::Unavailable, "NOT_SERVING", message)
-            .retry(Retry::Safe)
-            .advice("a node that starts or drains does not serve; look into its log"))
+        Err(Failure::new(Exit::Unavailable, "NOT_SERVING", message).retry(Retry::Safe).advice(
+            "it starts, drains, or misses its database or cluster; /readyz and its log say which",
+        ))
     }
 }

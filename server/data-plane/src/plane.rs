@@ -207,10 +207,10 @@ impl Handle {
         self.channels.end();
     }
 
-    /// True if commits work at the moment.
+    /// Why commits fail at the moment, if they do.
     #[must_use]
-    pub fn store_is_up(&self) -> bool {
-        !self.writes.is_down()
+    pub fn store_failure(&self) -> Option<Arc<String>> {
+        self.writes.is_down().then(|| self.writes.cause())
     }
 
     /// How many sessions offer a type on this node.

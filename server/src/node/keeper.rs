@@ -41,15 +41,18 @@ impl Keeper {
 
     pub(super) async fn look(&self) {
         let view = self.view.borrow().clone();
-        let ready =
-            self.data.store_is_up() && view.leader.is_some() && self.lease.holds_at(Tick::now());
+        let has_majority = view.leader.is_some() && self.lease.holds_at(Tick::now());
+        let obstacle = match self.data.store_failure() {
+            Some(cause) => Some(format!("the state store cannot be written: {cause}")),
+            None => (!has_majority).then(|| "no majority of the cluster is heard".to_owned()),
+        };
         let advice = Tolerance::of(&view.nodes, view.leader.is_some()).advice;
         let warning = if advice.is_empty() {
             advice
         } else {
             format!("the next voter that is lost stops the cluster: {advice}")
         };
-        self.tell(Readiness { ready, warning }).await;
+        self.tell(Readiness { ready: obstacle.is_none(), obstacle, warning }).await;
     }
 
     async fn tell(&self, now: Readiness) {
