@@ -14,7 +14,7 @@ use crate::{
     recover::{self, Recovered},
 };
 use file::Reader;
-pub use file::{is_full, verify};
+pub use file::{begins, is_full, verify};
 pub(crate) use service::Backups;
 
 /// Fills the empty store and data folder of a node with these settings from a full backup.
@@ -55,9 +55,19 @@ async fn load(store: &SqlStore, mut rows: Reader) -> Result<(), Error> {
 /// The control plane in a backup of either kind, for [`recover::run`].
 ///
 /// # Errors
-/// The file cannot be read.
+/// The file cannot be read, or is of a kind that people take for a backup.
 pub fn control_plane(path: &Path) -> io::Result<Vec<u8>> {
-    if is_full(path) { Ok(Reader::open(path)?.1) } else { std::fs::read(path) }
+    if is_full(path) {
+        return Ok(Reader::open(path)?.1);
+    }
+    let bytes = std::fs::read(path)?;
+    match bytes[..] {
+        [0x1f, 0x8b, ..] => Err(io::Error::other("it is compressed; unpack it with gzip -d")),
+        [b'{', b'"', ..] => {
+            Err(io::Error::other("it is an export, which `callboard import` takes"))
+        }
+        _ => Ok(bytes),
+    }
 }
 
 fn unreadable(error: &io::Error) -> Error {

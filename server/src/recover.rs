@@ -125,7 +125,7 @@ async fn rebuild(
     let Some(cluster_id) = store.cluster_id().await? else {
         return Err(Error::Cluster(
             "the store does not belong to a cluster: there is nothing to recover. Restore the \
-             database first, and name it with store.url"
+             database first, and name it with store.url; a backup has the store only if it was made with --full"
                 .to_owned(),
         ));
     };

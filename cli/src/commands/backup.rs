@@ -35,6 +35,11 @@ impl BackupArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let path = &self.file;
         let wrong = |error: std::io::Error| new_file::unwritable(path, &error);
+        if self.full && *path == *"-" {
+            return Err(Failure::usage(
+                "a full backup is verified once it is written, so it needs a file",
+            ));
+        }
         new_file::check_free(path)?;
         // Only its owner may read it, and it goes if the backup fails.
         let mut part = tempfile::Builder::new()

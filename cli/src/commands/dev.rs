@@ -100,7 +100,7 @@ Then call them, and look around:
   {server}callboard invoke Incrementor/u1 Add -d '{{\"amount\": 1}}'
   {server}callboard types list
 
-Ctrl-C stops the node. This is one node without authentication: for development, not for production.
+Ctrl-C stops the node. It is for development; `callboard serve` is for production.
 ",
         version = env!("CARGO_PKG_VERSION"),
     )

@@ -89,13 +89,19 @@ impl Reader {
     }
 }
 
+/// True if a full backup begins with these bytes.
+#[must_use]
+pub fn begins(head: &[u8]) -> bool {
+    head.starts_with(MAGIC)
+}
+
 /// True if a file begins as a full backup does. Of a pipe nothing is read: a restore reads its file twice.
 #[must_use]
 pub fn is_full(path: &Path) -> bool {
     let mut head = [0; MAGIC.len()];
     path.is_file()
         && File::open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok()
-        && head == MAGIC
+        && begins(&head)
 }
 
 /// Reads a full backup to its end.

@@ -67,8 +67,8 @@ pub(in crate::commands) fn rebuild(
 pub(in crate::commands) fn report(recovered: &Recovered, config: &Config, global: &Global) {
     global.talk().note(&format!(
         "cluster {} begins anew with node {} in {}; epochs of {} shards are known from the store.\n\
-         Start it with `callboard serve` and the same settings, then let the other nodes join with \
-         empty data folders",
+         Start it with `callboard serve` and the same settings. For a cluster add --bootstrap-expect 1, then \
+         let the other nodes --join it with empty data folders",
         recovered.cluster_id,
         recovered.node,
         config.node.data.display(),

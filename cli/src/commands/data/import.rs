@@ -87,7 +87,11 @@ impl ImportArgs {
                 failure.advice_also("mend that and import again; nothing was imported")
             })?;
         }
-        if !self.dry_run {
+        if self.dry_run {
+            global
+                .talk()
+                .note("nothing was imported; a dry run does not look for actors that exist");
+        } else {
             let mut next = self.input.from_line;
             counts = self.pass(&connection, global, false, &mut next).await.map_err(|failure| {
                 // What the node says about a retry is about one actor.

@@ -8,8 +8,9 @@ use std::{
 };
 
 use callboard_proto::{control::v1::ActorData, types::v1::ActorId};
+use callboard_server::backup;
 use callboard_types::{limits, text};
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use tokio::sync::mpsc;
 
 use super::{line, selection::Selection};
@@ -26,7 +27,7 @@ pub(super) struct Input {
     selection: Selection,
 
     /// Put the actors into this system, whichever their lines name
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     into_system: Option<String>,
 
     /// Leave out the lines before this one
@@ -114,6 +115,9 @@ impl Input {
     fn actor(&self, bytes: Vec<u8>, system: &str) -> Result<Option<(ActorId, ActorData)>, String> {
         if bytes.starts_with(b"\x1f\x8b") {
             return Err("it is compressed; use `gzip -dc FILE | callboard import -`".into());
+        }
+        if backup::begins(&bytes) {
+            return Err("it is a backup, which `callboard restore` takes".into());
         }
         if bytes.len() == SENT_BYTES_MAX {
             let most = limits::STATE_BYTES_MAX;

@@ -29,6 +29,8 @@ use crate::{
 const PAGE_SIZE: u32 = 1_000;
 /// Schedules, or dead letters, that are deleted at a time.
 const AT_A_TIME: usize = 64;
+/// Actors that one command deletes. Their keys are held, so that exactly what was confirmed goes.
+const ACTORS_MAX: usize = 5_000_000;
 
 /// Whose data is deleted.
 #[derive(Args)]
@@ -87,10 +89,17 @@ impl Noun for Item {
 impl PurgeArgs {
     /// Deletes what is selected, once that is confirmed.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let system = if global.system.is_empty() { "default" } else { &global.system };
+        let system = &global.system;
+        if system.is_empty() {
+            return Err(Failure::usage("--system is empty; nothing was deleted"));
+        }
         let connection = global.connect().await?;
+        if !self.dry_run {
+            // Listing, and deleting schedules, take less permission: whoever may not purge is refused before that.
+            purge(&connection, &[]).await?;
+        }
         let mut found =
-            Found { actors: self.actors(&connection, system).await?, ..Found::default() };
+            Found { actors: self.actors(&connection, global).await?, ..Found::default() };
         self.find_the_rest(&connection, system, &mut found).await?;
         let counts @ [actors, schedules, letters] =
             [found.actors.len(), found.schedules.len(), found.letters.len()];
@@ -115,19 +124,33 @@ impl PurgeArgs {
     async fn actors(
         &self,
         connection: &Connection,
-        system: &str,
+        global: &Global,
     ) -> Result<BTreeSet<(String, String)>, Failure> {
         let mut actors = BTreeSet::new();
-        let mut scan = self.selection.scan(connection, system).await?.names_only();
+        let mut scan = self.selection.scan(connection, &global.system).await?.names_only();
         while let Some(page) = scan.next_page(connection).await? {
             actors.extend(
                 page.into_iter().filter_map(|data| data.actor).map(|id| (id.r#type, id.key)),
             );
+            if actors.len() > ACTORS_MAX {
+                let text =
+                    format!("more than {ACTORS_MAX} actors are selected; nothing was deleted");
+                return Err(
+                    Failure::usage(text).advice("purge them in parts, by --type or --prefix")
+                );
+            }
         }
         // An actor that is named in full need not be listed: it may be in memory only, or a tombstone with replies.
         let Selection { types, keys, tags, .. } = &self.selection;
         for name in types.iter().filter(|_| tags.is_empty()) {
-            actors.extend(keys.iter().map(|key| (name.clone(), key.clone())));
+            for key in keys {
+                if actors.insert((name.clone(), key.clone())) {
+                    let key = key.escape_debug();
+                    global
+                        .talk()
+                        .warn(&format!("{name}/{key} has no stored state; is its key right?"));
+                }
+            }
         }
         Ok(actors)
     }
@@ -199,19 +222,6 @@ impl Found {
         system: &str,
         mut progress: Progress,
     ) -> Result<(), Failure> {
-        let purge = async |actors: &[ActorId]| {
-            let purge = async || {
-                connection.data().purge_actors(PurgeActorsRequest { actors: actors.to_vec() }).await
-            };
-            connection.answer_retrying(purge).await.map_err(|failure| {
-                match culprit(&failure, actors) {
-                    Some(id) => failure.at(&format!("{}/{}", id.r#type, id.key.escape_debug())),
-                    None => failure,
-                }
-            })
-        };
-        // Deleting schedules takes less permission: whoever may not purge is refused before that.
-        purge(&[]).await?;
         let delete_schedule = async |name: &String| {
             let request = DeleteScheduleRequest {
                 system: system.to_owned(),
@@ -241,10 +251,22 @@ impl Found {
         while left.len() > 0 {
             progress.say(&format!("{} actors to go", left.len()));
             // Each is loaded with its state, however large that is.
-            purge(&left.by_ref().take(limits::LOAD_ACTORS_MAX).collect::<Vec<_>>()).await?;
+            purge(connection, &left.by_ref().take(limits::LOAD_ACTORS_MAX).collect::<Vec<_>>())
+                .await?;
         }
         Ok(())
     }
+}
+
+async fn purge(connection: &Connection, actors: &[ActorId]) -> Result<(), Failure> {
+    let purge = async || {
+        connection.data().purge_actors(PurgeActorsRequest { actors: actors.to_vec() }).await
+    };
+    let purged = connection.answer_retrying(purge).await;
+    purged.map(drop).map_err(|failure| match culprit(&failure, actors) {
+        Some(id) => failure.at(&format!("{}/{}", id.r#type, id.key.escape_debug())),
+        None => failure,
+    })
 }
 
 async fn confirm(what: &str) -> Result<(), Failure> {

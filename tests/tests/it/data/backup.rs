@@ -59,6 +59,9 @@ async fn neither_a_damaged_backup_nor_half_a_restore_passes_for_whole() {
         operator.fails("restore bad --data new", 6, &[cause]).await;
         assert!(!operator.path("new").exists());
     }
+    operator.write("export", varied());
+    operator.fails("restore export --data new", 2, &["callboard import"]).await;
+    operator.fails("import backup", 2, &["callboard restore"]).await;
 
     operator
         .fails("restore backup --data new --set store.url=sqlite:new?max_pages=500", 6, &["full"])
@@ -74,4 +77,15 @@ async fn neither_a_damaged_backup_nor_half_a_restore_passes_for_whole() {
     operator.ok("cluster recover --backup backup --data new").await;
     let _restored = start(&mut operator, "new", "", "").await;
     assert!(operator.ok("export").await == varied());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_given_an_empty_store_does_not_begin_its_actors_anew() {
+    let (mut node, operator) = shop("", "").await;
+    node.stop().await;
+    let mut config = node.config().clone();
+    config.store.url = format!("sqlite:{}", operator.path("empty").display());
+    let refused = Node::start(&config).await.expect_err("its actors are elsewhere");
+    assert!(refused.to_string().contains("callboard restore"), "{refused}");
+    node.start_again(|_| ()).await;
 }

@@ -57,6 +57,8 @@ async fn a_customer_is_deleted_by_tag_or_prefix_with_history_schedules_letters_a
             .await;
         operator.fails("purge --yes", 2, &["--tag"]).await;
         operator.fails("purge --prefix= --yes", 2, &["--prefix"]).await;
+        operator.fails(&format!("purge --system= {whose} --yes"), 2, &["--system"]).await;
+        operator.fails("purge --type Log --key typo", 2, &["Log/typo has no stored state"]).await;
         assert_eq!(everything().await, expected);
 
         operator.ok(&format!("purge {whose} --yes")).await;
