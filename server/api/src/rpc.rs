@@ -15,6 +15,7 @@ use connectrpc::{
 use futures::{StreamExt as _, TryFutureExt as _};
 use http::{HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full};
+use prost::Message as _;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
@@ -147,7 +148,7 @@ impl Asked {
     ) -> Result<InvokeRequest, CallError> {
         let data = if format == CodecFormat::Json {
             let text = json_text(&body).map_err(|failure| failure.error)?;
-            transcode::encoded(&transcode::message_from_text(&self.method.input, text)?).data
+            transcode::message_from_text(&self.method.input, text)?.encode_to_vec().into()
         } else {
             body
         };

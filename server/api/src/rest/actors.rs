@@ -13,6 +13,7 @@ use callboard_proto::{
 use callboard_types::{CallError, ErrorKind, Kind, Permission, TypeView};
 use futures::StreamExt as _;
 use http::{HeaderMap, Response, StatusCode, header::ACCEPT};
+use prost::Message as _;
 use serde_json::json;
 use tonic::body::Body;
 
@@ -90,7 +91,7 @@ pub(super) async fn call_typed(
     if let (Some(field), Some(key)) = (&method.key, key) {
         fields::set_text(&mut message, field, "", key.to_owned())?;
     }
-    let call = method.call(asked.head.headers(), key, transcode::encoded(&message).data)?;
+    let call = method.call(asked.head.headers(), key, message.encode_to_vec().into())?;
     drop(message);
     let answer = answer(asked, call, Some(rule)).await;
     Ok(answer
