@@ -40,7 +40,7 @@ gen: ## Write all generated code anew
 	tests/scripts/gen.sh
 
 bench: ## Measure throughput, latency and memory in a release build: ARGS="--quick", or "--only ROW,ROW"
-	cargo build --release --locked --bins
+	cargo build --release --locked --bin callboard --bin callboard-bench
 	$(or $(CARGO_TARGET_DIR),target)/release/callboard-bench run $(ARGS)
 
 sim: ## Simulate clusters under faults: SEEDS=20000 of them, or one with ARGS="--seed N --trace"

@@ -12,12 +12,6 @@ use crate::{
     measure::{Event, Report},
 };
 
-/// CPU time that the node may take per durable add, in microseconds.
-const NODE_US_MAX: f64 = 40.0;
-
-/// What a call may add to one commit of the store, in microseconds.
-const OVER_COMMIT_US_MAX: f64 = 200.0;
-
 /// Adds per second that one hot key must take.
 const HOT_KEY_PER_SECOND_MIN: f64 = 20_000.0;
 
@@ -31,13 +25,18 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
         bench.scale.warmup, bench.scale.durable
     );
     let measured = stage.load(bench, &line).await?;
+    let line = format!(
+        "--mode stream --concurrency 256 --action Add --warmup {} --seconds {}",
+        bench.scale.warmup, bench.scale.seconds
+    );
+    let volatile_us = stage.load(bench, &line).await?.node_us;
     let store_after = store_alone(bench, 256, 1_000).await?;
     stage.stop().await?;
     let report = &measured.report;
     // The machine drifts over ten minutes, so the store is measured on both sides of the row.
     let ceiling = (store.per_second + store_after.per_second) / 2.0;
     let ratio = report.per_second / ceiling;
-    let node_us = measured.node_us.unwrap_or(f64::INFINITY);
+    let cost = measured.node_us.zip(volatile_us).map_or(f64::INFINITY, |(one, other)| one / other);
     Ok(vec![
         Row::load("store alone, 256 producers, before", &store).beside_echo(&store, &echo),
         Row::load("store alone, 256 producers, after", &store_after)
@@ -50,13 +49,13 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
             format!("  over {:.0} s, beside the store alone", report.seconds),
             format!("{ratio:.2} x"),
         )
-        .asks("≥ 0.6 x store", ratio >= 0.6),
+        .asks("≥ 0.8 x store", ratio >= 0.8),
         Row::figure(
             "  its slowest ten seconds",
             format!("{}/s", thousands(report.slowest_per_second())),
         ),
-        Row::figure("  node CPU per call", format!("{node_us:.1} us"))
-            .asks("≤ 40 us", node_us <= NODE_US_MAX),
+        Row::figure("  node CPU per call, beside a volatile Add", format!("{cost:.2} x"))
+            .asks("≤ 5 x", cost <= 5.0),
     ])
 }
 
@@ -71,12 +70,12 @@ pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
     let measured = stage.load(bench, &line).await?;
     stage.stop().await?;
     let report = &measured.report;
-    let over = report.p50_us - store.p50_us;
+    let over = report.p50_us / store.p50_us;
     Ok(vec![
         Row::load("store alone, one producer, one row", &store),
         Row::load("durable Add, one caller, one key", report).with_node_us(measured.node_us),
-        Row::figure("  its p50 over one store commit", format!("{over:+.0} us"))
-            .asks("≤ +200 us", over <= OVER_COMMIT_US_MAX),
+        Row::figure("  its p50 over one store commit", format!("{over:.2} x"))
+            .asks("≤ 1.5 x", over <= 1.5),
     ])
 }
 
