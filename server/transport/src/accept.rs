@@ -31,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::CONNECTIONS_ACCEPTED;
 use caps::{Caps, Permit};
 use refusal::{Refusals, count as refuse};
+use tls::Handshakes;
 
 /// Connections that wait for one lane to take them. A lane takes them as fast as its runtime turns.
 const LANE_QUEUE: usize = 256;
@@ -86,7 +87,7 @@ pub struct Incoming {
     accepted: mpsc::Receiver<Accepted>,
     preface_timeout: Duration,
     http1: bool,
-    tls: Option<Tls>,
+    tls: Option<Arc<Handshakes>>,
     refusals: Arc<Refusals>,
 }
 
@@ -102,7 +103,7 @@ struct Accepted {
 /// Binds a listener and makes its lanes. The address is bound, and queues connections, when this returns.
 ///
 /// # Errors
-/// The address cannot be bound.
+/// The address cannot be bound, or a thread for handshakes not be made.
 ///
 /// # Panics
 /// If `lanes` is 0.
@@ -122,14 +123,16 @@ pub fn listen(
     let (senders, receivers): (Vec<_>, Vec<_>) =
         (0..lanes).map(|_| mpsc::channel(LANE_QUEUE)).unzip();
     let refusals = Arc::<Refusals>::default();
-    let incoming = receivers.into_iter().map(|accepted| Incoming {
-        accepted,
-        preface_timeout: options.preface_timeout,
-        http1: options.http1,
-        tls: options.tls.as_ref().map(Tls::for_lane),
-        refusals: Arc::clone(&refusals),
+    let incoming = receivers.into_iter().map(|accepted| {
+        Ok(Incoming {
+            accepted,
+            preface_timeout: options.preface_timeout,
+            http1: options.http1,
+            tls: options.tls.clone().map(Handshakes::start).transpose()?,
+            refusals: Arc::clone(&refusals),
+        })
     });
-    let incoming = incoming.collect();
+    let incoming = incoming.collect::<io::Result<_>>()?;
     let acceptor = Acceptor {
         local_address: listener.local_addr()?,
         listener,

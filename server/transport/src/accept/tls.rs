@@ -1,5 +1,4 @@
-//! TLS on accepted connections. The handshake goes on whenever the connection is read or written, on the runtime that serves
-//! it: one that is slow holds up no other.
+//! TLS on accepted connections.
 
 use std::{
     fmt,
@@ -14,14 +13,17 @@ use parking_lot::RwLock;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
-    sync::Semaphore,
+    runtime,
 };
 use tokio_rustls::{
     Accept, TlsAcceptor,
     rustls::{self, ConnectionCommon, ServerConfig},
     server::TlsStream,
 };
-use tokio_util::sync::PollSemaphore;
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::AbortOnDropHandle,
+};
 
 use super::refusal::Refusal;
 use crate::certificates::PeerCertificate;
@@ -38,8 +40,6 @@ pub struct Tls {
     config: Arc<RwLock<Arc<ServerConfig>>>,
     /// Plain text is served too.
     takes_plain: bool,
-    /// Taken for each step of a handshake. See [`Handshake::poll`].
-    steps: Arc<Semaphore>,
 }
 
 /// What a good handshake tells of the other side.
@@ -54,18 +54,24 @@ pub(super) struct Secured {
 pub(super) enum Wire {
     Plain(TcpStream),
     /// Nothing came yet that tells what the client speaks.
-    Silent(TcpStream, Tls),
-    Opening(Box<Handshake>),
+    Silent(TcpStream, Arc<Handshakes>),
+    Opening(Handshake),
     Secure(Box<TlsStream<TcpStream>>),
     /// The handshake failed.
     Closed,
 }
 
-/// A handshake on its way.
-pub(super) struct Handshake {
-    accept: Accept<TcpStream>,
-    steps: PollSemaphore,
+/// The thread on which the connections of one lane shake hands. A handshake takes as long as dozens of calls: on the
+/// lane's own thread, a thousand clients that come back at once would hold up everybody's.
+#[derive(Debug)]
+pub(super) struct Handshakes {
+    tls: Tls,
+    runtime: runtime::Handle,
+    _stop: DropGuard,
 }
+
+/// A handshake on its way. It ends with its connection, so the caps bound them too.
+type Handshake = AbortOnDropHandle<io::Result<TlsStream<TcpStream>>>;
 
 /// What HTTP/2 runs on.
 pub(super) trait Pipe: AsyncRead + AsyncWrite + Unpin {}
@@ -87,7 +93,7 @@ impl Tls {
     #[must_use]
     pub fn new(config: ServerConfig) -> Self {
         let config = Arc::new(RwLock::new(Arc::new(config)));
-        Self { config, takes_plain: false, steps: Arc::new(Semaphore::new(1)) }
+        Self { config, takes_plain: false }
     }
 
     /// The same, but clients may speak plain text. What is served must tell the two apart.
@@ -101,11 +107,6 @@ impl Tls {
         *self.config.write() = Arc::new(config);
     }
 
-    /// The same certificates for connections of a thread of their own.
-    pub(super) fn for_lane(&self) -> Self {
-        Self { steps: Arc::new(Semaphore::new(1)), ..self.clone() }
-    }
-
     pub(crate) fn accept(&self, stream: TcpStream) -> Accept<TcpStream> {
         TlsAcceptor::from(Arc::clone(&self.config.read())).accept(stream)
     }
@@ -117,29 +118,32 @@ impl fmt::Debug for Tls {
     }
 }
 
-// === impl Handshake ===
+// === impl Handshakes ===
 
-impl Handshake {
-    /// A step keeps the thread busy for as long as dozens of calls. So there is one at a time, and whatever else is ready on
-    /// the thread comes before the next: a thousand clients that come back at once hold up nobody's calls.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<TlsStream<TcpStream>>> {
-        let step = ready!(self.steps.poll_acquire(cx));
-        let opened = Pin::new(&mut self.accept).poll(cx);
-        tokio::spawn(async move {
-            tokio::task::yield_now().await;
-            drop(step);
-        });
-        opened
+impl Handshakes {
+    pub(super) fn start(tls: Tls) -> io::Result<Arc<Self>> {
+        // Without drivers: the lane's runtime goes on watching the sockets and the deadlines.
+        let runtime = runtime::Builder::new_current_thread().build()?;
+        let (handle, stop) = (runtime.handle().clone(), CancellationToken::new());
+        let stopped = stop.clone().cancelled_owned();
+        std::thread::Builder::new()
+            .name("handshakes".into())
+            .spawn(move || runtime.block_on(stopped))?;
+        Ok(Arc::new(Self { tls, runtime: handle, _stop: stop.drop_guard() }))
+    }
+
+    fn begin(&self, stream: TcpStream) -> Handshake {
+        AbortOnDropHandle::new(self.runtime.spawn(self.tls.accept(stream)))
     }
 }
 
 // === impl Wire ===
 
 impl Wire {
-    pub(super) fn new(stream: TcpStream, tls: Option<&Tls>) -> Self {
+    pub(super) fn new(stream: TcpStream, tls: Option<&Arc<Handshakes>>) -> Self {
         match tls {
             None => Self::Plain(stream),
-            Some(tls) => Self::Silent(stream, tls.clone()),
+            Some(tls) => Self::Silent(stream, Arc::clone(tls)),
         }
     }
 
@@ -153,18 +157,15 @@ impl Wire {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Secured>, Refusal>> {
         // Looked at and left there, so that plain text is told from a broken handshake.
-        if let Self::Silent(stream, tls) = self {
+        if let Self::Silent(stream, handshakes) = self {
             let is_tls = match ready!(first_byte(stream, cx))? {
                 HANDSHAKE_RECORD => true,
-                _ if tls.takes_plain => false,
+                _ if handshakes.tls.takes_plain => false,
                 _ => return Poll::Ready(Err(Refusal::PlainText)),
             };
-            if let Self::Silent(stream, tls) = std::mem::replace(self, Self::Closed) {
+            if let Self::Silent(stream, handshakes) = std::mem::replace(self, Self::Closed) {
                 *self = match is_tls {
-                    true => Self::Opening(Box::new(Handshake {
-                        accept: tls.accept(stream),
-                        steps: PollSemaphore::new(tls.steps),
-                    })),
+                    true => Self::Opening(handshakes.begin(stream)),
                     false => Self::Plain(stream),
                 };
             }
@@ -172,10 +173,10 @@ impl Wire {
         let Self::Opening(handshake) = self else {
             return Poll::Ready(Ok(None));
         };
-        let opened = ready!(handshake.poll(cx));
+        let opened = ready!(Pin::new(handshake).poll(cx));
         // The connection ends here unless all is well; nothing may ask the failed handshake again.
         *self = Self::Closed;
-        let stream = opened.map_err(failure)?;
+        let stream = opened.map_err(io::Error::from)?.map_err(failure)?;
         let connection = stream.get_ref().1;
         let shown = connection.peer_certificates().and_then(<[_]>::first);
         let certificate =
