@@ -197,7 +197,8 @@ impl Work {
 /// A call that the activation holds.
 #[derive(Debug)]
 struct Queued {
-    call: Call,
+    /// Boxed: it passes through three queues, which an actor that was idle makes anew.
+    call: Box<Call>,
     work: Work,
     id_hash: u64,
     fingerprint: u64,
@@ -234,7 +235,7 @@ struct Queued {
 impl Queued {
     fn new(call: Call, work: Work, now: Tick) -> Self {
         Self {
-            call,
+            call: Box::new(call),
             work,
             id_hash: 0,
             fingerprint: 0,
@@ -537,7 +538,7 @@ impl Activation {
             .chain(busy.run.into_iter().map(|running| running.item))
             .chain(busy.mailbox);
         for item in items {
-            answer_all(item, &Err(error.clone()), fx);
+            answer_all(item, Err(error.clone()), fx);
         }
         for wait in busy.waits {
             refuse(wait.call.reply_to, error.clone(), fx);
@@ -562,7 +563,7 @@ fn accepted(durable: bool) -> Reply {
 }
 
 /// Gives an outcome to everybody who waits for a call.
-fn answer_all(item: Queued, outcome: &Outcome, fx: &mut Vec<Effect>) {
+fn answer_all(item: Queued, outcome: Outcome, fx: &mut Vec<Effect>) {
     for (to, deadline) in item.joined.into_iter().chain(item.askers) {
         tell(to, deadline, outcome.clone(), fx);
     }
@@ -571,7 +572,7 @@ fn answer_all(item: Queued, outcome: &Outcome, fx: &mut Vec<Effect>) {
         fx.push(Effect::Answer { to, outcome });
     }
     if !matches!(item.call.reply_to, ReplyTo::Nobody) {
-        tell(item.call.reply_to, item.call.deadline, outcome.clone(), fx);
+        tell(item.call.reply_to, item.call.deadline, outcome, fx);
     }
 }
 

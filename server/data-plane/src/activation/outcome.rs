@@ -157,12 +157,15 @@ impl Outcomes {
         let full = self.inline.len() >= limits::INLINE_OUTCOMES_MAX
             || self.inline_bytes + size > limits::INLINE_OUTCOME_BYTES_MAX;
         if full {
+            self.leaving.reserve(self.inline.len());
             for old in std::mem::take(&mut self.inline) {
                 self.let_go(old);
             }
             self.inline_bytes = 0;
         }
         self.inline_bytes += size;
+        // Spare room would be given back as soon as the actor rests.
+        self.inline.reserve_exact(1);
         self.inline.push_back(outcome);
     }
 

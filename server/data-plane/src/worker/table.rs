@@ -29,7 +29,8 @@ pub(super) struct Entry {
 /// All activations of a worker.
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    entries: Slab<Entry>,
+    /// Boxed: a slab copies all that it has when it grows, and never shrinks.
+    entries: Slab<Box<Entry>>,
     index: HashTable<u32>,
     generations: u32,
 }
@@ -61,7 +62,7 @@ impl Table {
     ) -> Slot {
         let hash = mix(type_id, key_hash);
         self.generations = self.generations.wrapping_add(1);
-        let at = self.entries.insert(Entry {
+        let at = self.entries.insert(Box::new(Entry {
             type_id,
             shard,
             key: key.into(),
@@ -71,7 +72,7 @@ impl Table {
             listed: false,
             queued: false,
             activation,
-        });
+        }));
         let at = u32::try_from(at).expect("fewer than 2^32 activations fit into memory");
         let entries = &self.entries;
         self.index.insert_unique(hash, at, |other| entries[*other as usize].hash);
@@ -85,7 +86,7 @@ impl Table {
         if let Ok(found) = self.index.find_entry(entry.hash, |at| *at == slot.index) {
             found.remove();
         }
-        Some(entry)
+        Some(*entry)
     }
 
     /// The entry of a slot, if its activation is still there.

@@ -23,18 +23,26 @@ pub(super) enum Kind {
 pub(super) struct Place(Vec<u8>);
 
 impl Place {
+    fn new(kind: Kind) -> Self {
+        /// Room for most places.
+        const BYTES: usize = 160;
+        let mut bytes = Vec::with_capacity(BYTES);
+        bytes.push(kind as u8);
+        Self(bytes)
+    }
+
     pub(super) fn of(kind: Kind, id: &ActorId) -> Self {
-        Self(vec![kind as u8]).text(&id.system).text(&id.actor_type).text(&id.key)
+        Self::new(kind).text(&id.system).text(&id.actor_type).text(&id.key)
     }
 
     /// Something of the control plane's.
     pub(super) fn agreed(name: &str) -> Self {
-        Self(vec![Kind::Agreed as u8]).text(name)
+        Self::new(Kind::Agreed).text(name)
     }
 
     /// A row of a shard that has a name and a sequence there.
     pub(super) fn in_shard(kind: Kind, shard: &ShardId, name: &str, sequence: u64) -> Self {
-        let names = Self(vec![kind as u8]).text(&shard.system).text(&shard.actor_type).text(name);
+        let names = Self::new(kind).text(&shard.system).text(&shard.actor_type).text(name);
         names.number(u64::from(shard.number)).number(sequence)
     }
 

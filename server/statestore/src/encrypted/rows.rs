@@ -38,6 +38,9 @@ fn left_if_damaged(opened: Result<(), Unreadable>) -> Result<(), Error> {
 
 impl Keys {
     pub(super) fn seal_batch(&self, batch: &mut CommitBatch) -> Result<(), Error> {
+        if self.writer().is_none() {
+            return Ok(());
+        }
         batch.actors.iter_mut().try_for_each(|item| self.seal_actor(item))?;
         for item in &mut batch.inbox {
             let shard = shard_of(&item.id, item.shard);

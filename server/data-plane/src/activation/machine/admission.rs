@@ -332,7 +332,7 @@ impl Activation {
                         "stored outcomes of the actor cannot be read, so the call was not run: {error}"
                     ),
                 );
-                answer_all(item, &Err(error), fx);
+                answer_all(item, Err(error), fx);
             }
         }
         self.settle_in_memory(env, fx);

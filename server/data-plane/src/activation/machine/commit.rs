@@ -210,7 +210,7 @@ impl Activation {
                 let outputs = settled.outputs;
                 fx.push(Effect::Deliver(Box::new(Deliver { first_sequence, outputs })));
             }
-            self.finish(env, settled.item, &settled.outcome, fx);
+            self.finish(env, settled.item, settled.outcome, fx);
         }
         if let Some(busy) = self.busy.as_mut().filter(|busy| busy.settled.is_empty()) {
             fx.extend(busy.parked.drain(..).map(|call| Effect::Route(Box::new(call))));

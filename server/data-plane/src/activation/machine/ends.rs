@@ -210,7 +210,7 @@ impl Activation {
         for mut item in failed {
             item.call.begun = item.is_begun();
             let told = item.call.refused_for(told.clone());
-            answer_all(item, &Err(told), fx);
+            answer_all(item, Err(told), fx);
         }
         if unasked {
             self.init_not_before = env.now.plus_millis(INIT_RETRY_MS);
@@ -258,7 +258,7 @@ impl Activation {
                 let deliver = Deliver { first_sequence: None, outputs };
                 fx.push(Effect::Deliver(Box::new(deliver)));
             }
-            return self.finish(env, item, &outcome, fx);
+            return self.finish(env, item, outcome, fx);
         }
         if planted::is(Bug::ReplyBeforeCommit) {
             let to = std::mem::replace(&mut item.call.reply_to, ReplyTo::Nobody);
@@ -282,16 +282,16 @@ impl Activation {
         &mut self,
         env: Env<'_>,
         item: Queued,
-        outcome: &Outcome,
+        outcome: Outcome,
         fx: &mut Vec<Effect>,
     ) {
-        let ended = match outcome {
+        let ended = match &outcome {
             Ok(reply) => !reply.durable,
             // After any other error the delivery comes again.
             Err(error) => error.retry() == Retry::Never && !error.is_not_understood(),
         };
         if item.call.delivery && ended {
-            self.remember(env, &item.call, outcome, fx);
+            self.remember(env, &item.call, &outcome, fx);
         }
         answer_all(item, outcome, fx);
     }

@@ -70,7 +70,7 @@ pub(super) fn hand_back(item: Queued, now: Tick, fx: &mut Vec<Effect>) {
     }
     let begun = item.is_begun();
     let mut give_back = |call| fx.push(Effect::HandBack(Box::new(call)));
-    let mut call = Call { begun, ..item.call };
+    let mut call = Call { begun, ..*item.call };
     for (to, deadline) in item.askers {
         // Not as the delivery: whoever runs that later owes its end to its sender only.
         give_back(outcome_call(to, deadline, call.request_id.clone()));

@@ -68,7 +68,7 @@ impl Activation {
         let busy = self.busy.take().unwrap_or_default();
         for item in busy.mailbox.into_iter().filter(leaves) {
             let reply = Reply { revision: self.revision, ..Reply::default() };
-            super::answer_all(item, &Ok(reply), fx);
+            super::answer_all(item, Ok(reply), fx);
         }
         // Nothing begins here any more.
         self.phase = Phase::Loading;

@@ -128,7 +128,7 @@ impl Activation {
     pub fn interrupt(&mut self, env: Env<'_>, error: CallError, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
         if let Some(item) = self.busy_mut().mailbox.pop_front() {
-            answer_all(item, &Err(error), fx);
+            answer_all(item, Err(error), fx);
         }
         self.rest(env, fx);
     }

@@ -329,7 +329,7 @@ impl Activation {
     #[must_use]
     pub fn running_call(&self, session: SessionId, turn_id: u64) -> Option<&Call> {
         let busy = self.busy.as_ref().filter(|busy| busy.session == session)?;
-        busy.run.front().filter(|head| head.turn_id == turn_id).map(|head| &head.item.call)
+        busy.run.front().filter(|head| head.turn_id == turn_id).map(|head| &*head.item.call)
     }
 
     /// Repeated if a durable actor's initialisation is run again before it was committed, so that its calls are made

@@ -189,7 +189,8 @@ pub(super) fn encode_front<'a>(
         all.push(Cow::Borrowed(outcome));
         all.extend(outcome.extras_as_outcome().map(Cow::Owned));
     }
-    postcard::to_stdvec(&all).expect("plain data always encodes")
+    let room = Vec::with_capacity(all.iter().map(|outcome| outcome.size() + 8).sum());
+    postcard::to_io(&all, room).expect("plain data always encodes")
 }
 
 /// What the store has to say about an id.

@@ -159,6 +159,7 @@ impl Reader {
         let room = limits::STREAM_IN_FLIGHT_MAX.saturating_sub(before);
         let closing = self.gateway.refuses.load(Ordering::Acquire);
         let mut refused = Vec::new();
+        let share = count.min(room) / self.gateway.router.workers().count();
         for (at, call) in request.calls.into_iter().enumerate() {
             let stream_id = call.stream_id;
             if at >= room {
@@ -189,6 +190,9 @@ impl Reader {
                     });
                     let sink = Arc::clone(&self.sink);
                     routed.call.reply_to = ReplyTo::Stream { sink, stream_id, extras };
+                    if queues[queue].is_empty() {
+                        queues[queue].reserve(share);
+                    }
                     queues[queue].push(routed);
                 }
                 Err(error) => refused.push(refusal(stream_id, error)),
