@@ -133,6 +133,16 @@ test("HTTP/1.0 is answered", async () => {
   assert.match(answer, /^HTTP\/1\.0 200 OK\r\n.*\r\n\r\n\{"total":1\}\n$/s);
 });
 
+test("a connection goes on after a request that was refused before its body was read", async () => {
+  const post = (path, body, connection) =>
+    `${path} HTTP/1.1\r\nHost: localhost\r\nConnection: ${connection}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+  const large = " ".repeat(8_000_000);
+  const answers = await raw(
+    post("POST /no.Such/Method", large, "keep-alive") + post(PLAIN, large, "keep-alive") + post(PLAIN, "{}", "close"),
+  );
+  assert.deepEqual(answers.match(/(?<=HTTP\/1\.1 )\d+/g), ["404", "413", "200"]);
+});
+
 test("a client that never reads holds its own action back, and ends it when it goes", async () => {
   const socket = open("POST /v1/default/Counter/deaf/flood HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n");
   await once(socket, "readable");

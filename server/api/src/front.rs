@@ -19,7 +19,8 @@ use tonic_web::GrpcWebLayer;
 use tower::{Layer as _, Service, ServiceExt as _, service_fn};
 
 use crate::{
-    Origins, api::Api, failure::Failure, headers, reflection, rest, rpc::Rpc, services::Services,
+    Origins, api::Api, failure::Failure, headers, linger::lingering, reflection, rest, rpc::Rpc,
+    services::Services,
 };
 
 /// How the paths of Callboard's own methods begin.
@@ -102,7 +103,7 @@ impl Service<Request<Body>> for Front {
         if request.version() == Version::HTTP_2 && !is_page && is_own(&request) {
             return Either::Left(self.0.own.clone().call(request));
         }
-        Either::Right(self.admit(request))
+        Either::Right(self.admit(lingering(request)))
     }
 }
 

@@ -7,6 +7,7 @@ mod api;
 mod failure;
 mod front;
 mod headers;
+mod linger;
 mod openapi;
 mod origins;
 mod reflection;
