@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 
 import { createFileRegistry, fromBinary, getOption } from "@bufbuild/protobuf";
 import { FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
@@ -49,6 +50,23 @@ test("a stream commits at its end, however slowly it is read", async () => {
   const rest: string[] = await all(jobs);
   assert.deepEqual([rest, kit.state.jobs, seen.length], [["dry", "fold"], [], 1]);
   await assert.rejects(all(kit.drain(undefined, { idempotencyKey: "once" })), { reason: "MESSAGES_NOT_KEPT" });
+});
+
+test("the real time that an action takes does not count on the clock of a test", async () => {
+  const actor = defineActor({
+    type: "Slow",
+    actions: {
+      async *count() {
+        await setTimeout(20);
+        yield* [1, 2];
+      },
+    },
+  });
+  const kit = TestKit.of(actor, "s");
+  const numbers = kit.count();
+  await numbers.next();
+  await kit.clock.advance("1h");
+  assert.deepEqual(await all(numbers), [2]);
 });
 
 test("leaving an endless stream cleans up, and the next call finds the state as it was", async () => {

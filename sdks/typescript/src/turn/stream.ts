@@ -60,28 +60,36 @@ export class TurnStream {
       throw new TypeError(`"${action.name}" streams: write it as an async generator (async *), and yield its messages`);
     }
     signal.addEventListener("abort", () => this.#wake?.(), { once: true });
+    const isRead = spec.windowBytes > 0;
     let sliceMs = performance.now();
     for await (const message of messages) {
-      if (spec.windowBytes > 0) {
-        await this.#send(action.output.encode(message) as Payload | undefined);
+      if (isRead) {
+        await this.#room();
       }
+      // Before the message leaves: a test that has it may move its clock, and must find the turn held back then.
       if (performance.now() - sliceMs >= SLICE_MS) {
         await setImmediate();
         sliceMs = performance.now();
       }
       signal.throwIfAborted();
+      if (isRead) {
+        this.#send(action.output.encode(message) as Payload | undefined);
+      }
     }
     signal.throwIfAborted();
   }
 
-  async #send(payload: Payload | undefined): Promise<void> {
+  async #room(): Promise<void> {
     const turn = this.#turn;
     while (this.#window <= 0 && !turn.signal.aborted) {
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
     this.#wake = undefined;
     turn.renew();
-    turn.signal.throwIfAborted();
+  }
+
+  #send(payload: Payload | undefined): void {
+    const turn = this.#turn;
     this.#window -= costOf(payload);
     turn.world.message(turn, { payload, replyMetadata: this.#first ? turn.replyMetadata : undefined });
     if (this.#first) {
