@@ -65,7 +65,8 @@ impl Activation {
             self.deleted_at = Revision::ZERO;
         }
         self.delete(env, item, fx);
-        // Or its timers would bring it back.
+        // Or its timers would bring it back, those that have fired meanwhile too.
+        self.busy_mut().mailbox.retain(|item| item.timer.is_none());
         self.leave_soon(env);
     }
 }

@@ -3,7 +3,7 @@
 use callboard_types::settings;
 
 use super::*;
-use crate::activation::machine::TIMER_ENTRY;
+use crate::activation::{machine::TIMER_ENTRY, operate::Tool};
 
 /// A counter whose action `add` is fired every 100 ms, and `read` every 250 ms.
 fn ticking(durability: Durability) -> TypeDefinition {
@@ -189,4 +189,16 @@ fn timers_of_a_type_that_changes_start_anew_with_their_new_intervals() {
     stage.definition.settings.timers.clear();
     stage.run();
     assert!(stage.pass_quietly(400).is_empty() && stage.pass_quietly(400).is_empty());
+}
+
+#[test]
+fn a_firing_that_waits_behind_a_purge_does_not_bring_the_actor_back() {
+    let mut stage = Stage::ticking(Durability::Durable);
+    let _added = stage.call("1", "add");
+    let turn = stage.run()[0];
+    let _purged = stage.call("2", Tool::Purge.action());
+    stage.pass(100);
+    stage.reply(turn, "one");
+    assert!(stage.run().is_empty());
+    assert!(stage.commit().expect("a tombstone").commit.record.deleted);
 }
