@@ -30,6 +30,7 @@
     <jackson.version>2.22.4</jackson.version>
     <!-- The README promises it: frameworks choose the version of the applications that are built with them. -->
     <jackson.oldest.version>2.16.2</jackson.oldest.version>
+    <opentelemetry.version>1.57.0</opentelemetry.version>
     <junit.version>5.13.4</junit.version>
   </properties>
 
