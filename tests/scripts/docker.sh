@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the images of docker/ and runs the cluster of compose.yaml in containers, in an engine of its own: three nodes,
-# PostgreSQL, a host in each language. Plays the README's walk-through: a node and a host are killed under load, and totals
+# PostgreSQL, a host in each language. Plays docs/cluster.md: a node and a host are killed under load, and totals
 # must be exact.
 #
 # No image is pulled: the base is made with debootstrap, and the images take what was built before. The engine lives in a
@@ -133,9 +133,9 @@ export CALLBOARD_BASE=callboard-base CALLBOARD_RUST_BASE=callboard-base CALLBOAR
 CALLBOARD_SECRET=$(head -c 32 /dev/urandom | base64)
 export CALLBOARD_SECRET CALLBOARD_COMPOSE=../tests/docker/compose.yaml
 
-# The README's walk-through: its commands in one shell, each with what it is said to print.
+# The manual's walk-through: its commands in one shell, each with what it is said to print.
 walk_through() {
-  python3 tests/scripts/readme_story.py README.md cluster >"$target/walk-through.sh"
+  python3 tests/scripts/readme_story.py docs/cluster.md cluster >"$target/walk-through.sh"
   inside bash "$target/walk-through.sh"
 }
 
@@ -147,7 +147,7 @@ gather
 say "Starting an engine of its own, then the cluster"
 start_engine
 inside docker import "$base_tar" callboard-base >/dev/null
-say "The README's walk-through, as it stands there"
-walk_through || fail "the README's walk-through does not do what it says"
+say "The walk-through of docs/cluster.md, as it stands there"
+walk_through || fail "the walk-through of docs/cluster.md does not do what it says"
 [ "$(inside docker image inspect --format '{{.Config.User}}' callboard)" = 65532:65532 ] || fail "a node runs as root"
-say "docker: the README's cluster does what the README says"
+say "docker: the cluster does what docs/cluster.md says"

@@ -1,6 +1,6 @@
-"""Turns the blocks of one story in the README into a script: what is to be run, what it has to print, and what is refused.
+"""Turns the blocks of one story on a page into a script: what is to be run, what it has to print, and what is refused.
 
-    readme_story.py README.md STORY
+    readme_story.py PAGE STORY
 """
 
 import re
@@ -9,14 +9,14 @@ import sys
 PRELUDE = """set -euo pipefail
 printed() {
   if [ "$1" != "$(cat "$output")" ]; then
-    echo "the README says that this is printed:" >&2
+    echo "the page says that this is printed:" >&2
     echo "$1" >&2
     exit 1
   fi
 }
 refused() {
   if [ "$1" != "$(sed -nE 's/^error: .*\\[([A-Z_]+) .*/\\1/p' "$output" | paste -sd ' ')" ]; then
-    echo "the README says that this is refused with $1" >&2
+    echo "the page says that this is refused with $1" >&2
     exit 1
   fi
 }
