@@ -13,7 +13,7 @@ callboard=${CALLBOARD:-${CARGO_TARGET_DIR:-target}/debug/callboard}
   proto/callboard/gateway/v1/gateway.proto proto/callboard/host/v1/host.proto \
   proto/callboard/control/v1/control.proto proto/callboard/control/v1/dead_letters.proto \
   proto/callboard/control/v1/schedules.proto proto/callboard/control/v1/access.proto \
-  proto/callboard/control/v1/quotas.proto \
+  proto/callboard/control/v1/quotas.proto proto/callboard/control/v1/insight.proto \
   proto/callboard/options/v1/permission.proto
 "$callboard" gen --lang java --layer actor "$@" -I examples/incrementor --out examples/incrementor/java/gen \
   examples/incrementor/incrementor.proto

@@ -11,6 +11,7 @@ protocol=proto/callboard
     $protocol/host/v1/host.proto $protocol/control/v1/control.proto \
     $protocol/control/v1/schedules.proto $protocol/control/v1/dead_letters.proto \
     $protocol/control/v1/access.proto $protocol/control/v1/quotas.proto \
+    $protocol/control/v1/insight.proto \
     $protocol/options/v1/options.proto $protocol/options/v1/permission.proto
 "$callboard" gen --lang python --layer messages "$@" -I sdk-gen/tests/matrix --out sdks/python/tests/generated actors.proto
 "$callboard" gen --lang python "$@" -I examples/incrementor --out examples/incrementor/python/gen \

@@ -52,7 +52,7 @@ export interface ErrorFacts {
   readonly metadata?: Readonly<Record<string, string>>;
   /** Typed details; make them with `anyPack` of @bufbuild/protobuf/wkt. */
   readonly details?: readonly Any[];
-  /** The error that led to this one. It stays in this process and is only logged. */
+  /** The error that led to this one. Callers never see it. */
   readonly cause?: unknown;
 }
 
@@ -142,8 +142,8 @@ export function errorFromWire(error: CallError): CallboardError {
 
 /**
  * What a turn that threw answers. Errors with a reason travel as they are, those of actors called inside the turn
- * included: to the caller they are this actor's outcome. Everything else is ACTION_ERROR without the stack, which stays
- * in the host's log. @internal
+ * included: to the caller they are this actor's outcome. Everything else is ACTION_ERROR without the stack, which only
+ * operators see. @internal
  */
 export function errorToWire(thrown: unknown, fromActor = true): CallError {
   if (isCallboardError(thrown)) {

@@ -6,6 +6,7 @@
 import { inspect } from "node:util";
 
 import { messageOf } from "./errors.js";
+import { stackOf } from "./stack.js";
 
 /** How important a log line is. */
 export type LogLevel = "debug" | "info" | "warn" | "error";
@@ -31,8 +32,6 @@ export interface ActorLog {
   error(message: string | Error, fields?: LogFields | Error): void;
 }
 
-/** How many causes of an error are written. */
-const CAUSES_MAX = 5;
 const RANK: Record<LogLevel, number> = { debug: 0, info: 1, warn: 2, error: 3 };
 
 /** A logger that writes to standard error, from the given level on. */
@@ -93,19 +92,6 @@ export function actorLog(logger: Logger, fields: () => LogFields): ActorLog {
 /** An error has no members of its own that are written. */
 function asFields(given: string | Error | LogFields | undefined): LogFields {
   return given instanceof Error ? { error: given } : typeof given === "object" ? given : {};
-}
-
-/** The stack of an error and those of its causes: "fetch failed" alone says nothing. */
-function stackOf(error: Error): string {
-  const texts: string[] = [];
-  let next: unknown = error;
-  for (; next !== undefined && texts.length <= CAUSES_MAX; next = next instanceof Error ? next.cause : undefined) {
-    const text = next instanceof Error ? (next.stack ?? next.message) : inspect(next, { depth: 1 });
-    // Where several addresses were tried, the error itself says nothing.
-    const several = next instanceof AggregateError ? next.errors.slice(0, CAUSES_MAX).map((one) => `\n  ${messageOf(one)}`) : [];
-    texts.push(text + several.join(""));
-  }
-  return texts.join("\ncaused by ");
 }
 
 function render(value: unknown): string {

@@ -26,6 +26,7 @@ from .ownturn import TURN
 from .protocol.callboard.host.v1.host_pb2 import Tags, Turn, TurnRun
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .running import Running, log_timeout
+from .stacks import stack_trace
 from .statecell import StateCell, StateError
 from .threads import Threads
 from .turnstream import TurnStream
@@ -183,7 +184,7 @@ class Executor:
         except Exception as error:
             # Whatever it is, the turn gets an answer and the lane goes on.
             LOG.exception("turn %d of %s failed", turn.turn_id, run.run.actor.type)
-            self._fail(running, answers.crashed(error))
+            self._fail(running, answers.crashed(error), error)
         finally:
             if in_thread:
                 self.threads.leave()
@@ -226,7 +227,8 @@ class Executor:
             self._interrupted(running, run, turn, error)
         except CallError as error:
             cell.discard()
-            self._fail(running, error)
+            declared = error.from_actor and not error.crashed
+            self._fail(running, error, None if declared else error)
         except (KeyboardInterrupt, GeneratorExit):
             raise  # meant for the program
         except BaseException as error:  # whoever calls sys.exit or pytest.fail means the action
@@ -239,7 +241,7 @@ class Executor:
                 actor_id.key,
                 turn.attempt,
             )
-            self._fail(running, answers.crashed(error))
+            self._fail(running, answers.crashed(error), error)
 
     async def _invoke(
         self,
@@ -287,7 +289,7 @@ class Executor:
                 turn.action,
                 run.run.actor.type,
             )
-            self._fail(running, answers.crashed(error))
+            self._fail(running, answers.crashed(error), error)
 
     def _reply(
         self,
@@ -346,17 +348,21 @@ class Executor:
             error,
             exc_info=None if isinstance(inner, PayloadError) else inner,
         )
-        self._fail(running, error)
+        self._fail(running, error, cause)
 
-    def _fail(self, running: Running, error: CallError) -> None:
+    def _fail(self, running: Running, error: CallError, cause: BaseException | None = None) -> None:
+        """Answers with an error; operators see the stack of its `cause`."""
         if running.answered:
             return
         filled = error.to_proto()
-        frame = running.link.link.frame(filled.ByteSize() + running.attached_bytes)
+        stack = "" if cause is None else stack_trace(cause)
+        size = filled.ByteSize() + len(stack.encode()) + running.attached_bytes
+        frame = running.link.link.frame(size)
         if frame is not None:
             running.answered = True
             frame.result.turn_id = running.turn_id
             frame.result.error.CopyFrom(filled)
+            frame.result.stack_trace = stack
             frame.result.reply_metadata.update(running.reply_metadata or {})
 
     def _cancelled(self, running: Running) -> None:

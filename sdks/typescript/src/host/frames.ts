@@ -93,6 +93,7 @@ export function result(turnId: bigint, end: TurnEnd, replyMetadata: Record<strin
     turnId,
     outcome: outcomeOf(end),
     replyMetadata,
+    stackTrace: end.stackTrace ?? "",
   };
   if (end.state !== undefined) {
     value.state = end.state;

@@ -12,6 +12,7 @@ import { badArgument, CallboardError, Code, errorToWire, isCrash, messageOf, sta
 import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import type { LogFields, Logger, LogLevel } from "../logger.js";
+import { stackTrace } from "../stack.js";
 import type { ReadState } from "../state.js";
 import type { CallRequest } from "./calls.js";
 import { TurnCalls } from "./calls.js";
@@ -77,6 +78,8 @@ export interface TurnEnd {
   readonly state?: Payload;
   readonly tags?: Readonly<Record<string, string>>;
   readonly workflow?: TurnWorkflow;
+  /** For operators, with an error that the action did not declare. */
+  readonly stackTrace?: string;
 }
 
 /** Why a turn is aborted. */
@@ -265,7 +268,7 @@ export class Execution {
   /** Refuses a turn before any code of the action's has run. Others may be able to run it. */
   #notRun(error: CallboardError): TurnEnd {
     this.log("error", "a turn could not be run", { reason: error.reason, why: error.message });
-    return this.#end(refused(error));
+    return this.#end({ ...refused(error), stackTrace: stackTrace(error.cause) });
   }
 
   #report(end: () => TurnEnd): void {
@@ -333,10 +336,12 @@ export class Execution {
     if (this.aborted === "cancelled") {
       return CANCELLED;
     }
-    if (isCrash(error)) {
-      this.log("error", "an action failed unexpectedly", { error });
+    const outcome = { case: "error", value: errorToWire(withMissing(error, this.#read, this.binding)) } as const;
+    if (!isCrash(error)) {
+      return { outcome };
     }
-    return { outcome: { case: "error", value: errorToWire(withMissing(error, this.#read, this.binding)) } };
+    this.log("error", "an action failed unexpectedly", { error });
+    return { outcome, stackTrace: stackTrace(error) };
   }
 }
 

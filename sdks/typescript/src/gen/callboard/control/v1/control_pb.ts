@@ -4,6 +4,8 @@
 import { file_callboard_options_v1_permission } from "../../options/v1/permission_pb.js";
 import type { ActorId, ActorTypeDefinition, CallError, Payload } from "../../type/v1/type_pb.js";
 import { file_callboard_type_v1_type } from "../../type/v1/type_pb.js";
+import type { HostRef } from "./insight_pb.js";
+import { file_callboard_control_v1_insight } from "./insight_pb.js";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
@@ -12,8 +14,8 @@ import { file_google_protobuf_struct } from "@bufbuild/protobuf/wkt";
 
 /** Describes the file callboard/control/v1/control.proto. */
 export const file_callboard_control_v1_control: GenFile = /*@__PURE__*/ fileDesc(
-  "CiJjYWxsYm9hcmQvY29udHJvbC92MS9jb250cm9sLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxocZ29vZ2xlL3Byb3RvYnVmL3N0cnVjdC5wcm90byIUChJMaXN0U3lzdGVtc1JlcXVlc3QiRAoTTGlzdFN5c3RlbXNSZXNwb25zZRItCgdzeXN0ZW1zGAEgAygLMhwuY2FsbGJvYXJkLmNvbnRyb2wudjEuU3lzdGVtIiUKBlN5c3RlbRIMCgRuYW1lGAEgASgJEg0KBXR5cGVzGAIgASgNIicKFUxpc3RBY3RvclR5cGVzUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkiSAoWTGlzdEFjdG9yVHlwZXNSZXNwb25zZRIuCgV0eXBlcxgBIAMoCzIfLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yVHlwZSKPAQoJQWN0b3JUeXBlEg4KBnN5c3RlbRgBIAEoCRI6CgpkZWZpbml0aW9uGAIgASgLMiYuY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JUeXBlRGVmaW5pdGlvbhIXCg9kZXNjcmlwdG9yX2hhc2gYAyABKAkSDQoFaG9zdHMYBCABKA0SDgoGYWN0aXZlGAUgASgEIjMKE0dldEFjdG9yVHlwZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkijwEKFEdldEFjdG9yVHlwZVJlc3BvbnNlEi0KBHR5cGUYASABKAsyHy5jYWxsYm9hcmQuY29udHJvbC52MS5BY3RvclR5cGUSFgoOZGVzY3JpcHRvcl9zZXQYAiABKAwSMAoGc2hhcmRzGAMgAygLMiAuY2FsbGJvYXJkLmNvbnRyb2wudjEuU2hhcmRPd25lciI2ChZSZW1vdmVBY3RvclR5cGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJIhkKF1JlbW92ZUFjdG9yVHlwZVJlc3BvbnNlIlIKEUNhbmNlbENhbGxSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBISCgpyZXF1ZXN0X2lkGAIgASgJIicKEkNhbmNlbENhbGxSZXNwb25zZRIRCgljYW5jZWxsZWQYASABKAgiOwoKU2hhcmRPd25lchINCgVzaGFyZBgBIAEoDRIPCgdub2RlX2lkGAIgASgEEg0KBWVwb2NoGAMgASgEImwKEUxpc3RBY3RvcnNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEhIKCmtleV9wcmVmaXgYAyABKAkSEQoJcGFnZV9zaXplGAQgASgNEhIKCnBhZ2VfdG9rZW4YBSABKAkiWgoSTGlzdEFjdG9yc1Jlc3BvbnNlEisKBmFjdG9ycxgBIAMoCzIbLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSL3AQoFQWN0b3ISKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg4KBmFjdGl2ZRgCIAEoCBIQCghyZXZpc2lvbhgDIAEoBBITCgtzdGF0ZV9ieXRlcxgEIAEoBBIVCg1tYWlsYm94X2RlcHRoGAUgASgNEi8KBXNoYXJkGAYgASgLMiAuY2FsbGJvYXJkLmNvbnRyb2wudjEuU2hhcmRPd25lchIVCg11cGRhdGVkX2F0X21zGAcgASgDEi0KB3Ryb3VibGUYCCABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3IiPAoPR2V0QWN0b3JSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZCI+ChBHZXRBY3RvclJlc3BvbnNlEioKBWFjdG9yGAEgASgLMhsuY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3IiEgoQTGlzdEhvc3RzUmVxdWVzdCI+ChFMaXN0SG9zdHNSZXNwb25zZRIpCgVob3N0cxgBIAMoCzIaLmNhbGxib2FyZC5jb250cm9sLnYxLkhvc3Qi1AEKBEhvc3QSEgoKc2Vzc2lvbl9pZBgBIAEoBBITCgtpbnN0YW5jZV9pZBgCIAEoCRILCgNzZGsYAyABKAkSDwoHcnVudGltZRgEIAEoCRINCgV0eXBlcxgFIAMoCRIRCglpbl9mbGlnaHQYBiABKA0SDwoHY3JlZGl0cxgHIAEoDRIQCghkcmFpbmluZxgIIAEoCBIXCg9jb25uZWN0ZWRfYXRfbXMYCSABKAMSFgoOcmVtb3RlX2FkZHJlc3MYCiABKAkSDwoHdmVyc2lvbhgLIAEoCSIZChdHZXRDbHVzdGVyU3RhdHVzUmVxdWVzdCLnAQoYR2V0Q2x1c3RlclN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoBBIRCglsZWFkZXJfaWQYAyABKAQSDAoEdGVybRgEIAEoBBIUCgx2aWV3X3ZlcnNpb24YBSABKAQSKQoFbm9kZXMYBiADKAsyGi5jYWxsYm9hcmQuY29udHJvbC52MS5Ob2RlEhcKD2NsdXN0ZXJfdmVyc2lvbhgHIAEoDRISCgpsZWFzZV9oZWxkGAggASgIEhcKD2xlYWRlcl9hbnN3ZXJlZBgJIAEoCCLnAgoETm9kZRIPCgdub2RlX2lkGAEgASgEEg8KB2FkZHJlc3MYAiABKAkSDQoFdm90ZXIYAyABKAgSFAoMc2hhcmRzX293bmVkGAQgASgNEi4KBXN0YXRlGAUgASgOMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuTm9kZVN0YXRlEhQKDHBlZXJfYWRkcmVzcxgGIAEoCRIPCgd2ZXJzaW9uGAcgASgJEhYKDnNoYXJkc19sZWF2aW5nGAggASgNEhcKD3NoYXJkc19hcnJpdmluZxgJIAEoDRIbCg5yZW5ld2VkX2Fnb19tcxgKIAEoBEgAiAEBEh8KEmxlYXNlX3JlbWFpbmluZ19tcxgLIAEoBEgBiAEBEhQKDHZpZXdfdmVyc2lvbhgMIAEoBBISCgp0aW1lX3pvbmVzGA0gASgJQhEKD19yZW5ld2VkX2Fnb19tc0IVChNfbGVhc2VfcmVtYWluaW5nX21zIhsKGVdhdGNoQ2x1c3RlclN0YXR1c1JlcXVlc3QioQEKGldhdGNoQ2x1c3RlclN0YXR1c1Jlc3BvbnNlEj4KBnN0YXR1cxgBIAEoCzIuLmNhbGxib2FyZC5jb250cm9sLnYxLkdldENsdXN0ZXJTdGF0dXNSZXNwb25zZRIyCgZldmVudHMYAiADKAsyIi5jYWxsYm9hcmQuY29udHJvbC52MS5DbHVzdGVyRXZlbnQSDwoHY2hhbmdlcxgDIAEoDSJjCgxDbHVzdGVyRXZlbnQSNAoEa2luZBgBIAEoDjImLmNhbGxib2FyZC5jb250cm9sLnYxLkNsdXN0ZXJFdmVudEtpbmQSDwoHbm9kZV9pZBgCIAEoBBIMCgR0ZXh0GAMgASgJIiMKEERyYWluTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCIpChFEcmFpbk5vZGVSZXNwb25zZRIUCgxzaGFyZHNfb3duZWQYASABKA0iJQoSVW5kcmFpbk5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQiFQoTVW5kcmFpbk5vZGVSZXNwb25zZSIkChFSZW1vdmVOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEIhQKElJlbW92ZU5vZGVSZXNwb25zZSISChBSZWJhbGFuY2VSZXF1ZXN0IioKEVJlYmFsYW5jZVJlc3BvbnNlEhUKDXNoYXJkc19tb3ZpbmcYASABKA0iFQoTVGFrZVNuYXBzaG90UmVxdWVzdCIpChRUYWtlU25hcHNob3RSZXNwb25zZRIRCglsb2dfaW5kZXgYASABKAQiKAoVVHJhbnNmZXJMZWFkZXJSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQiOQoWVHJhbnNmZXJMZWFkZXJSZXNwb25zZRIRCglsZWFkZXJfaWQYASABKAQSDAoEdGVybRgCIAEoBCIbChlCYWNrdXBDb250cm9sUGxhbmVSZXF1ZXN0IisKGkJhY2t1cENvbnRyb2xQbGFuZVJlc3BvbnNlEg0KBWNodW5rGAEgASgMIkMKFkNoZWNrcG9pbnRBY3RvclJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIisKF0NoZWNrcG9pbnRBY3RvclJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEIkMKFkRlYWN0aXZhdGVBY3RvclJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIhkKF0RlYWN0aXZhdGVBY3RvclJlc3BvbnNlIj8KEkRlbGV0ZUFjdG9yUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQiJwoTRGVsZXRlQWN0b3JSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCJjChRMaXN0UmV2aXNpb25zUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSEQoJcGFnZV9zaXplGAIgASgNEg0KBWJlbG93GAMgASgEIkoKFUxpc3RSZXZpc2lvbnNSZXNwb25zZRIxCglyZXZpc2lvbnMYASADKAsyHi5jYWxsYm9hcmQuY29udHJvbC52MS5SZXZpc2lvbiJKCghSZXZpc2lvbhIQCghyZXZpc2lvbhgBIAEoBBIXCg9jb21taXR0ZWRfYXRfbXMYAiABKAMSEwoLc3RhdGVfYnl0ZXMYAyABKAQifQoSR2V0UmV2aXNpb25SZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBISCghyZXZpc2lvbhgCIAEoBEgAEhEKB3RpbWVfbXMYAyABKANIABIPCgdhc19qc29uGAQgASgIQgQKAmF0IogCChNHZXRSZXZpc2lvblJlc3BvbnNlEjAKCHJldmlzaW9uGAEgASgLMh4uY2FsbGJvYXJkLmNvbnRyb2wudjEuUmV2aXNpb24SKQoFc3RhdGUYAiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEiQKBGpzb24YAyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSQQoEdGFncxgEIAMoCzIzLmNhbGxib2FyZC5jb250cm9sLnYxLkdldFJldmlzaW9uUmVzcG9uc2UuVGFnc0VudHJ5GisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIm0KE1Jlc3RvcmVBY3RvclJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhIKCHJldmlzaW9uGAIgASgESAASEQoHdGltZV9tcxgDIAEoA0gAQgQKAmF0IjoKFFJlc3RvcmVBY3RvclJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhAKCHJlc3RvcmVkGAIgASgEKmgKCU5vZGVTdGF0ZRIaChZOT0RFX1NUQVRFX1VOU1BFQ0lGSUVEEAASEQoNTk9ERV9TVEFURV9VUBABEhcKE05PREVfU1RBVEVfRFJBSU5JTkcQAhITCg9OT0RFX1NUQVRFX0RPV04QAyqdAwoQQ2x1c3RlckV2ZW50S2luZBIiCh5DTFVTVEVSX0VWRU5UX0tJTkRfVU5TUEVDSUZJRUQQABIiCh5DTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9KT0lORUQQARIgChxDTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9MRUZUEAISHgoaQ0xVU1RFUl9FVkVOVF9LSU5EX05PREVfVVAQAxIkCiBDTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9EUkFJTklORxAEEiAKHENMVVNURVJfRVZFTlRfS0lORF9OT0RFX0RPV04QBRIhCh1DTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9NT1ZFRBAGEiIKHkNMVVNURVJfRVZFTlRfS0lORF9WT1RFUl9BRERFRBAHEiQKIENMVVNURVJfRVZFTlRfS0lORF9WT1RFUl9SRU1PVkVEEAgSJQohQ0xVU1RFUl9FVkVOVF9LSU5EX0xFQURFUl9DSEFOR0VEEAkSIwofQ0xVU1RFUl9FVkVOVF9LSU5EX1NIQVJEU19NT1ZFRBAKMnoKDlN5c3RlbXNTZXJ2aWNlEmgKC0xpc3RTeXN0ZW1zEiguY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFN5c3RlbXNSZXF1ZXN0GikuY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFN5c3RlbXNSZXNwb25zZSIEoOcYBDLpAgoRQWN0b3JUeXBlc1NlcnZpY2UScQoOTGlzdEFjdG9yVHlwZXMSKy5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0QWN0b3JUeXBlc1JlcXVlc3QaLC5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0QWN0b3JUeXBlc1Jlc3BvbnNlIgSg5xgEEmsKDEdldEFjdG9yVHlwZRIpLmNhbGxib2FyZC5jb250cm9sLnYxLkdldEFjdG9yVHlwZVJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRBY3RvclR5cGVSZXNwb25zZSIEoOcYBBJ0Cg9SZW1vdmVBY3RvclR5cGUSLC5jYWxsYm9hcmQuY29udHJvbC52MS5SZW1vdmVBY3RvclR5cGVSZXF1ZXN0Gi0uY2FsbGJvYXJkLmNvbnRyb2wudjEuUmVtb3ZlQWN0b3JUeXBlUmVzcG9uc2UiBKDnGAUy2wcKDUFjdG9yc1NlcnZpY2USZQoKTGlzdEFjdG9ycxInLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RBY3RvcnNSZXF1ZXN0GiguY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdEFjdG9yc1Jlc3BvbnNlIgSg5xgEEl8KCEdldEFjdG9yEiUuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0QWN0b3JSZXF1ZXN0GiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0QWN0b3JSZXNwb25zZSIEoOcYBBJ0Cg9DaGVja3BvaW50QWN0b3ISLC5jYWxsYm9hcmQuY29udHJvbC52MS5DaGVja3BvaW50QWN0b3JSZXF1ZXN0Gi0uY2FsbGJvYXJkLmNvbnRyb2wudjEuQ2hlY2twb2ludEFjdG9yUmVzcG9uc2UiBKDnGAUSdAoPRGVhY3RpdmF0ZUFjdG9yEiwuY2FsbGJvYXJkLmNvbnRyb2wudjEuRGVhY3RpdmF0ZUFjdG9yUmVxdWVzdBotLmNhbGxib2FyZC5jb250cm9sLnYxLkRlYWN0aXZhdGVBY3RvclJlc3BvbnNlIgSg5xgFEmgKC0RlbGV0ZUFjdG9yEiguY2FsbGJvYXJkLmNvbnRyb2wudjEuRGVsZXRlQWN0b3JSZXF1ZXN0GikuY2FsbGJvYXJkLmNvbnRyb2wudjEuRGVsZXRlQWN0b3JSZXNwb25zZSIEoOcYBRJuCg1MaXN0UmV2aXNpb25zEiouY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFJldmlzaW9uc1JlcXVlc3QaKy5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0UmV2aXNpb25zUmVzcG9uc2UiBKDnGAQSaAoLR2V0UmV2aXNpb24SKC5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRSZXZpc2lvblJlcXVlc3QaKS5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRSZXZpc2lvblJlc3BvbnNlIgSg5xgEEmsKDFJlc3RvcmVBY3RvchIpLmNhbGxib2FyZC5jb250cm9sLnYxLlJlc3RvcmVBY3RvclJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5SZXN0b3JlQWN0b3JSZXNwb25zZSIEoOcYBRJlCgpDYW5jZWxDYWxsEicuY2FsbGJvYXJkLmNvbnRyb2wudjEuQ2FuY2VsQ2FsbFJlcXVlc3QaKC5jYWxsYm9hcmQuY29udHJvbC52MS5DYW5jZWxDYWxsUmVzcG9uc2UiBKDnGAUycgoMSG9zdHNTZXJ2aWNlEmIKCUxpc3RIb3N0cxImLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RIb3N0c1JlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0SG9zdHNSZXNwb25zZSIEoOcYBDKECAoOQ2x1c3RlclNlcnZpY2USdwoQR2V0Q2x1c3RlclN0YXR1cxItLmNhbGxib2FyZC5jb250cm9sLnYxLkdldENsdXN0ZXJTdGF0dXNSZXF1ZXN0Gi4uY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0Q2x1c3RlclN0YXR1c1Jlc3BvbnNlIgSg5xgEEn8KEldhdGNoQ2x1c3RlclN0YXR1cxIvLmNhbGxib2FyZC5jb250cm9sLnYxLldhdGNoQ2x1c3RlclN0YXR1c1JlcXVlc3QaMC5jYWxsYm9hcmQuY29udHJvbC52MS5XYXRjaENsdXN0ZXJTdGF0dXNSZXNwb25zZSIEoOcYBDABEmIKCURyYWluTm9kZRImLmNhbGxib2FyZC5jb250cm9sLnYxLkRyYWluTm9kZVJlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5EcmFpbk5vZGVSZXNwb25zZSIEoOcYBRJoCgtVbmRyYWluTm9kZRIoLmNhbGxib2FyZC5jb250cm9sLnYxLlVuZHJhaW5Ob2RlUmVxdWVzdBopLmNhbGxib2FyZC5jb250cm9sLnYxLlVuZHJhaW5Ob2RlUmVzcG9uc2UiBKDnGAUSZQoKUmVtb3ZlTm9kZRInLmNhbGxib2FyZC5jb250cm9sLnYxLlJlbW92ZU5vZGVSZXF1ZXN0GiguY2FsbGJvYXJkLmNvbnRyb2wudjEuUmVtb3ZlTm9kZVJlc3BvbnNlIgSg5xgGEmIKCVJlYmFsYW5jZRImLmNhbGxib2FyZC5jb250cm9sLnYxLlJlYmFsYW5jZVJlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5SZWJhbGFuY2VSZXNwb25zZSIEoOcYBRJrCgxUYWtlU25hcHNob3QSKS5jYWxsYm9hcmQuY29udHJvbC52MS5UYWtlU25hcHNob3RSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuVGFrZVNuYXBzaG90UmVzcG9uc2UiBKDnGAUScQoOVHJhbnNmZXJMZWFkZXISKy5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFuc2ZlckxlYWRlclJlcXVlc3QaLC5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFuc2ZlckxlYWRlclJlc3BvbnNlIgSg5xgFEn8KEkJhY2t1cENvbnRyb2xQbGFuZRIvLmNhbGxib2FyZC5jb250cm9sLnYxLkJhY2t1cENvbnRyb2xQbGFuZVJlcXVlc3QaMC5jYWxsYm9hcmQuY29udHJvbC52MS5CYWNrdXBDb250cm9sUGxhbmVSZXNwb25zZSIEoOcYBjABQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
-  [file_callboard_options_v1_permission, file_callboard_type_v1_type, file_google_protobuf_struct],
+  "CiJjYWxsYm9hcmQvY29udHJvbC92MS9jb250cm9sLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRoiY2FsbGJvYXJkL2NvbnRyb2wvdjEvaW5zaWdodC5wcm90bxolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxocZ29vZ2xlL3Byb3RvYnVmL3N0cnVjdC5wcm90byIUChJMaXN0U3lzdGVtc1JlcXVlc3QiRAoTTGlzdFN5c3RlbXNSZXNwb25zZRItCgdzeXN0ZW1zGAEgAygLMhwuY2FsbGJvYXJkLmNvbnRyb2wudjEuU3lzdGVtIiUKBlN5c3RlbRIMCgRuYW1lGAEgASgJEg0KBXR5cGVzGAIgASgNIicKFUxpc3RBY3RvclR5cGVzUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkiSAoWTGlzdEFjdG9yVHlwZXNSZXNwb25zZRIuCgV0eXBlcxgBIAMoCzIfLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yVHlwZSKPAQoJQWN0b3JUeXBlEg4KBnN5c3RlbRgBIAEoCRI6CgpkZWZpbml0aW9uGAIgASgLMiYuY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JUeXBlRGVmaW5pdGlvbhIXCg9kZXNjcmlwdG9yX2hhc2gYAyABKAkSDQoFaG9zdHMYBCABKA0SDgoGYWN0aXZlGAUgASgEIjMKE0dldEFjdG9yVHlwZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkijwEKFEdldEFjdG9yVHlwZVJlc3BvbnNlEi0KBHR5cGUYASABKAsyHy5jYWxsYm9hcmQuY29udHJvbC52MS5BY3RvclR5cGUSFgoOZGVzY3JpcHRvcl9zZXQYAiABKAwSMAoGc2hhcmRzGAMgAygLMiAuY2FsbGJvYXJkLmNvbnRyb2wudjEuU2hhcmRPd25lciI2ChZSZW1vdmVBY3RvclR5cGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJIhkKF1JlbW92ZUFjdG9yVHlwZVJlc3BvbnNlIlIKEUNhbmNlbENhbGxSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBISCgpyZXF1ZXN0X2lkGAIgASgJIicKEkNhbmNlbENhbGxSZXNwb25zZRIRCgljYW5jZWxsZWQYASABKAgiOwoKU2hhcmRPd25lchINCgVzaGFyZBgBIAEoDRIPCgdub2RlX2lkGAIgASgEEg0KBWVwb2NoGAMgASgEIrwCChFMaXN0QWN0b3JzUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEdHlwZRgCIAEoCRISCgprZXlfcHJlZml4GAMgASgJEhEKCXBhZ2Vfc2l6ZRgEIAEoDRISCgpwYWdlX3Rva2VuGAUgASgJEj8KBHRhZ3MYBiADKAsyMS5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0QWN0b3JzUmVxdWVzdC5UYWdzRW50cnkSLwoEb25seRgHIAEoDjIhLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yRmlsdGVyEi8KBW9yZGVyGAggASgOMiAuY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JPcmRlchorCglUYWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJ/CghIZWxkQ2FsbBIOCgZhY3Rpb24YASABKAkSEgoKcmVxdWVzdF9pZBgCIAEoCRIQCghzaW5jZV9tcxgDIAEoAxIQCghhdHRlbXB0cxgEIAEoDRIrCgRob3N0GAUgASgLMh0uY2FsbGJvYXJkLmNvbnRyb2wudjEuSG9zdFJlZiJwChJMaXN0QWN0b3JzUmVzcG9uc2USKwoGYWN0b3JzGAEgAygLMhsuY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3ISFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhQKDHNpbGVudF9ub2RlcxgDIAMoBCKhAwoFQWN0b3ISKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg4KBmFjdGl2ZRgCIAEoCBIQCghyZXZpc2lvbhgDIAEoBBITCgtzdGF0ZV9ieXRlcxgEIAEoBBIVCg1tYWlsYm94X2RlcHRoGAUgASgNEi8KBXNoYXJkGAYgASgLMiAuY2FsbGJvYXJkLmNvbnRyb2wudjEuU2hhcmRPd25lchIVCg11cGRhdGVkX2F0X21zGAcgASgDEi0KB3Ryb3VibGUYCCABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3ISNwoJY29uZGl0aW9uGAkgASgOMiQuY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JDb25kaXRpb24SDQoFc3R1Y2sYCiABKAgSLwoHcnVubmluZxgLIAEoCzIeLmNhbGxib2FyZC5jb250cm9sLnYxLkhlbGRDYWxsEi8KB3dhaXRpbmcYDCADKAsyHi5jYWxsYm9hcmQuY29udHJvbC52MS5IZWxkQ2FsbCI8Cg9HZXRBY3RvclJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIj4KEEdldEFjdG9yUmVzcG9uc2USKgoFYWN0b3IYASABKAsyGy5jYWxsYm9hcmQuY29udHJvbC52MS5BY3RvciIlChBMaXN0SG9zdHNSZXF1ZXN0EhEKCWFsbF9ub2RlcxgBIAEoCCJUChFMaXN0SG9zdHNSZXNwb25zZRIpCgVob3N0cxgBIAMoCzIaLmNhbGxib2FyZC5jb250cm9sLnYxLkhvc3QSFAoMc2lsZW50X25vZGVzGAIgAygEIuUBCgRIb3N0EhIKCnNlc3Npb25faWQYASABKAQSEwoLaW5zdGFuY2VfaWQYAiABKAkSCwoDc2RrGAMgASgJEg8KB3J1bnRpbWUYBCABKAkSDQoFdHlwZXMYBSADKAkSEQoJaW5fZmxpZ2h0GAYgASgNEg8KB2NyZWRpdHMYByABKA0SEAoIZHJhaW5pbmcYCCABKAgSFwoPY29ubmVjdGVkX2F0X21zGAkgASgDEhYKDnJlbW90ZV9hZGRyZXNzGAogASgJEg8KB3ZlcnNpb24YCyABKAkSDwoHbm9kZV9pZBgMIAEoBCIZChdHZXRDbHVzdGVyU3RhdHVzUmVxdWVzdCLnAQoYR2V0Q2x1c3RlclN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoBBIRCglsZWFkZXJfaWQYAyABKAQSDAoEdGVybRgEIAEoBBIUCgx2aWV3X3ZlcnNpb24YBSABKAQSKQoFbm9kZXMYBiADKAsyGi5jYWxsYm9hcmQuY29udHJvbC52MS5Ob2RlEhcKD2NsdXN0ZXJfdmVyc2lvbhgHIAEoDRISCgpsZWFzZV9oZWxkGAggASgIEhcKD2xlYWRlcl9hbnN3ZXJlZBgJIAEoCCLnAgoETm9kZRIPCgdub2RlX2lkGAEgASgEEg8KB2FkZHJlc3MYAiABKAkSDQoFdm90ZXIYAyABKAgSFAoMc2hhcmRzX293bmVkGAQgASgNEi4KBXN0YXRlGAUgASgOMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuTm9kZVN0YXRlEhQKDHBlZXJfYWRkcmVzcxgGIAEoCRIPCgd2ZXJzaW9uGAcgASgJEhYKDnNoYXJkc19sZWF2aW5nGAggASgNEhcKD3NoYXJkc19hcnJpdmluZxgJIAEoDRIbCg5yZW5ld2VkX2Fnb19tcxgKIAEoBEgAiAEBEh8KEmxlYXNlX3JlbWFpbmluZ19tcxgLIAEoBEgBiAEBEhQKDHZpZXdfdmVyc2lvbhgMIAEoBBISCgp0aW1lX3pvbmVzGA0gASgJQhEKD19yZW5ld2VkX2Fnb19tc0IVChNfbGVhc2VfcmVtYWluaW5nX21zIhsKGVdhdGNoQ2x1c3RlclN0YXR1c1JlcXVlc3QioQEKGldhdGNoQ2x1c3RlclN0YXR1c1Jlc3BvbnNlEj4KBnN0YXR1cxgBIAEoCzIuLmNhbGxib2FyZC5jb250cm9sLnYxLkdldENsdXN0ZXJTdGF0dXNSZXNwb25zZRIyCgZldmVudHMYAiADKAsyIi5jYWxsYm9hcmQuY29udHJvbC52MS5DbHVzdGVyRXZlbnQSDwoHY2hhbmdlcxgDIAEoDSJjCgxDbHVzdGVyRXZlbnQSNAoEa2luZBgBIAEoDjImLmNhbGxib2FyZC5jb250cm9sLnYxLkNsdXN0ZXJFdmVudEtpbmQSDwoHbm9kZV9pZBgCIAEoBBIMCgR0ZXh0GAMgASgJIiMKEERyYWluTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCIpChFEcmFpbk5vZGVSZXNwb25zZRIUCgxzaGFyZHNfb3duZWQYASABKA0iJQoSVW5kcmFpbk5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQiFQoTVW5kcmFpbk5vZGVSZXNwb25zZSIkChFSZW1vdmVOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEIhQKElJlbW92ZU5vZGVSZXNwb25zZSISChBSZWJhbGFuY2VSZXF1ZXN0IioKEVJlYmFsYW5jZVJlc3BvbnNlEhUKDXNoYXJkc19tb3ZpbmcYASABKA0iFQoTVGFrZVNuYXBzaG90UmVxdWVzdCIpChRUYWtlU25hcHNob3RSZXNwb25zZRIRCglsb2dfaW5kZXgYASABKAQiKAoVVHJhbnNmZXJMZWFkZXJSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQiOQoWVHJhbnNmZXJMZWFkZXJSZXNwb25zZRIRCglsZWFkZXJfaWQYASABKAQSDAoEdGVybRgCIAEoBCIbChlCYWNrdXBDb250cm9sUGxhbmVSZXF1ZXN0IisKGkJhY2t1cENvbnRyb2xQbGFuZVJlc3BvbnNlEg0KBWNodW5rGAEgASgMIkMKFkNoZWNrcG9pbnRBY3RvclJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIisKF0NoZWNrcG9pbnRBY3RvclJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEIkMKFkRlYWN0aXZhdGVBY3RvclJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIhkKF0RlYWN0aXZhdGVBY3RvclJlc3BvbnNlIj8KEkRlbGV0ZUFjdG9yUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQiJwoTRGVsZXRlQWN0b3JSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCJjChRMaXN0UmV2aXNpb25zUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSEQoJcGFnZV9zaXplGAIgASgNEg0KBWJlbG93GAMgASgEIkoKFUxpc3RSZXZpc2lvbnNSZXNwb25zZRIxCglyZXZpc2lvbnMYASADKAsyHi5jYWxsYm9hcmQuY29udHJvbC52MS5SZXZpc2lvbiJKCghSZXZpc2lvbhIQCghyZXZpc2lvbhgBIAEoBBIXCg9jb21taXR0ZWRfYXRfbXMYAiABKAMSEwoLc3RhdGVfYnl0ZXMYAyABKAQifQoSR2V0UmV2aXNpb25SZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBISCghyZXZpc2lvbhgCIAEoBEgAEhEKB3RpbWVfbXMYAyABKANIABIPCgdhc19qc29uGAQgASgIQgQKAmF0IogCChNHZXRSZXZpc2lvblJlc3BvbnNlEjAKCHJldmlzaW9uGAEgASgLMh4uY2FsbGJvYXJkLmNvbnRyb2wudjEuUmV2aXNpb24SKQoFc3RhdGUYAiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEiQKBGpzb24YAyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSQQoEdGFncxgEIAMoCzIzLmNhbGxib2FyZC5jb250cm9sLnYxLkdldFJldmlzaW9uUmVzcG9uc2UuVGFnc0VudHJ5GisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIm0KE1Jlc3RvcmVBY3RvclJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhIKCHJldmlzaW9uGAIgASgESAASEQoHdGltZV9tcxgDIAEoA0gAQgQKAmF0IjoKFFJlc3RvcmVBY3RvclJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhAKCHJlc3RvcmVkGAIgASgEKnQKC0FjdG9yRmlsdGVyEhwKGEFDVE9SX0ZJTFRFUl9VTlNQRUNJRklFRBAAEhUKEUFDVE9SX0ZJTFRFUl9CVVNZEAESFgoSQUNUT1JfRklMVEVSX1NUVUNLEAISGAoUQUNUT1JfRklMVEVSX0ZBSUxJTkcQAypZCgpBY3Rvck9yZGVyEhsKF0FDVE9SX09SREVSX1VOU1BFQ0lGSUVEEAASFwoTQUNUT1JfT1JERVJfTUFJTEJPWBABEhUKEUFDVE9SX09SREVSX1NUQVRFEAIqmwIKDkFjdG9yQ29uZGl0aW9uEh8KG0FDVE9SX0NPTkRJVElPTl9VTlNQRUNJRklFRBAAEhgKFEFDVE9SX0NPTkRJVElPTl9JRExFEAESGwoXQUNUT1JfQ09ORElUSU9OX1JVTk5JTkcQAhIbChdBQ1RPUl9DT05ESVRJT05fTE9BRElORxADEh4KGkFDVE9SX0NPTkRJVElPTl9DT01NSVRUSU5HEAQSGwoXQUNUT1JfQ09ORElUSU9OX05PX0hPU1QQBRIaChZBQ1RPUl9DT05ESVRJT05fUVVFVUVEEAYSHAoYQUNUT1JfQ09ORElUSU9OX1JFVFJZSU5HEAcSHQoZQUNUT1JfQ09ORElUSU9OX1BBU1NFRF9PThAIKmgKCU5vZGVTdGF0ZRIaChZOT0RFX1NUQVRFX1VOU1BFQ0lGSUVEEAASEQoNTk9ERV9TVEFURV9VUBABEhcKE05PREVfU1RBVEVfRFJBSU5JTkcQAhITCg9OT0RFX1NUQVRFX0RPV04QAyqdAwoQQ2x1c3RlckV2ZW50S2luZBIiCh5DTFVTVEVSX0VWRU5UX0tJTkRfVU5TUEVDSUZJRUQQABIiCh5DTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9KT0lORUQQARIgChxDTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9MRUZUEAISHgoaQ0xVU1RFUl9FVkVOVF9LSU5EX05PREVfVVAQAxIkCiBDTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9EUkFJTklORxAEEiAKHENMVVNURVJfRVZFTlRfS0lORF9OT0RFX0RPV04QBRIhCh1DTFVTVEVSX0VWRU5UX0tJTkRfTk9ERV9NT1ZFRBAGEiIKHkNMVVNURVJfRVZFTlRfS0lORF9WT1RFUl9BRERFRBAHEiQKIENMVVNURVJfRVZFTlRfS0lORF9WT1RFUl9SRU1PVkVEEAgSJQohQ0xVU1RFUl9FVkVOVF9LSU5EX0xFQURFUl9DSEFOR0VEEAkSIwofQ0xVU1RFUl9FVkVOVF9LSU5EX1NIQVJEU19NT1ZFRBAKMnoKDlN5c3RlbXNTZXJ2aWNlEmgKC0xpc3RTeXN0ZW1zEiguY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFN5c3RlbXNSZXF1ZXN0GikuY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFN5c3RlbXNSZXNwb25zZSIEoOcYBDLpAgoRQWN0b3JUeXBlc1NlcnZpY2UScQoOTGlzdEFjdG9yVHlwZXMSKy5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0QWN0b3JUeXBlc1JlcXVlc3QaLC5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0QWN0b3JUeXBlc1Jlc3BvbnNlIgSg5xgEEmsKDEdldEFjdG9yVHlwZRIpLmNhbGxib2FyZC5jb250cm9sLnYxLkdldEFjdG9yVHlwZVJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRBY3RvclR5cGVSZXNwb25zZSIEoOcYBBJ0Cg9SZW1vdmVBY3RvclR5cGUSLC5jYWxsYm9hcmQuY29udHJvbC52MS5SZW1vdmVBY3RvclR5cGVSZXF1ZXN0Gi0uY2FsbGJvYXJkLmNvbnRyb2wudjEuUmVtb3ZlQWN0b3JUeXBlUmVzcG9uc2UiBKDnGAUy2wcKDUFjdG9yc1NlcnZpY2USZQoKTGlzdEFjdG9ycxInLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RBY3RvcnNSZXF1ZXN0GiguY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdEFjdG9yc1Jlc3BvbnNlIgSg5xgEEl8KCEdldEFjdG9yEiUuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0QWN0b3JSZXF1ZXN0GiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0QWN0b3JSZXNwb25zZSIEoOcYBBJ0Cg9DaGVja3BvaW50QWN0b3ISLC5jYWxsYm9hcmQuY29udHJvbC52MS5DaGVja3BvaW50QWN0b3JSZXF1ZXN0Gi0uY2FsbGJvYXJkLmNvbnRyb2wudjEuQ2hlY2twb2ludEFjdG9yUmVzcG9uc2UiBKDnGAUSdAoPRGVhY3RpdmF0ZUFjdG9yEiwuY2FsbGJvYXJkLmNvbnRyb2wudjEuRGVhY3RpdmF0ZUFjdG9yUmVxdWVzdBotLmNhbGxib2FyZC5jb250cm9sLnYxLkRlYWN0aXZhdGVBY3RvclJlc3BvbnNlIgSg5xgFEmgKC0RlbGV0ZUFjdG9yEiguY2FsbGJvYXJkLmNvbnRyb2wudjEuRGVsZXRlQWN0b3JSZXF1ZXN0GikuY2FsbGJvYXJkLmNvbnRyb2wudjEuRGVsZXRlQWN0b3JSZXNwb25zZSIEoOcYBRJuCg1MaXN0UmV2aXNpb25zEiouY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFJldmlzaW9uc1JlcXVlc3QaKy5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0UmV2aXNpb25zUmVzcG9uc2UiBKDnGAQSaAoLR2V0UmV2aXNpb24SKC5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRSZXZpc2lvblJlcXVlc3QaKS5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRSZXZpc2lvblJlc3BvbnNlIgSg5xgEEmsKDFJlc3RvcmVBY3RvchIpLmNhbGxib2FyZC5jb250cm9sLnYxLlJlc3RvcmVBY3RvclJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5SZXN0b3JlQWN0b3JSZXNwb25zZSIEoOcYBRJlCgpDYW5jZWxDYWxsEicuY2FsbGJvYXJkLmNvbnRyb2wudjEuQ2FuY2VsQ2FsbFJlcXVlc3QaKC5jYWxsYm9hcmQuY29udHJvbC52MS5DYW5jZWxDYWxsUmVzcG9uc2UiBKDnGAUycgoMSG9zdHNTZXJ2aWNlEmIKCUxpc3RIb3N0cxImLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RIb3N0c1JlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0SG9zdHNSZXNwb25zZSIEoOcYBDKECAoOQ2x1c3RlclNlcnZpY2USdwoQR2V0Q2x1c3RlclN0YXR1cxItLmNhbGxib2FyZC5jb250cm9sLnYxLkdldENsdXN0ZXJTdGF0dXNSZXF1ZXN0Gi4uY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0Q2x1c3RlclN0YXR1c1Jlc3BvbnNlIgSg5xgEEn8KEldhdGNoQ2x1c3RlclN0YXR1cxIvLmNhbGxib2FyZC5jb250cm9sLnYxLldhdGNoQ2x1c3RlclN0YXR1c1JlcXVlc3QaMC5jYWxsYm9hcmQuY29udHJvbC52MS5XYXRjaENsdXN0ZXJTdGF0dXNSZXNwb25zZSIEoOcYBDABEmIKCURyYWluTm9kZRImLmNhbGxib2FyZC5jb250cm9sLnYxLkRyYWluTm9kZVJlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5EcmFpbk5vZGVSZXNwb25zZSIEoOcYBRJoCgtVbmRyYWluTm9kZRIoLmNhbGxib2FyZC5jb250cm9sLnYxLlVuZHJhaW5Ob2RlUmVxdWVzdBopLmNhbGxib2FyZC5jb250cm9sLnYxLlVuZHJhaW5Ob2RlUmVzcG9uc2UiBKDnGAUSZQoKUmVtb3ZlTm9kZRInLmNhbGxib2FyZC5jb250cm9sLnYxLlJlbW92ZU5vZGVSZXF1ZXN0GiguY2FsbGJvYXJkLmNvbnRyb2wudjEuUmVtb3ZlTm9kZVJlc3BvbnNlIgSg5xgGEmIKCVJlYmFsYW5jZRImLmNhbGxib2FyZC5jb250cm9sLnYxLlJlYmFsYW5jZVJlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5SZWJhbGFuY2VSZXNwb25zZSIEoOcYBRJrCgxUYWtlU25hcHNob3QSKS5jYWxsYm9hcmQuY29udHJvbC52MS5UYWtlU25hcHNob3RSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuVGFrZVNuYXBzaG90UmVzcG9uc2UiBKDnGAUScQoOVHJhbnNmZXJMZWFkZXISKy5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFuc2ZlckxlYWRlclJlcXVlc3QaLC5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFuc2ZlckxlYWRlclJlc3BvbnNlIgSg5xgFEn8KEkJhY2t1cENvbnRyb2xQbGFuZRIvLmNhbGxib2FyZC5jb250cm9sLnYxLkJhY2t1cENvbnRyb2xQbGFuZVJlcXVlc3QaMC5jYWxsYm9hcmQuY29udHJvbC52MS5CYWNrdXBDb250cm9sUGxhbmVSZXNwb25zZSIEoOcYBjABQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
+  [file_callboard_control_v1_insight, file_callboard_options_v1_permission, file_callboard_type_v1_type, file_google_protobuf_struct],
 );
 
 /** Asks for the systems. */
@@ -194,24 +196,58 @@ export type ListActorsRequest = Message<"callboard.control.v1.ListActorsRequest"
 
   /** From the previous page. */
   pageToken: string;
+
+  /** Only actors that have all these tags. A page may then be short or empty, and still have a next one. */
+  tags: { [key: string]: string };
+
+  /** Only actors of which this is so. */
+  only: ActorFilter;
+
+  /** Which come first. */
+  order: ActorOrder;
 };
 
 /** Describes the message callboard.control.v1.ListActorsRequest. Use `create(ListActorsRequestSchema)` to make one. */
 export const ListActorsRequestSchema: GenMessage<ListActorsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 13);
 
+/** A call that an actor holds. */
+export type HeldCall = Message<"callboard.control.v1.HeldCall"> & {
+  /** Its action. */
+  action: string;
+
+  /** Its request id. */
+  requestId: string;
+
+  /** When its turn began, or when it arrived if it waits, in Unix milliseconds. */
+  sinceMs: bigint;
+
+  /** How often it has been handed to a host. */
+  attempts: number;
+
+  /** The host that runs it. Unset if it waits. */
+  host?: HostRef | undefined;
+};
+
+/** Describes the message callboard.control.v1.HeldCall. Use `create(HeldCallSchema)` to make one. */
+export const HeldCallSchema: GenMessage<HeldCall> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_control, 14);
+
 /** A page of actors. */
 export type ListActorsResponse = Message<"callboard.control.v1.ListActorsResponse"> & {
-  /** By key. */
+  /** In the order that was asked for. */
   actors: Actor[];
 
   /** For the next page. Empty on the last one. */
   nextPageToken: string;
+
+  /** Nodes that did not answer; what they have in memory is missing. */
+  silentNodes: bigint[];
 };
 
 /** Describes the message callboard.control.v1.ListActorsResponse. Use `create(ListActorsResponseSchema)` to make one. */
 export const ListActorsResponseSchema: GenMessage<ListActorsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 14);
+  messageDesc(file_callboard_control_v1_control, 15);
 
 /** One actor. */
 export type Actor = Message<"callboard.control.v1.Actor"> & {
@@ -236,13 +272,25 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
   /** When it was last committed, in Unix milliseconds; 0 if never. */
   updatedAtMs: bigint;
 
-  /** Why the actor does not get on: the newest error that keeps its calls waiting. Only in GetActor. */
+  /** Why the actor does not get on: the newest error that keeps its calls waiting. */
   trouble?: CallError | undefined;
+
+  /** What it is doing. */
+  condition: ActorCondition;
+
+  /** True if it holds calls and has ended none for five seconds. */
+  stuck: boolean;
+
+  /** The call whose turn runs. Unset if none does. */
+  running?: HeldCall | undefined;
+
+  /** The first 20 calls that wait in its mailbox. Only in GetActor. */
+  waiting: HeldCall[];
 };
 
 /** Describes the message callboard.control.v1.Actor. Use `create(ActorSchema)` to make one. */
 export const ActorSchema: GenMessage<Actor> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 15);
+  messageDesc(file_callboard_control_v1_control, 16);
 
 /** Asks for one actor. */
 export type GetActorRequest = Message<"callboard.control.v1.GetActorRequest"> & {
@@ -252,7 +300,7 @@ export type GetActorRequest = Message<"callboard.control.v1.GetActorRequest"> & 
 
 /** Describes the message callboard.control.v1.GetActorRequest. Use `create(GetActorRequestSchema)` to make one. */
 export const GetActorRequestSchema: GenMessage<GetActorRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 16);
+  messageDesc(file_callboard_control_v1_control, 17);
 
 /** One actor. */
 export type GetActorResponse = Message<"callboard.control.v1.GetActorResponse"> & {
@@ -262,25 +310,30 @@ export type GetActorResponse = Message<"callboard.control.v1.GetActorResponse"> 
 
 /** Describes the message callboard.control.v1.GetActorResponse. Use `create(GetActorResponseSchema)` to make one. */
 export const GetActorResponseSchema: GenMessage<GetActorResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 17);
+  messageDesc(file_callboard_control_v1_control, 18);
 
 /** Asks for host sessions. */
 export type ListHostsRequest = Message<"callboard.control.v1.ListHostsRequest"> & {
+  /** Those of all nodes, and not only of the one that answers. A host in cluster mode has a session at each. */
+  allNodes: boolean;
 };
 
 /** Describes the message callboard.control.v1.ListHostsRequest. Use `create(ListHostsRequestSchema)` to make one. */
 export const ListHostsRequestSchema: GenMessage<ListHostsRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 18);
+  messageDesc(file_callboard_control_v1_control, 19);
 
 /** Host sessions. */
 export type ListHostsResponse = Message<"callboard.control.v1.ListHostsResponse"> & {
-  /** By session id. */
+  /** By node and session id. */
   hosts: Host[];
+
+  /** Nodes that did not answer; their sessions are missing. */
+  silentNodes: bigint[];
 };
 
 /** Describes the message callboard.control.v1.ListHostsResponse. Use `create(ListHostsResponseSchema)` to make one. */
 export const ListHostsResponseSchema: GenMessage<ListHostsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 19);
+  messageDesc(file_callboard_control_v1_control, 20);
 
 /** One host session. */
 export type Host = Message<"callboard.control.v1.Host"> & {
@@ -316,11 +369,14 @@ export type Host = Message<"callboard.control.v1.Host"> & {
 
   /** The version of its code (the label "version" of its Hello); empty if it names none. */
   version: string;
+
+  /** The node that holds the session. */
+  nodeId: bigint;
 };
 
 /** Describes the message callboard.control.v1.Host. Use `create(HostSchema)` to make one. */
 export const HostSchema: GenMessage<Host> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 20);
+  messageDesc(file_callboard_control_v1_control, 21);
 
 /** Asks for the cluster's status. */
 export type GetClusterStatusRequest = Message<"callboard.control.v1.GetClusterStatusRequest"> & {
@@ -328,7 +384,7 @@ export type GetClusterStatusRequest = Message<"callboard.control.v1.GetClusterSt
 
 /** Describes the message callboard.control.v1.GetClusterStatusRequest. Use `create(GetClusterStatusRequestSchema)` to make one. */
 export const GetClusterStatusRequestSchema: GenMessage<GetClusterStatusRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 21);
+  messageDesc(file_callboard_control_v1_control, 22);
 
 /** The cluster's status. */
 export type GetClusterStatusResponse = Message<"callboard.control.v1.GetClusterStatusResponse"> & {
@@ -362,7 +418,7 @@ export type GetClusterStatusResponse = Message<"callboard.control.v1.GetClusterS
 
 /** Describes the message callboard.control.v1.GetClusterStatusResponse. Use `create(GetClusterStatusResponseSchema)` to make one. */
 export const GetClusterStatusResponseSchema: GenMessage<GetClusterStatusResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 22);
+  messageDesc(file_callboard_control_v1_control, 23);
 
 /** One node. */
 export type Node = Message<"callboard.control.v1.Node"> & {
@@ -408,7 +464,7 @@ export type Node = Message<"callboard.control.v1.Node"> & {
 
 /** Describes the message callboard.control.v1.Node. Use `create(NodeSchema)` to make one. */
 export const NodeSchema: GenMessage<Node> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 23);
+  messageDesc(file_callboard_control_v1_control, 24);
 
 /** Asks for the status and its changes. */
 export type WatchClusterStatusRequest = Message<"callboard.control.v1.WatchClusterStatusRequest"> & {
@@ -416,7 +472,7 @@ export type WatchClusterStatusRequest = Message<"callboard.control.v1.WatchClust
 
 /** Describes the message callboard.control.v1.WatchClusterStatusRequest. Use `create(WatchClusterStatusRequestSchema)` to make one. */
 export const WatchClusterStatusRequestSchema: GenMessage<WatchClusterStatusRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 24);
+  messageDesc(file_callboard_control_v1_control, 25);
 
 /** The status after a change. */
 export type WatchClusterStatusResponse = Message<"callboard.control.v1.WatchClusterStatusResponse"> & {
@@ -432,7 +488,7 @@ export type WatchClusterStatusResponse = Message<"callboard.control.v1.WatchClus
 
 /** Describes the message callboard.control.v1.WatchClusterStatusResponse. Use `create(WatchClusterStatusResponseSchema)` to make one. */
 export const WatchClusterStatusResponseSchema: GenMessage<WatchClusterStatusResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 25);
+  messageDesc(file_callboard_control_v1_control, 26);
 
 /** Something that happened to the cluster. */
 export type ClusterEvent = Message<"callboard.control.v1.ClusterEvent"> & {
@@ -448,7 +504,7 @@ export type ClusterEvent = Message<"callboard.control.v1.ClusterEvent"> & {
 
 /** Describes the message callboard.control.v1.ClusterEvent. Use `create(ClusterEventSchema)` to make one. */
 export const ClusterEventSchema: GenMessage<ClusterEvent> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 26);
+  messageDesc(file_callboard_control_v1_control, 27);
 
 /** Asks to drain a node. */
 export type DrainNodeRequest = Message<"callboard.control.v1.DrainNodeRequest"> & {
@@ -458,7 +514,7 @@ export type DrainNodeRequest = Message<"callboard.control.v1.DrainNodeRequest"> 
 
 /** Describes the message callboard.control.v1.DrainNodeRequest. Use `create(DrainNodeRequestSchema)` to make one. */
 export const DrainNodeRequestSchema: GenMessage<DrainNodeRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 27);
+  messageDesc(file_callboard_control_v1_control, 28);
 
 /** The drain has begun. */
 export type DrainNodeResponse = Message<"callboard.control.v1.DrainNodeResponse"> & {
@@ -468,7 +524,7 @@ export type DrainNodeResponse = Message<"callboard.control.v1.DrainNodeResponse"
 
 /** Describes the message callboard.control.v1.DrainNodeResponse. Use `create(DrainNodeResponseSchema)` to make one. */
 export const DrainNodeResponseSchema: GenMessage<DrainNodeResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 28);
+  messageDesc(file_callboard_control_v1_control, 29);
 
 /** Asks to end a drain. */
 export type UndrainNodeRequest = Message<"callboard.control.v1.UndrainNodeRequest"> & {
@@ -478,7 +534,7 @@ export type UndrainNodeRequest = Message<"callboard.control.v1.UndrainNodeReques
 
 /** Describes the message callboard.control.v1.UndrainNodeRequest. Use `create(UndrainNodeRequestSchema)` to make one. */
 export const UndrainNodeRequestSchema: GenMessage<UndrainNodeRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 29);
+  messageDesc(file_callboard_control_v1_control, 30);
 
 /** The node takes shards again. */
 export type UndrainNodeResponse = Message<"callboard.control.v1.UndrainNodeResponse"> & {
@@ -486,7 +542,7 @@ export type UndrainNodeResponse = Message<"callboard.control.v1.UndrainNodeRespo
 
 /** Describes the message callboard.control.v1.UndrainNodeResponse. Use `create(UndrainNodeResponseSchema)` to make one. */
 export const UndrainNodeResponseSchema: GenMessage<UndrainNodeResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 30);
+  messageDesc(file_callboard_control_v1_control, 31);
 
 /** Asks to remove a node. */
 export type RemoveNodeRequest = Message<"callboard.control.v1.RemoveNodeRequest"> & {
@@ -496,7 +552,7 @@ export type RemoveNodeRequest = Message<"callboard.control.v1.RemoveNodeRequest"
 
 /** Describes the message callboard.control.v1.RemoveNodeRequest. Use `create(RemoveNodeRequestSchema)` to make one. */
 export const RemoveNodeRequestSchema: GenMessage<RemoveNodeRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 31);
+  messageDesc(file_callboard_control_v1_control, 32);
 
 /** The node is out. */
 export type RemoveNodeResponse = Message<"callboard.control.v1.RemoveNodeResponse"> & {
@@ -504,7 +560,7 @@ export type RemoveNodeResponse = Message<"callboard.control.v1.RemoveNodeRespons
 
 /** Describes the message callboard.control.v1.RemoveNodeResponse. Use `create(RemoveNodeResponseSchema)` to make one. */
 export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 32);
+  messageDesc(file_callboard_control_v1_control, 33);
 
 /** Asks for an even spread. */
 export type RebalanceRequest = Message<"callboard.control.v1.RebalanceRequest"> & {
@@ -512,7 +568,7 @@ export type RebalanceRequest = Message<"callboard.control.v1.RebalanceRequest"> 
 
 /** Describes the message callboard.control.v1.RebalanceRequest. Use `create(RebalanceRequestSchema)` to make one. */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 33);
+  messageDesc(file_callboard_control_v1_control, 34);
 
 /** The spread is decided. */
 export type RebalanceResponse = Message<"callboard.control.v1.RebalanceResponse"> & {
@@ -522,7 +578,7 @@ export type RebalanceResponse = Message<"callboard.control.v1.RebalanceResponse"
 
 /** Describes the message callboard.control.v1.RebalanceResponse. Use `create(RebalanceResponseSchema)` to make one. */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 34);
+  messageDesc(file_callboard_control_v1_control, 35);
 
 /** Asks for a snapshot. */
 export type TakeSnapshotRequest = Message<"callboard.control.v1.TakeSnapshotRequest"> & {
@@ -530,7 +586,7 @@ export type TakeSnapshotRequest = Message<"callboard.control.v1.TakeSnapshotRequ
 
 /** Describes the message callboard.control.v1.TakeSnapshotRequest. Use `create(TakeSnapshotRequestSchema)` to make one. */
 export const TakeSnapshotRequestSchema: GenMessage<TakeSnapshotRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 35);
+  messageDesc(file_callboard_control_v1_control, 36);
 
 /** The snapshot is on disk. */
 export type TakeSnapshotResponse = Message<"callboard.control.v1.TakeSnapshotResponse"> & {
@@ -540,7 +596,7 @@ export type TakeSnapshotResponse = Message<"callboard.control.v1.TakeSnapshotRes
 
 /** Describes the message callboard.control.v1.TakeSnapshotResponse. Use `create(TakeSnapshotResponseSchema)` to make one. */
 export const TakeSnapshotResponseSchema: GenMessage<TakeSnapshotResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 36);
+  messageDesc(file_callboard_control_v1_control, 37);
 
 /** Asks for another leader. */
 export type TransferLeaderRequest = Message<"callboard.control.v1.TransferLeaderRequest"> & {
@@ -550,7 +606,7 @@ export type TransferLeaderRequest = Message<"callboard.control.v1.TransferLeader
 
 /** Describes the message callboard.control.v1.TransferLeaderRequest. Use `create(TransferLeaderRequestSchema)` to make one. */
 export const TransferLeaderRequestSchema: GenMessage<TransferLeaderRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 37);
+  messageDesc(file_callboard_control_v1_control, 38);
 
 /** Another node leads. */
 export type TransferLeaderResponse = Message<"callboard.control.v1.TransferLeaderResponse"> & {
@@ -563,7 +619,7 @@ export type TransferLeaderResponse = Message<"callboard.control.v1.TransferLeade
 
 /** Describes the message callboard.control.v1.TransferLeaderResponse. Use `create(TransferLeaderResponseSchema)` to make one. */
 export const TransferLeaderResponseSchema: GenMessage<TransferLeaderResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 38);
+  messageDesc(file_callboard_control_v1_control, 39);
 
 /** Asks for what the cluster agreed on. */
 export type BackupControlPlaneRequest = Message<"callboard.control.v1.BackupControlPlaneRequest"> & {
@@ -571,7 +627,7 @@ export type BackupControlPlaneRequest = Message<"callboard.control.v1.BackupCont
 
 /** Describes the message callboard.control.v1.BackupControlPlaneRequest. Use `create(BackupControlPlaneRequestSchema)` to make one. */
 export const BackupControlPlaneRequestSchema: GenMessage<BackupControlPlaneRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 39);
+  messageDesc(file_callboard_control_v1_control, 40);
 
 /** A piece of a backup. */
 export type BackupControlPlaneResponse = Message<"callboard.control.v1.BackupControlPlaneResponse"> & {
@@ -581,7 +637,7 @@ export type BackupControlPlaneResponse = Message<"callboard.control.v1.BackupCon
 
 /** Describes the message callboard.control.v1.BackupControlPlaneResponse. Use `create(BackupControlPlaneResponseSchema)` to make one. */
 export const BackupControlPlaneResponseSchema: GenMessage<BackupControlPlaneResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 40);
+  messageDesc(file_callboard_control_v1_control, 41);
 
 /** Asks to save an actor. */
 export type CheckpointActorRequest = Message<"callboard.control.v1.CheckpointActorRequest"> & {
@@ -591,7 +647,7 @@ export type CheckpointActorRequest = Message<"callboard.control.v1.CheckpointAct
 
 /** Describes the message callboard.control.v1.CheckpointActorRequest. Use `create(CheckpointActorRequestSchema)` to make one. */
 export const CheckpointActorRequestSchema: GenMessage<CheckpointActorRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 41);
+  messageDesc(file_callboard_control_v1_control, 42);
 
 /** The actor is saved. */
 export type CheckpointActorResponse = Message<"callboard.control.v1.CheckpointActorResponse"> & {
@@ -601,7 +657,7 @@ export type CheckpointActorResponse = Message<"callboard.control.v1.CheckpointAc
 
 /** Describes the message callboard.control.v1.CheckpointActorResponse. Use `create(CheckpointActorResponseSchema)` to make one. */
 export const CheckpointActorResponseSchema: GenMessage<CheckpointActorResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 42);
+  messageDesc(file_callboard_control_v1_control, 43);
 
 /** Asks to take an actor out of memory. */
 export type DeactivateActorRequest = Message<"callboard.control.v1.DeactivateActorRequest"> & {
@@ -611,7 +667,7 @@ export type DeactivateActorRequest = Message<"callboard.control.v1.DeactivateAct
 
 /** Describes the message callboard.control.v1.DeactivateActorRequest. Use `create(DeactivateActorRequestSchema)` to make one. */
 export const DeactivateActorRequestSchema: GenMessage<DeactivateActorRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 43);
+  messageDesc(file_callboard_control_v1_control, 44);
 
 /** It is out of memory. */
 export type DeactivateActorResponse = Message<"callboard.control.v1.DeactivateActorResponse"> & {
@@ -619,7 +675,7 @@ export type DeactivateActorResponse = Message<"callboard.control.v1.DeactivateAc
 
 /** Describes the message callboard.control.v1.DeactivateActorResponse. Use `create(DeactivateActorResponseSchema)` to make one. */
 export const DeactivateActorResponseSchema: GenMessage<DeactivateActorResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 44);
+  messageDesc(file_callboard_control_v1_control, 45);
 
 /** Asks to delete an actor. */
 export type DeleteActorRequest = Message<"callboard.control.v1.DeleteActorRequest"> & {
@@ -629,7 +685,7 @@ export type DeleteActorRequest = Message<"callboard.control.v1.DeleteActorReques
 
 /** Describes the message callboard.control.v1.DeleteActorRequest. Use `create(DeleteActorRequestSchema)` to make one. */
 export const DeleteActorRequestSchema: GenMessage<DeleteActorRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 45);
+  messageDesc(file_callboard_control_v1_control, 46);
 
 /** It is deleted, or never was. */
 export type DeleteActorResponse = Message<"callboard.control.v1.DeleteActorResponse"> & {
@@ -639,7 +695,7 @@ export type DeleteActorResponse = Message<"callboard.control.v1.DeleteActorRespo
 
 /** Describes the message callboard.control.v1.DeleteActorResponse. Use `create(DeleteActorResponseSchema)` to make one. */
 export const DeleteActorResponseSchema: GenMessage<DeleteActorResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 46);
+  messageDesc(file_callboard_control_v1_control, 47);
 
 /** Asks for an actor's kept revisions. */
 export type ListRevisionsRequest = Message<"callboard.control.v1.ListRevisionsRequest"> & {
@@ -655,7 +711,7 @@ export type ListRevisionsRequest = Message<"callboard.control.v1.ListRevisionsRe
 
 /** Describes the message callboard.control.v1.ListRevisionsRequest. Use `create(ListRevisionsRequestSchema)` to make one. */
 export const ListRevisionsRequestSchema: GenMessage<ListRevisionsRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 47);
+  messageDesc(file_callboard_control_v1_control, 48);
 
 /** Kept revisions. */
 export type ListRevisionsResponse = Message<"callboard.control.v1.ListRevisionsResponse"> & {
@@ -665,7 +721,7 @@ export type ListRevisionsResponse = Message<"callboard.control.v1.ListRevisionsR
 
 /** Describes the message callboard.control.v1.ListRevisionsResponse. Use `create(ListRevisionsResponseSchema)` to make one. */
 export const ListRevisionsResponseSchema: GenMessage<ListRevisionsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 48);
+  messageDesc(file_callboard_control_v1_control, 49);
 
 /** A kept revision. */
 export type Revision = Message<"callboard.control.v1.Revision"> & {
@@ -681,7 +737,7 @@ export type Revision = Message<"callboard.control.v1.Revision"> & {
 
 /** Describes the message callboard.control.v1.Revision. Use `create(RevisionSchema)` to make one. */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 49);
+  messageDesc(file_callboard_control_v1_control, 50);
 
 /** Asks for a past state. */
 export type GetRevisionRequest = Message<"callboard.control.v1.GetRevisionRequest"> & {
@@ -708,7 +764,7 @@ export type GetRevisionRequest = Message<"callboard.control.v1.GetRevisionReques
 
 /** Describes the message callboard.control.v1.GetRevisionRequest. Use `create(GetRevisionRequestSchema)` to make one. */
 export const GetRevisionRequestSchema: GenMessage<GetRevisionRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 50);
+  messageDesc(file_callboard_control_v1_control, 51);
 
 /** A past state. */
 export type GetRevisionResponse = Message<"callboard.control.v1.GetRevisionResponse"> & {
@@ -727,7 +783,7 @@ export type GetRevisionResponse = Message<"callboard.control.v1.GetRevisionRespo
 
 /** Describes the message callboard.control.v1.GetRevisionResponse. Use `create(GetRevisionResponseSchema)` to make one. */
 export const GetRevisionResponseSchema: GenMessage<GetRevisionResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 51);
+  messageDesc(file_callboard_control_v1_control, 52);
 
 /** Asks to go back to a past state. */
 export type RestoreActorRequest = Message<"callboard.control.v1.RestoreActorRequest"> & {
@@ -751,7 +807,7 @@ export type RestoreActorRequest = Message<"callboard.control.v1.RestoreActorRequ
 
 /** Describes the message callboard.control.v1.RestoreActorRequest. Use `create(RestoreActorRequestSchema)` to make one. */
 export const RestoreActorRequestSchema: GenMessage<RestoreActorRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 52);
+  messageDesc(file_callboard_control_v1_control, 53);
 
 /** It has that state again. */
 export type RestoreActorResponse = Message<"callboard.control.v1.RestoreActorResponse"> & {
@@ -764,7 +820,75 @@ export type RestoreActorResponse = Message<"callboard.control.v1.RestoreActorRes
 
 /** Describes the message callboard.control.v1.RestoreActorResponse. Use `create(RestoreActorResponseSchema)` to make one. */
 export const RestoreActorResponseSchema: GenMessage<RestoreActorResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_control, 53);
+  messageDesc(file_callboard_control_v1_control, 54);
+
+/** Which actors are listed. */
+export const ActorFilter = {
+  /** All. */
+  UNSPECIFIED: 0,
+  /** Those that hold calls. */
+  BUSY: 1,
+  /** Those that hold calls and have ended none for five seconds. */
+  STUCK: 2,
+  /** Those in memory that have a trouble. */
+  FAILING: 3,
+} as const;
+
+/** Which actors are listed. */
+export type ActorFilter = (typeof ActorFilter)[keyof typeof ActorFilter] | UnknownEnum;
+
+/** Describes the enum callboard.control.v1.ActorFilter. */
+export const ActorFilterSchema: GenEnum<ActorFilter> = /*@__PURE__*/
+  enumDesc(file_callboard_control_v1_control, 0);
+
+/** In which order actors are listed. */
+export const ActorOrder = {
+  /** By key. */
+  UNSPECIFIED: 0,
+  /** Of those that hold calls, the ones with the most. There is no next page. */
+  MAILBOX: 1,
+  /**
+   * The largest states. No index has their sizes: a page has the largest of the next 20,000 keys, and the largest of all are
+   * the largest of all pages.
+   */
+  STATE: 2,
+} as const;
+
+/** In which order actors are listed. */
+export type ActorOrder = (typeof ActorOrder)[keyof typeof ActorOrder] | UnknownEnum;
+
+/** Describes the enum callboard.control.v1.ActorOrder. */
+export const ActorOrderSchema: GenEnum<ActorOrder> = /*@__PURE__*/
+  enumDesc(file_callboard_control_v1_control, 1);
+
+/** What an actor is doing, or what its next call waits for. */
+export const ActorCondition = {
+  /** It is not in memory. */
+  UNSPECIFIED: 0,
+  /** It holds no calls. */
+  IDLE: 1,
+  /** A host runs a turn. */
+  RUNNING: 2,
+  /** It waits for the store to read its state, or an outcome. */
+  LOADING: 3,
+  /** It waits for the store to make turns durable. */
+  COMMITTING: 4,
+  /** No host that has the next action is connected. */
+  NO_HOST: 5,
+  /** Its hosts run as many turns as they take, or the node holds new turns back. */
+  QUEUED: 6,
+  /** A call that failed waits for its next attempt. */
+  RETRYING: 7,
+  /** A caller waits for the actor that its call was passed on to. */
+  PASSED_ON: 8,
+} as const;
+
+/** What an actor is doing, or what its next call waits for. */
+export type ActorCondition = (typeof ActorCondition)[keyof typeof ActorCondition] | UnknownEnum;
+
+/** Describes the enum callboard.control.v1.ActorCondition. */
+export const ActorConditionSchema: GenEnum<ActorCondition> = /*@__PURE__*/
+  enumDesc(file_callboard_control_v1_control, 2);
 
 /** What the cluster thinks of a node. */
 export const NodeState = {
@@ -783,7 +907,7 @@ export type NodeState = (typeof NodeState)[keyof typeof NodeState] | UnknownEnum
 
 /** Describes the enum callboard.control.v1.NodeState. */
 export const NodeStateSchema: GenEnum<NodeState> = /*@__PURE__*/
-  enumDesc(file_callboard_control_v1_control, 0);
+  enumDesc(file_callboard_control_v1_control, 3);
 
 /** What can happen to a cluster. */
 export const ClusterEventKind = {
@@ -816,7 +940,7 @@ export type ClusterEventKind = (typeof ClusterEventKind)[keyof typeof ClusterEve
 
 /** Describes the enum callboard.control.v1.ClusterEventKind. */
 export const ClusterEventKindSchema: GenEnum<ClusterEventKind> = /*@__PURE__*/
-  enumDesc(file_callboard_control_v1_control, 1);
+  enumDesc(file_callboard_control_v1_control, 4);
 
 /** Groups of actors. */
 export const SystemsService: GenService<{
@@ -854,7 +978,10 @@ export const ActorTypesService: GenService<{
 
 /** Single actors. */
 export const ActorsService: GenService<{
-  /** Lists stored actors of one type by key, a page at a time. */
+  /**
+   * Lists the actors of one type, a page at a time: those that are stored, and those in the memory of any node that hold
+   * calls or a state.
+   */
   listActors: {
     methodKind: "unary";
     input: typeof ListActorsRequestSchema;
@@ -911,7 +1038,7 @@ export const ActorsService: GenService<{
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_control, 2);
 
-/** Host sessions of the node that answers. */
+/** Host sessions. */
 export const HostsService: GenService<{
   /** Lists the sessions by id. */
   listHosts: {

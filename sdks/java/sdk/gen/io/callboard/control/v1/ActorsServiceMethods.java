@@ -12,7 +12,10 @@ import io.grpc.protobuf.ProtoUtils;
  * The methods, as gRPC wants them described.
  */
 public final class ActorsServiceMethods {
-  /** Lists stored actors of one type by key, a page at a time. */
+  /**
+   * Lists the actors of one type, a page at a time: those that are stored, and those in the memory of any node that hold
+   * calls or a state.
+   */
   public static final MethodDescriptor<ListActorsRequest, ListActorsResponse> LIST_ACTORS =
       MethodDescriptor.<ListActorsRequest, ListActorsResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

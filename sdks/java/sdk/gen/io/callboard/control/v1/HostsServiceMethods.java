@@ -7,7 +7,7 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Host sessions of the node that answers.
+ * Host sessions.
  *
  * The methods, as gRPC wants them described.
  */

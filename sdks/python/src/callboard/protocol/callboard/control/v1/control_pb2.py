@@ -9,6 +9,7 @@ import enum as _enum
 from google.protobuf import descriptor_pool as _descriptor_pool
 from google.protobuf import message_factory as _message_factory
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from . import insight_pb2 as _callboard_control_v1_insight_pb2
 from ...options.v1 import permission_pb2 as _callboard_options_v1_permission_pb2
 from ...type.v1 import type_pb2 as _callboard_type_v1_type_pb2
 from google.protobuf import struct_pb2 as _google_protobuf_struct_pb2
@@ -16,144 +17,166 @@ from google.protobuf import struct_pb2 as _google_protobuf_struct_pb2
 _pool = _descriptor_pool.Default()
 try:
     _pool.AddSerializedFile(
-        b"\x0a\"callboard/control/v1/control.proto\x12\x14callboard.control.v1\x1a%callboard/optio"
-        b"ns/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\x1a\x1cgoogle/protobuf/struct"
-        b".proto\"\x14\x0a\x12ListSystemsRequest\"D\x0a\x13ListSystemsResponse\x12-\x0a\x07systems"
-        b"\x18\x01 \x03(\x0b2\x1c.callboard.control.v1.System\"%\x0a\x06System\x12\x0c\x0a\x04name"
-        b"\x18\x01 \x01(\x09\x12\x0d\x0a\x05types\x18\x02 \x01(\x0d\"'\x0a\x15ListActorTypesReques"
-        b"t\x12\x0e\x0a\x06system\x18\x01 \x01(\x09\"H\x0a\x16ListActorTypesResponse\x12.\x0a\x05t"
-        b"ypes\x18\x01 \x03(\x0b2\x1f.callboard.control.v1.ActorType\"\x8f\x01\x0a\x09ActorType"
-        b"\x12\x0e\x0a\x06system\x18\x01 \x01(\x09\x12:\x0a\x0adefinition\x18\x02 \x01(\x0b2&.call"
-        b"board.type.v1.ActorTypeDefinition\x12\x17\x0a\x0fdescriptor_hash\x18\x03 \x01(\x09\x12"
-        b"\x0d\x0a\x05hosts\x18\x04 \x01(\x0d\x12\x0e\x0a\x06active\x18\x05 \x01(\x04\"3\x0a\x13Ge"
-        b"tActorTypeRequest\x12\x0e\x0a\x06system\x18\x01 \x01(\x09\x12\x0c\x0a\x04type\x18\x02 "
-        b"\x01(\x09\"\x8f\x01\x0a\x14GetActorTypeResponse\x12-\x0a\x04type\x18\x01 \x01(\x0b2\x1f."
-        b"callboard.control.v1.ActorType\x12\x16\x0a\x0edescriptor_set\x18\x02 \x01(\x0c\x120\x0a"
-        b"\x06shards\x18\x03 \x03(\x0b2 .callboard.control.v1.ShardOwner\"6\x0a\x16RemoveActorType"
-        b"Request\x12\x0e\x0a\x06system\x18\x01 \x01(\x09\x12\x0c\x0a\x04type\x18\x02 \x01(\x09\""
-        b"\x19\x0a\x17RemoveActorTypeResponse\"R\x0a\x11CancelCallRequest\x12)\x0a\x05actor\x18"
-        b"\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\x12\x12\x0a\x0arequest_id\x18\x02 \x01("
-        b"\x09\"'\x0a\x12CancelCallResponse\x12\x11\x0a\x09cancelled\x18\x01 \x01(\x08\";\x0a\x0aS"
-        b"hardOwner\x12\x0d\x0a\x05shard\x18\x01 \x01(\x0d\x12\x0f\x0a\x07node_id\x18\x02 \x01("
-        b"\x04\x12\x0d\x0a\x05epoch\x18\x03 \x01(\x04\"l\x0a\x11ListActorsRequest\x12\x0e\x0a\x06s"
-        b"ystem\x18\x01 \x01(\x09\x12\x0c\x0a\x04type\x18\x02 \x01(\x09\x12\x12\x0a\x0akey_prefix"
-        b"\x18\x03 \x01(\x09\x12\x11\x0a\x09page_size\x18\x04 \x01(\x0d\x12\x12\x0a\x0apage_token"
-        b"\x18\x05 \x01(\x09\"Z\x0a\x12ListActorsResponse\x12+\x0a\x06actors\x18\x01 \x03(\x0b2"
-        b"\x1b.callboard.control.v1.Actor\x12\x17\x0a\x0fnext_page_token\x18\x02 \x01(\x09\"\xf7"
-        b"\x01\x0a\x05Actor\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\x12"
-        b"\x0e\x0a\x06active\x18\x02 \x01(\x08\x12\x10\x0a\x08revision\x18\x03 \x01(\x04\x12\x13"
-        b"\x0a\x0bstate_bytes\x18\x04 \x01(\x04\x12\x15\x0a\x0dmailbox_depth\x18\x05 \x01(\x0d\x12"
-        b"/\x0a\x05shard\x18\x06 \x01(\x0b2 .callboard.control.v1.ShardOwner\x12\x15\x0a\x0dupdate"
-        b"d_at_ms\x18\x07 \x01(\x03\x12-\x0a\x07trouble\x18\x08 \x01(\x0b2\x1c.callboard.type.v1.C"
-        b"allError\"<\x0a\x0fGetActorRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.ty"
-        b"pe.v1.ActorId\">\x0a\x10GetActorResponse\x12*\x0a\x05actor\x18\x01 \x01(\x0b2\x1b.callbo"
-        b"ard.control.v1.Actor\"\x12\x0a\x10ListHostsRequest\">\x0a\x11ListHostsResponse\x12)\x0a"
-        b"\x05hosts\x18\x01 \x03(\x0b2\x1a.callboard.control.v1.Host\"\xd4\x01\x0a\x04Host\x12\x12"
-        b"\x0a\x0asession_id\x18\x01 \x01(\x04\x12\x13\x0a\x0binstance_id\x18\x02 \x01(\x09\x12"
-        b"\x0b\x0a\x03sdk\x18\x03 \x01(\x09\x12\x0f\x0a\x07runtime\x18\x04 \x01(\x09\x12\x0d\x0a"
-        b"\x05types\x18\x05 \x03(\x09\x12\x11\x0a\x09in_flight\x18\x06 \x01(\x0d\x12\x0f\x0a\x07cr"
-        b"edits\x18\x07 \x01(\x0d\x12\x10\x0a\x08draining\x18\x08 \x01(\x08\x12\x17\x0a\x0fconnect"
-        b"ed_at_ms\x18\x09 \x01(\x03\x12\x16\x0a\x0eremote_address\x18\x0a \x01(\x09\x12\x0f\x0a"
-        b"\x07version\x18\x0b \x01(\x09\"\x19\x0a\x17GetClusterStatusRequest\"\xe7\x01\x0a\x18GetC"
-        b"lusterStatusResponse\x12\x12\x0a\x0acluster_id\x18\x01 \x01(\x09\x12\x0f\x0a\x07node_id"
-        b"\x18\x02 \x01(\x04\x12\x11\x0a\x09leader_id\x18\x03 \x01(\x04\x12\x0c\x0a\x04term\x18"
-        b"\x04 \x01(\x04\x12\x14\x0a\x0cview_version\x18\x05 \x01(\x04\x12)\x0a\x05nodes\x18\x06 "
-        b"\x03(\x0b2\x1a.callboard.control.v1.Node\x12\x17\x0a\x0fcluster_version\x18\x07 \x01("
-        b"\x0d\x12\x12\x0a\x0alease_held\x18\x08 \x01(\x08\x12\x17\x0a\x0fleader_answered\x18\x09 "
-        b"\x01(\x08\"\xe7\x02\x0a\x04Node\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\x12\x0f\x0a\x07"
-        b"address\x18\x02 \x01(\x09\x12\x0d\x0a\x05voter\x18\x03 \x01(\x08\x12\x14\x0a\x0cshards_o"
-        b"wned\x18\x04 \x01(\x0d\x12.\x0a\x05state\x18\x05 \x01(\x0e2\x1f.callboard.control.v1.Nod"
-        b"eState\x12\x14\x0a\x0cpeer_address\x18\x06 \x01(\x09\x12\x0f\x0a\x07version\x18\x07 \x01"
-        b"(\x09\x12\x16\x0a\x0eshards_leaving\x18\x08 \x01(\x0d\x12\x17\x0a\x0fshards_arriving\x18"
-        b"\x09 \x01(\x0d\x12\x1b\x0a\x0erenewed_ago_ms\x18\x0a \x01(\x04H\x00\x88\x01\x01\x12\x1f"
-        b"\x0a\x12lease_remaining_ms\x18\x0b \x01(\x04H\x01\x88\x01\x01\x12\x14\x0a\x0cview_versio"
-        b"n\x18\x0c \x01(\x04\x12\x12\x0a\x0atime_zones\x18\x0d \x01(\x09B\x11\x0a\x0f_renewed_ago"
-        b"_msB\x15\x0a\x13_lease_remaining_ms\"\x1b\x0a\x19WatchClusterStatusRequest\"\xa1\x01\x0a"
-        b"\x1aWatchClusterStatusResponse\x12>\x0a\x06status\x18\x01 \x01(\x0b2..callboard.control."
-        b"v1.GetClusterStatusResponse\x122\x0a\x06events\x18\x02 \x03(\x0b2\".callboard.control.v1"
-        b".ClusterEvent\x12\x0f\x0a\x07changes\x18\x03 \x01(\x0d\"c\x0a\x0cClusterEvent\x124\x0a"
-        b"\x04kind\x18\x01 \x01(\x0e2&.callboard.control.v1.ClusterEventKind\x12\x0f\x0a\x07node_i"
-        b"d\x18\x02 \x01(\x04\x12\x0c\x0a\x04text\x18\x03 \x01(\x09\"#\x0a\x10DrainNodeRequest\x12"
-        b"\x0f\x0a\x07node_id\x18\x01 \x01(\x04\")\x0a\x11DrainNodeResponse\x12\x14\x0a\x0cshards_"
-        b"owned\x18\x01 \x01(\x0d\"%\x0a\x12UndrainNodeRequest\x12\x0f\x0a\x07node_id\x18\x01 \x01"
-        b"(\x04\"\x15\x0a\x13UndrainNodeResponse\"$\x0a\x11RemoveNodeRequest\x12\x0f\x0a\x07node_i"
-        b"d\x18\x01 \x01(\x04\"\x14\x0a\x12RemoveNodeResponse\"\x12\x0a\x10RebalanceRequest\"*\x0a"
-        b"\x11RebalanceResponse\x12\x15\x0a\x0dshards_moving\x18\x01 \x01(\x0d\"\x15\x0a\x13TakeSn"
-        b"apshotRequest\")\x0a\x14TakeSnapshotResponse\x12\x11\x0a\x09log_index\x18\x01 \x01(\x04"
-        b"\"(\x0a\x15TransferLeaderRequest\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\"9\x0a\x16Tran"
-        b"sferLeaderResponse\x12\x11\x0a\x09leader_id\x18\x01 \x01(\x04\x12\x0c\x0a\x04term\x18"
-        b"\x02 \x01(\x04\"\x1b\x0a\x19BackupControlPlaneRequest\"+\x0a\x1aBackupControlPlaneRespon"
-        b"se\x12\x0d\x0a\x05chunk\x18\x01 \x01(\x0c\"C\x0a\x16CheckpointActorRequest\x12)\x0a\x05a"
-        b"ctor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\"+\x0a\x17CheckpointActorResponse"
-        b"\x12\x10\x0a\x08revision\x18\x01 \x01(\x04\"C\x0a\x16DeactivateActorRequest\x12)\x0a\x05"
-        b"actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\"\x19\x0a\x17DeactivateActorRespo"
-        b"nse\"?\x0a\x12DeleteActorRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type"
-        b".v1.ActorId\"'\x0a\x13DeleteActorResponse\x12\x10\x0a\x08revision\x18\x01 \x01(\x04\"c"
-        b"\x0a\x14ListRevisionsRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1."
-        b"ActorId\x12\x11\x0a\x09page_size\x18\x02 \x01(\x0d\x12\x0d\x0a\x05below\x18\x03 \x01("
-        b"\x04\"J\x0a\x15ListRevisionsResponse\x121\x0a\x09revisions\x18\x01 \x03(\x0b2\x1e.callbo"
-        b"ard.control.v1.Revision\"J\x0a\x08Revision\x12\x10\x0a\x08revision\x18\x01 \x01(\x04\x12"
-        b"\x17\x0a\x0fcommitted_at_ms\x18\x02 \x01(\x03\x12\x13\x0a\x0bstate_bytes\x18\x03 \x01("
-        b"\x04\"}\x0a\x12GetRevisionRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.typ"
-        b"e.v1.ActorId\x12\x12\x0a\x08revision\x18\x02 \x01(\x04H\x00\x12\x11\x0a\x07time_ms\x18"
-        b"\x03 \x01(\x03H\x00\x12\x0f\x0a\x07as_json\x18\x04 \x01(\x08B\x04\x0a\x02at\"\x88\x02"
-        b"\x0a\x13GetRevisionResponse\x120\x0a\x08revision\x18\x01 \x01(\x0b2\x1e.callboard.contro"
-        b"l.v1.Revision\x12)\x0a\x05state\x18\x02 \x01(\x0b2\x1a.callboard.type.v1.Payload\x12$"
-        b"\x0a\x04json\x18\x03 \x01(\x0b2\x16.google.protobuf.Value\x12A\x0a\x04tags\x18\x04 \x03("
-        b"\x0b23.callboard.control.v1.GetRevisionResponse.TagsEntry\x1a+\x0a\x09TagsEntry\x12\x0b"
-        b"\x0a\x03key\x18\x01 \x01(\x09\x12\x0d\x0a\x05value\x18\x02 \x01(\x09:\x028\x01\"m\x0a"
-        b"\x13RestoreActorRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.Actor"
-        b"Id\x12\x12\x0a\x08revision\x18\x02 \x01(\x04H\x00\x12\x11\x0a\x07time_ms\x18\x03 \x01("
-        b"\x03H\x00B\x04\x0a\x02at\":\x0a\x14RestoreActorResponse\x12\x10\x0a\x08revision\x18\x01 "
-        b"\x01(\x04\x12\x10\x0a\x08restored\x18\x02 \x01(\x04*h\x0a\x09NodeState\x12\x1a\x0a\x16NO"
-        b"DE_STATE_UNSPECIFIED\x10\x00\x12\x11\x0a\x0dNODE_STATE_UP\x10\x01\x12\x17\x0a\x13NODE_ST"
-        b"ATE_DRAINING\x10\x02\x12\x13\x0a\x0fNODE_STATE_DOWN\x10\x03*\x9d\x03\x0a\x10ClusterEvent"
-        b"Kind\x12\"\x0a\x1eCLUSTER_EVENT_KIND_UNSPECIFIED\x10\x00\x12\"\x0a\x1eCLUSTER_EVENT_KIND"
-        b"_NODE_JOINED\x10\x01\x12 \x0a\x1cCLUSTER_EVENT_KIND_NODE_LEFT\x10\x02\x12\x1e\x0a\x1aCLU"
-        b"STER_EVENT_KIND_NODE_UP\x10\x03\x12$\x0a CLUSTER_EVENT_KIND_NODE_DRAINING\x10\x04\x12 "
-        b"\x0a\x1cCLUSTER_EVENT_KIND_NODE_DOWN\x10\x05\x12!\x0a\x1dCLUSTER_EVENT_KIND_NODE_MOVED"
-        b"\x10\x06\x12\"\x0a\x1eCLUSTER_EVENT_KIND_VOTER_ADDED\x10\x07\x12$\x0a CLUSTER_EVENT_KIND"
-        b"_VOTER_REMOVED\x10\x08\x12%\x0a!CLUSTER_EVENT_KIND_LEADER_CHANGED\x10\x09\x12#\x0a\x1fCL"
-        b"USTER_EVENT_KIND_SHARDS_MOVED\x10\x0a2z\x0a\x0eSystemsService\x12h\x0a\x0bListSystems"
-        b"\x12(.callboard.control.v1.ListSystemsRequest\x1a).callboard.control.v1.ListSystemsRespo"
-        b"nse\"\x04\xa0\xe7\x18\x042\xe9\x02\x0a\x11ActorTypesService\x12q\x0a\x0eListActorTypes"
-        b"\x12+.callboard.control.v1.ListActorTypesRequest\x1a,.callboard.control.v1.ListActorType"
-        b"sResponse\"\x04\xa0\xe7\x18\x04\x12k\x0a\x0cGetActorType\x12).callboard.control.v1.GetAc"
-        b"torTypeRequest\x1a*.callboard.control.v1.GetActorTypeResponse\"\x04\xa0\xe7\x18\x04\x12t"
-        b"\x0a\x0fRemoveActorType\x12,.callboard.control.v1.RemoveActorTypeRequest\x1a-.callboard."
-        b"control.v1.RemoveActorTypeResponse\"\x04\xa0\xe7\x18\x052\xdb\x07\x0a\x0dActorsService"
-        b"\x12e\x0a\x0aListActors\x12'.callboard.control.v1.ListActorsRequest\x1a(.callboard.contr"
-        b"ol.v1.ListActorsResponse\"\x04\xa0\xe7\x18\x04\x12_\x0a\x08GetActor\x12%.callboard.contr"
-        b"ol.v1.GetActorRequest\x1a&.callboard.control.v1.GetActorResponse\"\x04\xa0\xe7\x18\x04"
-        b"\x12t\x0a\x0fCheckpointActor\x12,.callboard.control.v1.CheckpointActorRequest\x1a-.callb"
-        b"oard.control.v1.CheckpointActorResponse\"\x04\xa0\xe7\x18\x05\x12t\x0a\x0fDeactivateActo"
-        b"r\x12,.callboard.control.v1.DeactivateActorRequest\x1a-.callboard.control.v1.DeactivateA"
-        b"ctorResponse\"\x04\xa0\xe7\x18\x05\x12h\x0a\x0bDeleteActor\x12(.callboard.control.v1.Del"
-        b"eteActorRequest\x1a).callboard.control.v1.DeleteActorResponse\"\x04\xa0\xe7\x18\x05\x12n"
-        b"\x0a\x0dListRevisions\x12*.callboard.control.v1.ListRevisionsRequest\x1a+.callboard.cont"
-        b"rol.v1.ListRevisionsResponse\"\x04\xa0\xe7\x18\x04\x12h\x0a\x0bGetRevision\x12(.callboar"
-        b"d.control.v1.GetRevisionRequest\x1a).callboard.control.v1.GetRevisionResponse\"\x04\xa0"
-        b"\xe7\x18\x04\x12k\x0a\x0cRestoreActor\x12).callboard.control.v1.RestoreActorRequest\x1a*"
-        b".callboard.control.v1.RestoreActorResponse\"\x04\xa0\xe7\x18\x05\x12e\x0a\x0aCancelCall"
-        b"\x12'.callboard.control.v1.CancelCallRequest\x1a(.callboard.control.v1.CancelCallRespons"
-        b"e\"\x04\xa0\xe7\x18\x052r\x0a\x0cHostsService\x12b\x0a\x09ListHosts\x12&.callboard.contr"
-        b"ol.v1.ListHostsRequest\x1a'.callboard.control.v1.ListHostsResponse\"\x04\xa0\xe7\x18\x04"
-        b"2\x84\x08\x0a\x0eClusterService\x12w\x0a\x10GetClusterStatus\x12-.callboard.control.v1.G"
-        b"etClusterStatusRequest\x1a..callboard.control.v1.GetClusterStatusResponse\"\x04\xa0\xe7"
-        b"\x18\x04\x12\x7f\x0a\x12WatchClusterStatus\x12/.callboard.control.v1.WatchClusterStatusR"
-        b"equest\x1a0.callboard.control.v1.WatchClusterStatusResponse\"\x04\xa0\xe7\x18\x040\x01"
-        b"\x12b\x0a\x09DrainNode\x12&.callboard.control.v1.DrainNodeRequest\x1a'.callboard.control"
-        b".v1.DrainNodeResponse\"\x04\xa0\xe7\x18\x05\x12h\x0a\x0bUndrainNode\x12(.callboard.contr"
-        b"ol.v1.UndrainNodeRequest\x1a).callboard.control.v1.UndrainNodeResponse\"\x04\xa0\xe7\x18"
-        b"\x05\x12e\x0a\x0aRemoveNode\x12'.callboard.control.v1.RemoveNodeRequest\x1a(.callboard.c"
-        b"ontrol.v1.RemoveNodeResponse\"\x04\xa0\xe7\x18\x06\x12b\x0a\x09Rebalance\x12&.callboard."
-        b"control.v1.RebalanceRequest\x1a'.callboard.control.v1.RebalanceResponse\"\x04\xa0\xe7"
-        b"\x18\x05\x12k\x0a\x0cTakeSnapshot\x12).callboard.control.v1.TakeSnapshotRequest\x1a*.cal"
-        b"lboard.control.v1.TakeSnapshotResponse\"\x04\xa0\xe7\x18\x05\x12q\x0a\x0eTransferLeader"
-        b"\x12+.callboard.control.v1.TransferLeaderRequest\x1a,.callboard.control.v1.TransferLeade"
-        b"rResponse\"\x04\xa0\xe7\x18\x05\x12\x7f\x0a\x12BackupControlPlane\x12/.callboard.control"
-        b".v1.BackupControlPlaneRequest\x1a0.callboard.control.v1.BackupControlPlaneResponse\"\x04"
-        b"\xa0\xe7\x18\x060\x01B\x1b\x0a\x17io.callboard.control.v1P\x01b\x06proto3"
+        b"\x0a\"callboard/control/v1/control.proto\x12\x14callboard.control.v1\x1a\"callboard/cont"
+        b"rol/v1/insight.proto\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/"
+        b"type.proto\x1a\x1cgoogle/protobuf/struct.proto\"\x14\x0a\x12ListSystemsRequest\"D\x0a"
+        b"\x13ListSystemsResponse\x12-\x0a\x07systems\x18\x01 \x03(\x0b2\x1c.callboard.control.v1."
+        b"System\"%\x0a\x06System\x12\x0c\x0a\x04name\x18\x01 \x01(\x09\x12\x0d\x0a\x05types\x18"
+        b"\x02 \x01(\x0d\"'\x0a\x15ListActorTypesRequest\x12\x0e\x0a\x06system\x18\x01 \x01(\x09\""
+        b"H\x0a\x16ListActorTypesResponse\x12.\x0a\x05types\x18\x01 \x03(\x0b2\x1f.callboard.contr"
+        b"ol.v1.ActorType\"\x8f\x01\x0a\x09ActorType\x12\x0e\x0a\x06system\x18\x01 \x01(\x09\x12:"
+        b"\x0a\x0adefinition\x18\x02 \x01(\x0b2&.callboard.type.v1.ActorTypeDefinition\x12\x17\x0a"
+        b"\x0fdescriptor_hash\x18\x03 \x01(\x09\x12\x0d\x0a\x05hosts\x18\x04 \x01(\x0d\x12\x0e\x0a"
+        b"\x06active\x18\x05 \x01(\x04\"3\x0a\x13GetActorTypeRequest\x12\x0e\x0a\x06system\x18\x01"
+        b" \x01(\x09\x12\x0c\x0a\x04type\x18\x02 \x01(\x09\"\x8f\x01\x0a\x14GetActorTypeResponse"
+        b"\x12-\x0a\x04type\x18\x01 \x01(\x0b2\x1f.callboard.control.v1.ActorType\x12\x16\x0a\x0ed"
+        b"escriptor_set\x18\x02 \x01(\x0c\x120\x0a\x06shards\x18\x03 \x03(\x0b2 .callboard.control"
+        b".v1.ShardOwner\"6\x0a\x16RemoveActorTypeRequest\x12\x0e\x0a\x06system\x18\x01 \x01(\x09"
+        b"\x12\x0c\x0a\x04type\x18\x02 \x01(\x09\"\x19\x0a\x17RemoveActorTypeResponse\"R\x0a\x11Ca"
+        b"ncelCallRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\x12"
+        b"\x12\x0a\x0arequest_id\x18\x02 \x01(\x09\"'\x0a\x12CancelCallResponse\x12\x11\x0a\x09can"
+        b"celled\x18\x01 \x01(\x08\";\x0a\x0aShardOwner\x12\x0d\x0a\x05shard\x18\x01 \x01(\x0d\x12"
+        b"\x0f\x0a\x07node_id\x18\x02 \x01(\x04\x12\x0d\x0a\x05epoch\x18\x03 \x01(\x04\"\xbc\x02"
+        b"\x0a\x11ListActorsRequest\x12\x0e\x0a\x06system\x18\x01 \x01(\x09\x12\x0c\x0a\x04type"
+        b"\x18\x02 \x01(\x09\x12\x12\x0a\x0akey_prefix\x18\x03 \x01(\x09\x12\x11\x0a\x09page_size"
+        b"\x18\x04 \x01(\x0d\x12\x12\x0a\x0apage_token\x18\x05 \x01(\x09\x12?\x0a\x04tags\x18\x06 "
+        b"\x03(\x0b21.callboard.control.v1.ListActorsRequest.TagsEntry\x12/\x0a\x04only\x18\x07 "
+        b"\x01(\x0e2!.callboard.control.v1.ActorFilter\x12/\x0a\x05order\x18\x08 \x01(\x0e2 .callb"
+        b"oard.control.v1.ActorOrder\x1a+\x0a\x09TagsEntry\x12\x0b\x0a\x03key\x18\x01 \x01(\x09"
+        b"\x12\x0d\x0a\x05value\x18\x02 \x01(\x09:\x028\x01\"\x7f\x0a\x08HeldCall\x12\x0e\x0a\x06a"
+        b"ction\x18\x01 \x01(\x09\x12\x12\x0a\x0arequest_id\x18\x02 \x01(\x09\x12\x10\x0a\x08since"
+        b"_ms\x18\x03 \x01(\x03\x12\x10\x0a\x08attempts\x18\x04 \x01(\x0d\x12+\x0a\x04host\x18\x05"
+        b" \x01(\x0b2\x1d.callboard.control.v1.HostRef\"p\x0a\x12ListActorsResponse\x12+\x0a\x06ac"
+        b"tors\x18\x01 \x03(\x0b2\x1b.callboard.control.v1.Actor\x12\x17\x0a\x0fnext_page_token"
+        b"\x18\x02 \x01(\x09\x12\x14\x0a\x0csilent_nodes\x18\x03 \x03(\x04\"\xa1\x03\x0a\x05Actor"
+        b"\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\x12\x0e\x0a\x06activ"
+        b"e\x18\x02 \x01(\x08\x12\x10\x0a\x08revision\x18\x03 \x01(\x04\x12\x13\x0a\x0bstate_bytes"
+        b"\x18\x04 \x01(\x04\x12\x15\x0a\x0dmailbox_depth\x18\x05 \x01(\x0d\x12/\x0a\x05shard\x18"
+        b"\x06 \x01(\x0b2 .callboard.control.v1.ShardOwner\x12\x15\x0a\x0dupdated_at_ms\x18\x07 "
+        b"\x01(\x03\x12-\x0a\x07trouble\x18\x08 \x01(\x0b2\x1c.callboard.type.v1.CallError\x127"
+        b"\x0a\x09condition\x18\x09 \x01(\x0e2$.callboard.control.v1.ActorCondition\x12\x0d\x0a"
+        b"\x05stuck\x18\x0a \x01(\x08\x12/\x0a\x07running\x18\x0b \x01(\x0b2\x1e.callboard.control"
+        b".v1.HeldCall\x12/\x0a\x07waiting\x18\x0c \x03(\x0b2\x1e.callboard.control.v1.HeldCall\"<"
+        b"\x0a\x0fGetActorRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.Actor"
+        b"Id\">\x0a\x10GetActorResponse\x12*\x0a\x05actor\x18\x01 \x01(\x0b2\x1b.callboard.control"
+        b".v1.Actor\"%\x0a\x10ListHostsRequest\x12\x11\x0a\x09all_nodes\x18\x01 \x01(\x08\"T\x0a"
+        b"\x11ListHostsResponse\x12)\x0a\x05hosts\x18\x01 \x03(\x0b2\x1a.callboard.control.v1.Host"
+        b"\x12\x14\x0a\x0csilent_nodes\x18\x02 \x03(\x04\"\xe5\x01\x0a\x04Host\x12\x12\x0a\x0asess"
+        b"ion_id\x18\x01 \x01(\x04\x12\x13\x0a\x0binstance_id\x18\x02 \x01(\x09\x12\x0b\x0a\x03sdk"
+        b"\x18\x03 \x01(\x09\x12\x0f\x0a\x07runtime\x18\x04 \x01(\x09\x12\x0d\x0a\x05types\x18\x05"
+        b" \x03(\x09\x12\x11\x0a\x09in_flight\x18\x06 \x01(\x0d\x12\x0f\x0a\x07credits\x18\x07 "
+        b"\x01(\x0d\x12\x10\x0a\x08draining\x18\x08 \x01(\x08\x12\x17\x0a\x0fconnected_at_ms\x18"
+        b"\x09 \x01(\x03\x12\x16\x0a\x0eremote_address\x18\x0a \x01(\x09\x12\x0f\x0a\x07version"
+        b"\x18\x0b \x01(\x09\x12\x0f\x0a\x07node_id\x18\x0c \x01(\x04\"\x19\x0a\x17GetClusterStatu"
+        b"sRequest\"\xe7\x01\x0a\x18GetClusterStatusResponse\x12\x12\x0a\x0acluster_id\x18\x01 "
+        b"\x01(\x09\x12\x0f\x0a\x07node_id\x18\x02 \x01(\x04\x12\x11\x0a\x09leader_id\x18\x03 \x01"
+        b"(\x04\x12\x0c\x0a\x04term\x18\x04 \x01(\x04\x12\x14\x0a\x0cview_version\x18\x05 \x01("
+        b"\x04\x12)\x0a\x05nodes\x18\x06 \x03(\x0b2\x1a.callboard.control.v1.Node\x12\x17\x0a\x0fc"
+        b"luster_version\x18\x07 \x01(\x0d\x12\x12\x0a\x0alease_held\x18\x08 \x01(\x08\x12\x17\x0a"
+        b"\x0fleader_answered\x18\x09 \x01(\x08\"\xe7\x02\x0a\x04Node\x12\x0f\x0a\x07node_id\x18"
+        b"\x01 \x01(\x04\x12\x0f\x0a\x07address\x18\x02 \x01(\x09\x12\x0d\x0a\x05voter\x18\x03 "
+        b"\x01(\x08\x12\x14\x0a\x0cshards_owned\x18\x04 \x01(\x0d\x12.\x0a\x05state\x18\x05 \x01("
+        b"\x0e2\x1f.callboard.control.v1.NodeState\x12\x14\x0a\x0cpeer_address\x18\x06 \x01(\x09"
+        b"\x12\x0f\x0a\x07version\x18\x07 \x01(\x09\x12\x16\x0a\x0eshards_leaving\x18\x08 \x01("
+        b"\x0d\x12\x17\x0a\x0fshards_arriving\x18\x09 \x01(\x0d\x12\x1b\x0a\x0erenewed_ago_ms\x18"
+        b"\x0a \x01(\x04H\x00\x88\x01\x01\x12\x1f\x0a\x12lease_remaining_ms\x18\x0b \x01(\x04H\x01"
+        b"\x88\x01\x01\x12\x14\x0a\x0cview_version\x18\x0c \x01(\x04\x12\x12\x0a\x0atime_zones\x18"
+        b"\x0d \x01(\x09B\x11\x0a\x0f_renewed_ago_msB\x15\x0a\x13_lease_remaining_ms\"\x1b\x0a\x19"
+        b"WatchClusterStatusRequest\"\xa1\x01\x0a\x1aWatchClusterStatusResponse\x12>\x0a\x06status"
+        b"\x18\x01 \x01(\x0b2..callboard.control.v1.GetClusterStatusResponse\x122\x0a\x06events"
+        b"\x18\x02 \x03(\x0b2\".callboard.control.v1.ClusterEvent\x12\x0f\x0a\x07changes\x18\x03 "
+        b"\x01(\x0d\"c\x0a\x0cClusterEvent\x124\x0a\x04kind\x18\x01 \x01(\x0e2&.callboard.control."
+        b"v1.ClusterEventKind\x12\x0f\x0a\x07node_id\x18\x02 \x01(\x04\x12\x0c\x0a\x04text\x18\x03"
+        b" \x01(\x09\"#\x0a\x10DrainNodeRequest\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\")\x0a"
+        b"\x11DrainNodeResponse\x12\x14\x0a\x0cshards_owned\x18\x01 \x01(\x0d\"%\x0a\x12UndrainNod"
+        b"eRequest\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\"\x15\x0a\x13UndrainNodeResponse\"$"
+        b"\x0a\x11RemoveNodeRequest\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\"\x14\x0a\x12RemoveNo"
+        b"deResponse\"\x12\x0a\x10RebalanceRequest\"*\x0a\x11RebalanceResponse\x12\x15\x0a\x0dshar"
+        b"ds_moving\x18\x01 \x01(\x0d\"\x15\x0a\x13TakeSnapshotRequest\")\x0a\x14TakeSnapshotRespo"
+        b"nse\x12\x11\x0a\x09log_index\x18\x01 \x01(\x04\"(\x0a\x15TransferLeaderRequest\x12\x0f"
+        b"\x0a\x07node_id\x18\x01 \x01(\x04\"9\x0a\x16TransferLeaderResponse\x12\x11\x0a\x09leader"
+        b"_id\x18\x01 \x01(\x04\x12\x0c\x0a\x04term\x18\x02 \x01(\x04\"\x1b\x0a\x19BackupControlPl"
+        b"aneRequest\"+\x0a\x1aBackupControlPlaneResponse\x12\x0d\x0a\x05chunk\x18\x01 \x01(\x0c\""
+        b"C\x0a\x16CheckpointActorRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type."
+        b"v1.ActorId\"+\x0a\x17CheckpointActorResponse\x12\x10\x0a\x08revision\x18\x01 \x01(\x04\""
+        b"C\x0a\x16DeactivateActorRequest\x12)\x0a\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type."
+        b"v1.ActorId\"\x19\x0a\x17DeactivateActorResponse\"?\x0a\x12DeleteActorRequest\x12)\x0a"
+        b"\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\"'\x0a\x13DeleteActorResponse"
+        b"\x12\x10\x0a\x08revision\x18\x01 \x01(\x04\"c\x0a\x14ListRevisionsRequest\x12)\x0a\x05ac"
+        b"tor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\x12\x11\x0a\x09page_size\x18\x02 "
+        b"\x01(\x0d\x12\x0d\x0a\x05below\x18\x03 \x01(\x04\"J\x0a\x15ListRevisionsResponse\x121"
+        b"\x0a\x09revisions\x18\x01 \x03(\x0b2\x1e.callboard.control.v1.Revision\"J\x0a\x08Revisio"
+        b"n\x12\x10\x0a\x08revision\x18\x01 \x01(\x04\x12\x17\x0a\x0fcommitted_at_ms\x18\x02 \x01("
+        b"\x03\x12\x13\x0a\x0bstate_bytes\x18\x03 \x01(\x04\"}\x0a\x12GetRevisionRequest\x12)\x0a"
+        b"\x05actor\x18\x01 \x01(\x0b2\x1a.callboard.type.v1.ActorId\x12\x12\x0a\x08revision\x18"
+        b"\x02 \x01(\x04H\x00\x12\x11\x0a\x07time_ms\x18\x03 \x01(\x03H\x00\x12\x0f\x0a\x07as_json"
+        b"\x18\x04 \x01(\x08B\x04\x0a\x02at\"\x88\x02\x0a\x13GetRevisionResponse\x120\x0a\x08revis"
+        b"ion\x18\x01 \x01(\x0b2\x1e.callboard.control.v1.Revision\x12)\x0a\x05state\x18\x02 \x01("
+        b"\x0b2\x1a.callboard.type.v1.Payload\x12$\x0a\x04json\x18\x03 \x01(\x0b2\x16.google.proto"
+        b"buf.Value\x12A\x0a\x04tags\x18\x04 \x03(\x0b23.callboard.control.v1.GetRevisionResponse."
+        b"TagsEntry\x1a+\x0a\x09TagsEntry\x12\x0b\x0a\x03key\x18\x01 \x01(\x09\x12\x0d\x0a\x05valu"
+        b"e\x18\x02 \x01(\x09:\x028\x01\"m\x0a\x13RestoreActorRequest\x12)\x0a\x05actor\x18\x01 "
+        b"\x01(\x0b2\x1a.callboard.type.v1.ActorId\x12\x12\x0a\x08revision\x18\x02 \x01(\x04H\x00"
+        b"\x12\x11\x0a\x07time_ms\x18\x03 \x01(\x03H\x00B\x04\x0a\x02at\":\x0a\x14RestoreActorResp"
+        b"onse\x12\x10\x0a\x08revision\x18\x01 \x01(\x04\x12\x10\x0a\x08restored\x18\x02 \x01(\x04"
+        b"*t\x0a\x0bActorFilter\x12\x1c\x0a\x18ACTOR_FILTER_UNSPECIFIED\x10\x00\x12\x15\x0a\x11ACT"
+        b"OR_FILTER_BUSY\x10\x01\x12\x16\x0a\x12ACTOR_FILTER_STUCK\x10\x02\x12\x18\x0a\x14ACTOR_FI"
+        b"LTER_FAILING\x10\x03*Y\x0a\x0aActorOrder\x12\x1b\x0a\x17ACTOR_ORDER_UNSPECIFIED\x10\x00"
+        b"\x12\x17\x0a\x13ACTOR_ORDER_MAILBOX\x10\x01\x12\x15\x0a\x11ACTOR_ORDER_STATE\x10\x02*"
+        b"\x9b\x02\x0a\x0eActorCondition\x12\x1f\x0a\x1bACTOR_CONDITION_UNSPECIFIED\x10\x00\x12"
+        b"\x18\x0a\x14ACTOR_CONDITION_IDLE\x10\x01\x12\x1b\x0a\x17ACTOR_CONDITION_RUNNING\x10\x02"
+        b"\x12\x1b\x0a\x17ACTOR_CONDITION_LOADING\x10\x03\x12\x1e\x0a\x1aACTOR_CONDITION_COMMITTIN"
+        b"G\x10\x04\x12\x1b\x0a\x17ACTOR_CONDITION_NO_HOST\x10\x05\x12\x1a\x0a\x16ACTOR_CONDITION_"
+        b"QUEUED\x10\x06\x12\x1c\x0a\x18ACTOR_CONDITION_RETRYING\x10\x07\x12\x1d\x0a\x19ACTOR_COND"
+        b"ITION_PASSED_ON\x10\x08*h\x0a\x09NodeState\x12\x1a\x0a\x16NODE_STATE_UNSPECIFIED\x10\x00"
+        b"\x12\x11\x0a\x0dNODE_STATE_UP\x10\x01\x12\x17\x0a\x13NODE_STATE_DRAINING\x10\x02\x12\x13"
+        b"\x0a\x0fNODE_STATE_DOWN\x10\x03*\x9d\x03\x0a\x10ClusterEventKind\x12\"\x0a\x1eCLUSTER_EV"
+        b"ENT_KIND_UNSPECIFIED\x10\x00\x12\"\x0a\x1eCLUSTER_EVENT_KIND_NODE_JOINED\x10\x01\x12 "
+        b"\x0a\x1cCLUSTER_EVENT_KIND_NODE_LEFT\x10\x02\x12\x1e\x0a\x1aCLUSTER_EVENT_KIND_NODE_UP"
+        b"\x10\x03\x12$\x0a CLUSTER_EVENT_KIND_NODE_DRAINING\x10\x04\x12 \x0a\x1cCLUSTER_EVENT_KIN"
+        b"D_NODE_DOWN\x10\x05\x12!\x0a\x1dCLUSTER_EVENT_KIND_NODE_MOVED\x10\x06\x12\"\x0a\x1eCLUST"
+        b"ER_EVENT_KIND_VOTER_ADDED\x10\x07\x12$\x0a CLUSTER_EVENT_KIND_VOTER_REMOVED\x10\x08\x12%"
+        b"\x0a!CLUSTER_EVENT_KIND_LEADER_CHANGED\x10\x09\x12#\x0a\x1fCLUSTER_EVENT_KIND_SHARDS_MOV"
+        b"ED\x10\x0a2z\x0a\x0eSystemsService\x12h\x0a\x0bListSystems\x12(.callboard.control.v1.Lis"
+        b"tSystemsRequest\x1a).callboard.control.v1.ListSystemsResponse\"\x04\xa0\xe7\x18\x042\xe9"
+        b"\x02\x0a\x11ActorTypesService\x12q\x0a\x0eListActorTypes\x12+.callboard.control.v1.ListA"
+        b"ctorTypesRequest\x1a,.callboard.control.v1.ListActorTypesResponse\"\x04\xa0\xe7\x18\x04"
+        b"\x12k\x0a\x0cGetActorType\x12).callboard.control.v1.GetActorTypeRequest\x1a*.callboard.c"
+        b"ontrol.v1.GetActorTypeResponse\"\x04\xa0\xe7\x18\x04\x12t\x0a\x0fRemoveActorType\x12,.ca"
+        b"llboard.control.v1.RemoveActorTypeRequest\x1a-.callboard.control.v1.RemoveActorTypeRespo"
+        b"nse\"\x04\xa0\xe7\x18\x052\xdb\x07\x0a\x0dActorsService\x12e\x0a\x0aListActors\x12'.call"
+        b"board.control.v1.ListActorsRequest\x1a(.callboard.control.v1.ListActorsResponse\"\x04"
+        b"\xa0\xe7\x18\x04\x12_\x0a\x08GetActor\x12%.callboard.control.v1.GetActorRequest\x1a&.cal"
+        b"lboard.control.v1.GetActorResponse\"\x04\xa0\xe7\x18\x04\x12t\x0a\x0fCheckpointActor\x12"
+        b",.callboard.control.v1.CheckpointActorRequest\x1a-.callboard.control.v1.CheckpointActorR"
+        b"esponse\"\x04\xa0\xe7\x18\x05\x12t\x0a\x0fDeactivateActor\x12,.callboard.control.v1.Deac"
+        b"tivateActorRequest\x1a-.callboard.control.v1.DeactivateActorResponse\"\x04\xa0\xe7\x18"
+        b"\x05\x12h\x0a\x0bDeleteActor\x12(.callboard.control.v1.DeleteActorRequest\x1a).callboard"
+        b".control.v1.DeleteActorResponse\"\x04\xa0\xe7\x18\x05\x12n\x0a\x0dListRevisions\x12*.cal"
+        b"lboard.control.v1.ListRevisionsRequest\x1a+.callboard.control.v1.ListRevisionsResponse\""
+        b"\x04\xa0\xe7\x18\x04\x12h\x0a\x0bGetRevision\x12(.callboard.control.v1.GetRevisionReques"
+        b"t\x1a).callboard.control.v1.GetRevisionResponse\"\x04\xa0\xe7\x18\x04\x12k\x0a\x0cRestor"
+        b"eActor\x12).callboard.control.v1.RestoreActorRequest\x1a*.callboard.control.v1.RestoreAc"
+        b"torResponse\"\x04\xa0\xe7\x18\x05\x12e\x0a\x0aCancelCall\x12'.callboard.control.v1.Cance"
+        b"lCallRequest\x1a(.callboard.control.v1.CancelCallResponse\"\x04\xa0\xe7\x18\x052r\x0a"
+        b"\x0cHostsService\x12b\x0a\x09ListHosts\x12&.callboard.control.v1.ListHostsRequest\x1a'.c"
+        b"allboard.control.v1.ListHostsResponse\"\x04\xa0\xe7\x18\x042\x84\x08\x0a\x0eClusterServi"
+        b"ce\x12w\x0a\x10GetClusterStatus\x12-.callboard.control.v1.GetClusterStatusRequest\x1a..c"
+        b"allboard.control.v1.GetClusterStatusResponse\"\x04\xa0\xe7\x18\x04\x12\x7f\x0a\x12WatchC"
+        b"lusterStatus\x12/.callboard.control.v1.WatchClusterStatusRequest\x1a0.callboard.control."
+        b"v1.WatchClusterStatusResponse\"\x04\xa0\xe7\x18\x040\x01\x12b\x0a\x09DrainNode\x12&.call"
+        b"board.control.v1.DrainNodeRequest\x1a'.callboard.control.v1.DrainNodeResponse\"\x04\xa0"
+        b"\xe7\x18\x05\x12h\x0a\x0bUndrainNode\x12(.callboard.control.v1.UndrainNodeRequest\x1a).c"
+        b"allboard.control.v1.UndrainNodeResponse\"\x04\xa0\xe7\x18\x05\x12e\x0a\x0aRemoveNode\x12"
+        b"'.callboard.control.v1.RemoveNodeRequest\x1a(.callboard.control.v1.RemoveNodeResponse\""
+        b"\x04\xa0\xe7\x18\x06\x12b\x0a\x09Rebalance\x12&.callboard.control.v1.RebalanceRequest"
+        b"\x1a'.callboard.control.v1.RebalanceResponse\"\x04\xa0\xe7\x18\x05\x12k\x0a\x0cTakeSnaps"
+        b"hot\x12).callboard.control.v1.TakeSnapshotRequest\x1a*.callboard.control.v1.TakeSnapshot"
+        b"Response\"\x04\xa0\xe7\x18\x05\x12q\x0a\x0eTransferLeader\x12+.callboard.control.v1.Tran"
+        b"sferLeaderRequest\x1a,.callboard.control.v1.TransferLeaderResponse\"\x04\xa0\xe7\x18\x05"
+        b"\x12\x7f\x0a\x12BackupControlPlane\x12/.callboard.control.v1.BackupControlPlaneRequest"
+        b"\x1a0.callboard.control.v1.BackupControlPlaneResponse\"\x04\xa0\xe7\x18\x060\x01B\x1b"
+        b"\x0a\x17io.callboard.control.v1P\x01b\x06proto3"
     )
 except TypeError as _refused:
     # Another module may have brought another version of this file. It counts, if it has the same types.
@@ -162,7 +185,7 @@ except TypeError as _refused:
     except KeyError:
         raise _refused from None
     _types = {*_known.message_types_by_name, *_known.enum_types_by_name}
-    if _known.package != "callboard.control.v1" or not _types.issuperset(["ListSystemsRequest", "ListSystemsResponse", "System", "ListActorTypesRequest", "ListActorTypesResponse", "ActorType", "GetActorTypeRequest", "GetActorTypeResponse", "RemoveActorTypeRequest", "RemoveActorTypeResponse", "CancelCallRequest", "CancelCallResponse", "ShardOwner", "ListActorsRequest", "ListActorsResponse", "Actor", "GetActorRequest", "GetActorResponse", "ListHostsRequest", "ListHostsResponse", "Host", "GetClusterStatusRequest", "GetClusterStatusResponse", "Node", "WatchClusterStatusRequest", "WatchClusterStatusResponse", "ClusterEvent", "DrainNodeRequest", "DrainNodeResponse", "UndrainNodeRequest", "UndrainNodeResponse", "RemoveNodeRequest", "RemoveNodeResponse", "RebalanceRequest", "RebalanceResponse", "TakeSnapshotRequest", "TakeSnapshotResponse", "TransferLeaderRequest", "TransferLeaderResponse", "BackupControlPlaneRequest", "BackupControlPlaneResponse", "CheckpointActorRequest", "CheckpointActorResponse", "DeactivateActorRequest", "DeactivateActorResponse", "DeleteActorRequest", "DeleteActorResponse", "ListRevisionsRequest", "ListRevisionsResponse", "Revision", "GetRevisionRequest", "GetRevisionResponse", "RestoreActorRequest", "RestoreActorResponse", "NodeState", "ClusterEventKind"]):
+    if _known.package != "callboard.control.v1" or not _types.issuperset(["ListSystemsRequest", "ListSystemsResponse", "System", "ListActorTypesRequest", "ListActorTypesResponse", "ActorType", "GetActorTypeRequest", "GetActorTypeResponse", "RemoveActorTypeRequest", "RemoveActorTypeResponse", "CancelCallRequest", "CancelCallResponse", "ShardOwner", "ListActorsRequest", "HeldCall", "ListActorsResponse", "Actor", "GetActorRequest", "GetActorResponse", "ListHostsRequest", "ListHostsResponse", "Host", "GetClusterStatusRequest", "GetClusterStatusResponse", "Node", "WatchClusterStatusRequest", "WatchClusterStatusResponse", "ClusterEvent", "DrainNodeRequest", "DrainNodeResponse", "UndrainNodeRequest", "UndrainNodeResponse", "RemoveNodeRequest", "RemoveNodeResponse", "RebalanceRequest", "RebalanceResponse", "TakeSnapshotRequest", "TakeSnapshotResponse", "TransferLeaderRequest", "TransferLeaderResponse", "BackupControlPlaneRequest", "BackupControlPlaneResponse", "CheckpointActorRequest", "CheckpointActorResponse", "DeactivateActorRequest", "DeactivateActorResponse", "DeleteActorRequest", "DeleteActorResponse", "ListRevisionsRequest", "ListRevisionsResponse", "Revision", "GetRevisionRequest", "GetRevisionResponse", "RestoreActorRequest", "RestoreActorResponse", "ActorFilter", "ActorOrder", "ActorCondition", "NodeState", "ClusterEventKind"]):
         raise
 DESCRIPTOR = _pool.FindFileByName("callboard/control/v1/control.proto")
 
@@ -203,6 +226,8 @@ ShardOwner = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["
 ShardOwner.__module__ = __name__
 ListActorsRequest = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ListActorsRequest"])
 ListActorsRequest.__module__ = __name__
+HeldCall = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["HeldCall"])
+HeldCall.__module__ = __name__
 ListActorsResponse = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ListActorsResponse"])
 ListActorsResponse.__module__ = __name__
 Actor = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["Actor"])
@@ -283,6 +308,52 @@ RestoreActorRequest = _message_factory.GetMessageClass(DESCRIPTOR.message_types_
 RestoreActorRequest.__module__ = __name__
 RestoreActorResponse = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["RestoreActorResponse"])
 RestoreActorResponse.__module__ = __name__
+ActorFilter = _with_api(
+    _enum.IntEnum(
+        "ActorFilter",
+        [
+            ("ACTOR_FILTER_UNSPECIFIED", 0),
+            ("ACTOR_FILTER_BUSY", 1),
+            ("ACTOR_FILTER_STUCK", 2),
+            ("ACTOR_FILTER_FAILING", 3),
+        ],
+        module=__name__, qualname="ActorFilter",
+    ),
+    DESCRIPTOR.enum_types_by_name["ActorFilter"],
+)
+globals().update(ActorFilter.__members__)
+ActorOrder = _with_api(
+    _enum.IntEnum(
+        "ActorOrder",
+        [
+            ("ACTOR_ORDER_UNSPECIFIED", 0),
+            ("ACTOR_ORDER_MAILBOX", 1),
+            ("ACTOR_ORDER_STATE", 2),
+        ],
+        module=__name__, qualname="ActorOrder",
+    ),
+    DESCRIPTOR.enum_types_by_name["ActorOrder"],
+)
+globals().update(ActorOrder.__members__)
+ActorCondition = _with_api(
+    _enum.IntEnum(
+        "ActorCondition",
+        [
+            ("ACTOR_CONDITION_UNSPECIFIED", 0),
+            ("ACTOR_CONDITION_IDLE", 1),
+            ("ACTOR_CONDITION_RUNNING", 2),
+            ("ACTOR_CONDITION_LOADING", 3),
+            ("ACTOR_CONDITION_COMMITTING", 4),
+            ("ACTOR_CONDITION_NO_HOST", 5),
+            ("ACTOR_CONDITION_QUEUED", 6),
+            ("ACTOR_CONDITION_RETRYING", 7),
+            ("ACTOR_CONDITION_PASSED_ON", 8),
+        ],
+        module=__name__, qualname="ActorCondition",
+    ),
+    DESCRIPTOR.enum_types_by_name["ActorCondition"],
+)
+globals().update(ActorCondition.__members__)
 NodeState = _with_api(
     _enum.IntEnum(
         "NodeState",

@@ -12,6 +12,7 @@ import typing as _typing
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from . import insight_pb2 as _callboard_control_v1_insight_pb2
 from ...type.v1 import type_pb2 as _callboard_type_v1_type_pb2
 from google.protobuf import struct_pb2 as _google_protobuf_struct_pb2
 
@@ -25,6 +26,68 @@ class _EnumType(_enum.EnumMeta):
     def keys(self) -> _builtins.list[_builtins.str]: ...
     def values(self) -> _builtins.list[_builtins.int]: ...
     def items(self) -> _builtins.list[_builtins.tuple[_builtins.str, _builtins.int]]: ...
+
+
+class ActorFilter(_enum.IntEnum, metaclass=_EnumType):
+    """Which actors are listed."""
+    ACTOR_FILTER_UNSPECIFIED = 0
+    """All."""
+    ACTOR_FILTER_BUSY = 1
+    """Those that hold calls."""
+    ACTOR_FILTER_STUCK = 2
+    """Those that hold calls and have ended none for five seconds."""
+    ACTOR_FILTER_FAILING = 3
+    """Those in memory that have a trouble."""
+ACTOR_FILTER_UNSPECIFIED: _typing.Final = ActorFilter.ACTOR_FILTER_UNSPECIFIED
+ACTOR_FILTER_BUSY: _typing.Final = ActorFilter.ACTOR_FILTER_BUSY
+ACTOR_FILTER_STUCK: _typing.Final = ActorFilter.ACTOR_FILTER_STUCK
+ACTOR_FILTER_FAILING: _typing.Final = ActorFilter.ACTOR_FILTER_FAILING
+
+
+class ActorOrder(_enum.IntEnum, metaclass=_EnumType):
+    """In which order actors are listed."""
+    ACTOR_ORDER_UNSPECIFIED = 0
+    """By key."""
+    ACTOR_ORDER_MAILBOX = 1
+    """Of those that hold calls, the ones with the most. There is no next page."""
+    ACTOR_ORDER_STATE = 2
+    """The largest states. No index has their sizes: a page has the largest of the next 20,000 keys, and the largest of all are
+    the largest of all pages.
+    """
+ACTOR_ORDER_UNSPECIFIED: _typing.Final = ActorOrder.ACTOR_ORDER_UNSPECIFIED
+ACTOR_ORDER_MAILBOX: _typing.Final = ActorOrder.ACTOR_ORDER_MAILBOX
+ACTOR_ORDER_STATE: _typing.Final = ActorOrder.ACTOR_ORDER_STATE
+
+
+class ActorCondition(_enum.IntEnum, metaclass=_EnumType):
+    """What an actor is doing, or what its next call waits for."""
+    ACTOR_CONDITION_UNSPECIFIED = 0
+    """It is not in memory."""
+    ACTOR_CONDITION_IDLE = 1
+    """It holds no calls."""
+    ACTOR_CONDITION_RUNNING = 2
+    """A host runs a turn."""
+    ACTOR_CONDITION_LOADING = 3
+    """It waits for the store to read its state, or an outcome."""
+    ACTOR_CONDITION_COMMITTING = 4
+    """It waits for the store to make turns durable."""
+    ACTOR_CONDITION_NO_HOST = 5
+    """No host that has the next action is connected."""
+    ACTOR_CONDITION_QUEUED = 6
+    """Its hosts run as many turns as they take, or the node holds new turns back."""
+    ACTOR_CONDITION_RETRYING = 7
+    """A call that failed waits for its next attempt."""
+    ACTOR_CONDITION_PASSED_ON = 8
+    """A caller waits for the actor that its call was passed on to."""
+ACTOR_CONDITION_UNSPECIFIED: _typing.Final = ActorCondition.ACTOR_CONDITION_UNSPECIFIED
+ACTOR_CONDITION_IDLE: _typing.Final = ActorCondition.ACTOR_CONDITION_IDLE
+ACTOR_CONDITION_RUNNING: _typing.Final = ActorCondition.ACTOR_CONDITION_RUNNING
+ACTOR_CONDITION_LOADING: _typing.Final = ActorCondition.ACTOR_CONDITION_LOADING
+ACTOR_CONDITION_COMMITTING: _typing.Final = ActorCondition.ACTOR_CONDITION_COMMITTING
+ACTOR_CONDITION_NO_HOST: _typing.Final = ActorCondition.ACTOR_CONDITION_NO_HOST
+ACTOR_CONDITION_QUEUED: _typing.Final = ActorCondition.ACTOR_CONDITION_QUEUED
+ACTOR_CONDITION_RETRYING: _typing.Final = ActorCondition.ACTOR_CONDITION_RETRYING
+ACTOR_CONDITION_PASSED_ON: _typing.Final = ActorCondition.ACTOR_CONDITION_PASSED_ON
 
 
 class NodeState(_enum.IntEnum, metaclass=_EnumType):
@@ -306,6 +369,9 @@ class ListActorsRequest(_message.Message):
     KEY_PREFIX_FIELD_NUMBER: _typing.Literal[3]
     PAGE_SIZE_FIELD_NUMBER: _typing.Literal[4]
     PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[5]
+    TAGS_FIELD_NUMBER: _typing.Literal[6]
+    ONLY_FIELD_NUMBER: _typing.Literal[7]
+    ORDER_FIELD_NUMBER: _typing.Literal[8]
     system: _builtins.str
     """Its system. Empty means "default"."""
     type: _builtins.str
@@ -316,6 +382,14 @@ class ListActorsRequest(_message.Message):
     """How many at most; 0 means 100, and 1,000 is the limit."""
     page_token: _builtins.str
     """From the previous page."""
+    @_builtins.property
+    def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Only actors that have all these tags. A page may then be short or empty, and still have a next one."""
+        ...
+    only: _builtins.int
+    """Only actors of which this is so."""
+    order: _builtins.int
+    """Which come first."""
     def __init__(
         self,
         *,
@@ -324,7 +398,42 @@ class ListActorsRequest(_message.Message):
         key_prefix: _builtins.str | None = ...,
         page_size: _builtins.int | None = ...,
         page_token: _builtins.str | None = ...,
+        tags: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        only: ActorFilter | _builtins.int | None = ...,
+        order: ActorOrder | _builtins.int | None = ...,
     ) -> None: ...
+
+
+class HeldCall(_message.Message):
+    """A call that an actor holds."""
+    DESCRIPTOR: _descriptor.Descriptor
+    ACTION_FIELD_NUMBER: _typing.Literal[1]
+    REQUEST_ID_FIELD_NUMBER: _typing.Literal[2]
+    SINCE_MS_FIELD_NUMBER: _typing.Literal[3]
+    ATTEMPTS_FIELD_NUMBER: _typing.Literal[4]
+    HOST_FIELD_NUMBER: _typing.Literal[5]
+    action: _builtins.str
+    """Its action."""
+    request_id: _builtins.str
+    """Its request id."""
+    since_ms: _builtins.int
+    """When its turn began, or when it arrived if it waits, in Unix milliseconds."""
+    attempts: _builtins.int
+    """How often it has been handed to a host."""
+    @_builtins.property
+    def host(self) -> _callboard_control_v1_insight_pb2.HostRef:
+        """The host that runs it. Unset if it waits."""
+        ...
+    def __init__(
+        self,
+        *,
+        action: _builtins.str | None = ...,
+        request_id: _builtins.str | None = ...,
+        since_ms: _builtins.int | None = ...,
+        attempts: _builtins.int | None = ...,
+        host: _callboard_control_v1_insight_pb2.HostRef | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["host"]) -> _builtins.bool: ...
 
 
 class ListActorsResponse(_message.Message):
@@ -332,17 +441,23 @@ class ListActorsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     ACTORS_FIELD_NUMBER: _typing.Literal[1]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[2]
+    SILENT_NODES_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def actors(self) -> _containers.RepeatedCompositeFieldContainer[Actor]:
-        """By key."""
+        """In the order that was asked for."""
         ...
     next_page_token: _builtins.str
     """For the next page. Empty on the last one."""
+    @_builtins.property
+    def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Nodes that did not answer; what they have in memory is missing."""
+        ...
     def __init__(
         self,
         *,
         actors: _abc.Iterable[Actor] | None = ...,
         next_page_token: _builtins.str | None = ...,
+        silent_nodes: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
 
 
@@ -357,6 +472,10 @@ class Actor(_message.Message):
     SHARD_FIELD_NUMBER: _typing.Literal[6]
     UPDATED_AT_MS_FIELD_NUMBER: _typing.Literal[7]
     TROUBLE_FIELD_NUMBER: _typing.Literal[8]
+    CONDITION_FIELD_NUMBER: _typing.Literal[9]
+    STUCK_FIELD_NUMBER: _typing.Literal[10]
+    RUNNING_FIELD_NUMBER: _typing.Literal[11]
+    WAITING_FIELD_NUMBER: _typing.Literal[12]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
         """Its name."""
@@ -377,7 +496,19 @@ class Actor(_message.Message):
     """When it was last committed, in Unix milliseconds; 0 if never."""
     @_builtins.property
     def trouble(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Why the actor does not get on: the newest error that keeps its calls waiting. Only in GetActor."""
+        """Why the actor does not get on: the newest error that keeps its calls waiting."""
+        ...
+    condition: _builtins.int
+    """What it is doing."""
+    stuck: _builtins.bool
+    """True if it holds calls and has ended none for five seconds."""
+    @_builtins.property
+    def running(self) -> HeldCall:
+        """The call whose turn runs. Unset if none does."""
+        ...
+    @_builtins.property
+    def waiting(self) -> _containers.RepeatedCompositeFieldContainer[HeldCall]:
+        """The first 20 calls that wait in its mailbox. Only in GetActor."""
         ...
     def __init__(
         self,
@@ -390,8 +521,12 @@ class Actor(_message.Message):
         shard: ShardOwner | None = ...,
         updated_at_ms: _builtins.int | None = ...,
         trouble: _callboard_type_v1_type_pb2.CallError | None = ...,
+        condition: ActorCondition | _builtins.int | None = ...,
+        stuck: _builtins.bool | None = ...,
+        running: HeldCall | None = ...,
+        waiting: _abc.Iterable[HeldCall] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["actor", "shard", "trouble"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["actor", "shard", "trouble", "running"]) -> _builtins.bool: ...
 
 
 class GetActorRequest(_message.Message):
@@ -429,21 +564,34 @@ class GetActorResponse(_message.Message):
 class ListHostsRequest(_message.Message):
     """Asks for host sessions."""
     DESCRIPTOR: _descriptor.Descriptor
-    def __init__(self) -> None: ...
+    ALL_NODES_FIELD_NUMBER: _typing.Literal[1]
+    all_nodes: _builtins.bool
+    """Those of all nodes, and not only of the one that answers. A host in cluster mode has a session at each."""
+    def __init__(
+        self,
+        *,
+        all_nodes: _builtins.bool | None = ...,
+    ) -> None: ...
 
 
 class ListHostsResponse(_message.Message):
     """Host sessions."""
     DESCRIPTOR: _descriptor.Descriptor
     HOSTS_FIELD_NUMBER: _typing.Literal[1]
+    SILENT_NODES_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def hosts(self) -> _containers.RepeatedCompositeFieldContainer[Host]:
-        """By session id."""
+        """By node and session id."""
+        ...
+    @_builtins.property
+    def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Nodes that did not answer; their sessions are missing."""
         ...
     def __init__(
         self,
         *,
         hosts: _abc.Iterable[Host] | None = ...,
+        silent_nodes: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
 
 
@@ -461,6 +609,7 @@ class Host(_message.Message):
     CONNECTED_AT_MS_FIELD_NUMBER: _typing.Literal[9]
     REMOTE_ADDRESS_FIELD_NUMBER: _typing.Literal[10]
     VERSION_FIELD_NUMBER: _typing.Literal[11]
+    NODE_ID_FIELD_NUMBER: _typing.Literal[12]
     session_id: _builtins.int
     """The session."""
     instance_id: _builtins.str
@@ -485,6 +634,8 @@ class Host(_message.Message):
     """The host's address."""
     version: _builtins.str
     """The version of its code (the label "version" of its Hello); empty if it names none."""
+    node_id: _builtins.int
+    """The node that holds the session."""
     def __init__(
         self,
         *,
@@ -499,6 +650,7 @@ class Host(_message.Message):
         connected_at_ms: _builtins.int | None = ...,
         remote_address: _builtins.str | None = ...,
         version: _builtins.str | None = ...,
+        node_id: _builtins.int | None = ...,
     ) -> None: ...
 
 

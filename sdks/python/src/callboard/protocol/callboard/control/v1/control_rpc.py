@@ -80,7 +80,9 @@ class ActorTypesService:
 class ActorsService:
     """Single actors."""
     LIST_ACTORS = Rpc("/callboard.control.v1.ActorsService/ListActors", ListActorsRequest, ListActorsResponse)
-    """Lists stored actors of one type by key, a page at a time."""
+    """Lists the actors of one type, a page at a time: those that are stored, and those in the memory of any node that hold
+    calls or a state.
+    """
     GET_ACTOR = Rpc("/callboard.control.v1.ActorsService/GetActor", GetActorRequest, GetActorResponse)
     """Describes one actor: where it lives, whether it is active, how much waits for it."""
     CHECKPOINT_ACTOR = Rpc("/callboard.control.v1.ActorsService/CheckpointActor", CheckpointActorRequest, CheckpointActorResponse)
@@ -100,7 +102,7 @@ class ActorsService:
 
 
 class HostsService:
-    """Host sessions of the node that answers."""
+    """Host sessions."""
     LIST_HOSTS = Rpc("/callboard.control.v1.HostsService/ListHosts", ListHostsRequest, ListHostsResponse)
     """Lists the sessions by id."""
 

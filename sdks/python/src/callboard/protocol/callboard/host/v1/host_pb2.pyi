@@ -514,6 +514,7 @@ class TurnResult(_message.Message):
     TAGS_FIELD_NUMBER: _typing.Literal[6]
     WORKFLOW_FIELD_NUMBER: _typing.Literal[7]
     REPLY_METADATA_FIELD_NUMBER: _typing.Literal[8]
+    STACK_TRACE_FIELD_NUMBER: _typing.Literal[9]
     turn_id: _builtins.int
     """The turn."""
     @_builtins.property
@@ -546,6 +547,10 @@ class TurnResult(_message.Message):
         header; one whose name begins with "trailer-" is a trailer of the rest of the name.
         """
         ...
+    stack_trace: _builtins.str
+    """With an error that the action did not declare: the exception as the host's language prints it, causes included. Operators
+    see the first 8 KiB; callers never do, and nothing stores it.
+    """
     def __init__(
         self,
         *,
@@ -557,6 +562,7 @@ class TurnResult(_message.Message):
         tags: Tags | None = ...,
         workflow: Workflow | None = ...,
         reply_metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        stack_trace: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["reply", "error", "cancelled", "state", "tags", "workflow", "outcome"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["outcome"]) -> _typing.Literal["reply", "error", "cancelled"] | None: ...

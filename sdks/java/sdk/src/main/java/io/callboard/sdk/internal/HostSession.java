@@ -414,6 +414,9 @@ final class HostSession {
       }
     } else if (outcome instanceof TurnOutcome.Failed failed) {
       result.setError(failed.error());
+      if (failed.unexpected() && failed.cause() != null) {
+        result.setStackTrace(StackTraces.of(failed.cause()));
+      }
     } else {
       result.setCancelled(Cancelled.getDefaultInstance());
     }
