@@ -11,6 +11,13 @@
   <name>Callboard for Java</name>
   <description>Builds the SDK, its conformance host and the Java examples in one go.</description>
 
+  <licenses>
+    <license>
+      <name>Apache-2.0</name>
+      <url>https://www.apache.org/licenses/LICENSE-2.0.txt</url>
+    </license>
+  </licenses>
+
   <!-- The examples stand on their own, as a user's project does. They are modules so that a fresh clone finds the SDK
        without installing it anywhere. -->
   <modules>

@@ -1,6 +1,7 @@
 /**
  * Makes the SDK usable where it is linked from by path: installs its dependencies and compiles it, each only if needed. With the
- * argument "conformance" it compiles the conformance program too, with "afresh" everything anew, as a package needs it.
+ * argument "conformance" it compiles the conformance program too, with "package" the CommonJS form too, by the faster compiler,
+ * and with "afresh" the same anew.
  * npm runs it for whoever installs the SDK by path; examples do it after their own installation as well, because npm may run no
  * scripts of others. Several may run at a time: one works, the others wait for it.
  */
@@ -33,8 +34,14 @@ function isOld(output, ...sources) {
 }
 
 const steps = [
-  { isDue: () => isOld("node_modules/.package-lock.json", "package-lock.json"), run: () => run("ci", "--ignore-scripts") },
-  { isDue: () => isOld("dist/index.js", "src"), run: () => run("run", "--silent", "build") },
+  {
+    isDue: () => isOld("node_modules/.package-lock.json", "package-lock.json"),
+    // The compiler is needed also where the installation that runs this one leaves out what is for development.
+    run: () => run("ci", "--ignore-scripts", "--include=dev"),
+  },
+  ["afresh", "package"].includes(process.argv[2])
+    ? { isDue: () => isOld("dist/cjs/package.json", "src"), run: () => run("run", "--silent", "build:package") }
+    : { isDue: () => isOld("dist/index.js", "src"), run: () => run("run", "--silent", "build") },
 ];
 if (process.argv[2] === "afresh") {
   // What is left of an older version does not belong into a package.
