@@ -3,7 +3,8 @@
 #
 #   tests/scripts/gen.sh [--check]
 #
-# Rust makes its part at build time; what is committed is the output of `callboard gen`.
+# Rust makes its part at build time; what is committed is the output of `callboard gen`, and docs/reference/. --check also
+# checks the rest of the manual: its links, its examples, and the programs in manual/ themselves.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -18,10 +19,29 @@ generate_python() { sdks/python/gen.sh "$@"; }
 
 generate_java() { sdks/java/gen.sh "$@"; }
 
+generate_reference() { python3 -B tests/scripts/reference.py "$@"; }
+
+# manual/links.py
+check_links() { (cd tests/scripts && python3 -B -m manual.links); }
+
+check_manual() {
+  local venv
+  venv=$(tests/scripts/tools.sh venv python sdks/python) || return
+  (
+    cd tests/scripts &&
+      "$venv/bin/ruff" check --no-cache --config "$root/sdks/python/pyproject.toml" reference.py manual &&
+      "$venv/bin/mypy" --config-file= --strict --cache-dir "$venv/mypy-manual" reference.py manual &&
+      "$venv/bin/python" -B -m pytest -q -p no:cacheprovider manual/checks_tests.py manual/examples_tests.py
+  )
+}
+
+steps=(generate_typescript generate_python generate_java generate_reference)
+[ "${1:-}" != --check ] || steps+=(check_links check_manual)
+
 passed=0
 failed=0
-for language in typescript python java; do
-  if "generate_$language" "$@"; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
+for step in "${steps[@]}"; do
+  if "$step" "$@"; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
 done
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

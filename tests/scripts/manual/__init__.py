@@ -1,0 +1,1 @@
+"""Makes and checks the manual; see reference.py beside this folder."""

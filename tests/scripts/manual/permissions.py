@@ -1,0 +1,62 @@
+"""What each method of the protocol needs, from the option that the door goes by."""
+
+import re
+
+from .markdown import document, prose, table
+from .sources import Fault, Sources, comment_above
+
+# As `Role::has` in server/types/src/access/rule.rs decides.
+ROLES = {
+    "NONE": "everybody",
+    "CALL": "`caller`, `operator`, `admin`",
+    "HOST": "`host`, `admin`",
+    "VIEW": "`viewer`, `operator`, `admin`",
+    "OPERATE": "`operator`, `admin`",
+    "ADMIN": "`admin`",
+}
+
+SERVICE = re.compile(r"^service (\w+) \{$.*?^\}", re.MULTILINE | re.DOTALL)
+METHOD = re.compile(r"\brpc (\w+)\([^{;]*(?:;|\{[^}]*\})")
+
+INTRODUCTION = """
+# Permissions
+
+What a node with `access.required` asks of whoever calls a method. Rules give roles, for some or all
+systems, types, keys and actions: see [Security](../security.md#what-they-may-do). Methods of
+[your own services](../api.md) need `call`, reflection any role, and gRPC health none.
+"""
+
+
+def methods(service: str) -> list[tuple[str, str, str]]:
+    rows = []
+    for method in METHOD.finditer(service):
+        needs = re.search(r"\.permission\) = PERMISSION_(\w+)", method[0])
+        if not needs or needs[1] not in ROLES:
+            raise Fault(f"{method[1]} names no known permission")
+        meaning = comment_above(service, method.start(), method[1], "//")
+        rows.append((f"`{method[1]}`", f"`{needs[1].lower()}`", prose(meaning)))
+    return rows
+
+
+def page(sources: Sources) -> str:
+    options = sources.read("proto/callboard/options/v1/permission.proto")
+    rows = []
+    for value in re.finditer(r"PERMISSION_(\w+) = [1-9]", options):
+        if value[1] not in ROLES:
+            raise Fault(f"tests/scripts/manual/permissions.py does not say who has {value[1]}")
+        meaning = comment_above(options, value.start(), value[1], "//")
+        rows.append((f"`{value[1].lower()}`", ROLES[value[1]], prose(meaning)))
+    blocks = [INTRODUCTION, table(("permission", "who has it", "meaning"), rows)]
+    for path in sorted((sources.root / "proto/callboard").rglob("*.proto")):
+        text = path.read_text(encoding="utf-8")
+        package = text.split("\npackage ")[1].split(";")[0]
+        # Nodes speak these on a port of their own, where the cluster's secret counts and no rule.
+        if package.startswith("callboard.peer."):
+            continue
+        for service in SERVICE.finditer(text):
+            blocks += [
+                f"## {package}.{service[1]}",
+                prose(comment_above(text, service.start(), service[1], "//")),
+                table(("method", "needs", "what it does"), methods(service[0])),
+            ]
+    return document(*blocks)

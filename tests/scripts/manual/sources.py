@@ -1,0 +1,69 @@
+"""What the pages are made from: the repository's files, their comments, and the binary."""
+
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[3]
+
+# Only these: a setting, a key or a terminal's width in the environment would show in the pages.
+ENVIRONMENT = {"COLUMNS": "100", "NO_COLOR": "1"}
+
+
+class Fault(Exception):
+    """A page cannot be made, or is not what the code says."""
+
+
+@dataclass(frozen=True)
+class Sources:
+    root: Path
+    binary: Path
+
+    def read(self, path: str) -> str:
+        return (self.root / path).read_text(encoding="utf-8")
+
+    def rust(self, *folders: str) -> dict[str, str]:
+        """The Rust files below the folders by their paths, without tests."""
+        found = (path for folder in folders for path in (self.root / folder).rglob("*.rs"))
+        paths = sorted(path.relative_to(self.root).as_posix() for path in found)
+        return {
+            path: self.read(path).split("\n#[cfg(test)]\nmod tests {")[0]
+            for path in paths
+            if "/tests/" not in path and not path.endswith("/tests.rs")
+        }
+
+    def run(self, *arguments: str) -> str:
+        """What the binary prints."""
+        try:
+            done = subprocess.run(
+                [self.binary, *arguments],
+                env=ENVIRONMENT,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                encoding="utf-8",
+                check=False,
+            )
+        except OSError as error:
+            raise Fault(f"{error}; build the binary, or name it in CALLBOARD") from error
+        if done.returncode != 0:
+            raise Fault(f"`callboard {' '.join(arguments)}` failed: {done.stderr.strip()}")
+        return done.stdout
+
+
+def comment_above(text: str, offset: int, what: str, marker: str = "///") -> str:
+    """The comment above the line that holds `offset`, as one line. Attributes may stand between."""
+    said: list[str] = []
+    for line in reversed(text[:offset].split("\n")[:-1]):
+        line = line.strip()
+        if line.startswith(marker):
+            said.insert(0, line.removeprefix(marker))
+        elif not line.startswith("#["):
+            break
+    return described(" ".join(said), what)
+
+
+def described(description: str, what: str) -> str:
+    """The description as one line; there must be one."""
+    if not description.strip():
+        raise Fault(f"{what} has no description; give it a comment")
+    return " ".join(description.split())
