@@ -4,14 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-SECONDS_MAX = 60
+from real_node import real_node
+
+SECONDS_MAX = 120
 
 #: One for all tests: gRPC loses events of a new loop if those of a closed one come late.
 LOOP = asyncio.new_event_loop()
+
+
+@pytest.fixture(scope="session")
+def server() -> Iterator[str]:
+    """The address of a real node, which tests share: each has actor types or keys of its own."""
+    with real_node() as address:
+        yield address
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from real_node import binary
+
 SDK = Path(__file__).parents[1]
 ROOT = SDK.parents[1]
 EXAMPLE = ROOT / "examples" / "incrementor" / "python"
@@ -125,15 +127,6 @@ for ours in files:
 """
 
 
-def _callboard() -> Path:
-    """The command line; built if it is not there."""
-    given = os.environ.get("CALLBOARD")
-    if given:
-        return Path(given)
-    subprocess.run(["cargo", "build", "--quiet", "--bin", "callboard"], cwd=ROOT, check=True)
-    return Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug" / "callboard"
-
-
 @pytest.fixture(scope="module")
 def generated(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with the counter and everything of the generator's matrix."""
@@ -141,7 +134,7 @@ def generated(tmp_path_factory: pytest.TempPathFactory) -> Path:
     shutil.copytree(EXAMPLE / "gen", folder / "gen")
     shutil.copy(EXAMPLE / "counter.py", folder)
     protos = [str(path) for path in sorted(MATRIX.rglob("*.proto"))]
-    command = [str(_callboard()), "gen", "--lang", "python", "-I", str(MATRIX)]
+    command = [str(binary()), "gen", "--lang", "python", "-I", str(MATRIX)]
     subprocess.run([*command, "--out", str(folder / "matrix"), *protos], check=True)
     editions = ["-I", str(EDITIONS), "--out", str(folder / "editions"), str(EDITIONS)]
     subprocess.run([*command, *editions], check=True)
@@ -192,7 +185,7 @@ def all_generated_code_loads_beside_googleapis_common_protos(tmp_path: Path) -> 
     proto.parent.mkdir(parents=True)
     proto.write_text(_OFFICIAL)
     shutil.copy(MATRIX / "routes.proto", protos)
-    command = [str(_callboard()), "gen", "--lang", "python", "-I", str(protos)]
+    command = [str(binary()), "gen", "--lang", "python", "-I", str(protos)]
     subprocess.run([*command, "--out", str(tmp_path / "ours"), str(protos)], check=True)
     package = ["--target", str(tmp_path / "official"), "googleapis-common-protos"]
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]

@@ -34,6 +34,7 @@ def programs(tmp_path: Path) -> Path:
         "orders.py",
         "reports.py",
         "trips.py",
+        "watch.py",
     }
     for name, text in found:
         (tmp_path / name).write_text(text)
@@ -48,7 +49,7 @@ def the_test_of_the_readme_passes(programs: Path) -> None:
 
 def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     names = ["greeter.py", "caller.py", "jobs.py", "orders.py", "reports.py", "trips.py"]
-    command = [sys.executable, "-m", "mypy", "--strict", *names]
+    command = [sys.executable, "-m", "mypy", "--strict", *names, "watch.py"]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
 

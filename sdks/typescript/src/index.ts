@@ -19,6 +19,18 @@ export type { ActorTools, DeadLetter, DeadLetters, PastState, PointInHistory, Re
 export type { Accepted, ActorSnapshot, ClientOptions, MaybeThere, Published, SendOptions, StateOf } from "./client/client.js";
 export { Client, connect } from "./client/client.js";
 export type { ToolOptions } from "./client/control.js";
+export type {
+  ActionActivity,
+  Activity,
+  Failures,
+  FailuresOptions,
+  FromCluster,
+  HostInfo,
+  Hosts,
+  Timing,
+  TypeActivity,
+} from "./client/insight.js";
+export type { ActorCondition, ActorInfo, HeldCall, ListOptions } from "./client/listing.js";
 export type { OverlapPolicy, Schedule, Schedules, ScheduleSpec, ScheduleTimes } from "./client/schedules.js";
 export type { RpcOptions, ServiceClientOptions, Stub } from "./client/services.js";
 export { ServiceClient } from "./client/services.js";
@@ -28,6 +40,7 @@ export type {
   SubscribeOptions,
   SubscriptionItem,
 } from "./client/subscription.js";
+export type { EndedTurn, HostRef, Trace, TracedValue, TraceOptions } from "./client/turns.js";
 export type {
   ActionDef,
   ActionSettings,

@@ -27,8 +27,11 @@ from .definition import (
 from .errors import ActorError, CallError, Code, HostError, PayloadError, Retry, UnfitError
 from .host import Host, run, serve
 from .ids import ActorId, FencingToken
+from .insight import ActionActivity, Activity, Failures, HostInfo, Hosts, Timing, TypeActivity
 from .jsonforms import json_type
 from .jsontext import JsonNumber
+from .listing import ActorInfo, Condition, HeldCall, ListOptions
+from .livetrace import EndedTurn, HostRef, Trace, TracedValue
 from .ref import (
     Accepted,
     ActorRef,
@@ -51,11 +54,14 @@ from .workflow import Forward, Pipe
 
 __all__ = [
     "Accepted",
+    "ActionActivity",
     "ActionDef",
+    "Activity",
     "Actor",
     "ActorDef",
     "ActorError",
     "ActorId",
+    "ActorInfo",
     "ActorRef",
     "ActorTools",
     "Answer",
@@ -68,21 +74,29 @@ __all__ = [
     "Client",
     "Code",
     "Codec",
+    "Condition",
     "Context",
     "DeadLetter",
     "DeadLetters",
     "Deliver",
     "Durability",
+    "EndedTurn",
+    "Failures",
     "FencingToken",
     "Forward",
+    "HeldCall",
     "History",
     "Host",
     "HostError",
+    "HostInfo",
+    "HostRef",
+    "Hosts",
     "JsonActor",
     "JsonCodec",
     "JsonNumber",
     "JsonRef",
     "Kind",
+    "ListOptions",
     "MaybeAwaitable",
     "Message",
     "Missed",
@@ -104,16 +118,20 @@ __all__ = [
     "SagaTurn",
     "Schedule",
     "Schedules",
-    "ServiceClient",
     "SendOptions",
     "SendRef",
     "Sender",
+    "ServiceClient",
     "Settings",
     "Step",
     "Stored",
     "StreamingCall",
     "Subscription",
     "Timer",
+    "Timing",
+    "Trace",
+    "TracedValue",
+    "TypeActivity",
     "UnfitError",
     "When",
     "__version__",

@@ -23,6 +23,7 @@ from .codec import any_value, fill_payload, message_payload, struct_value
 from .definition import ActionDef, ActorDef
 from .errors import CallError
 from .ids import ActorId
+from .insight import Insight
 from .ownturn import refuse_own
 from .pem import FilePath
 from .protocol.callboard.gateway.v1.gateway_pb2 import (
@@ -54,6 +55,7 @@ from .retries import AGAIN, PATIENCE_SECONDS, SAFE, age, retried
 from .running import timeout_millis
 from .schedules import Schedules
 from .subscription import Published, Subscription
+from .telemetry import with_active_trace
 from .tools import ActorTools, DeadLetters
 from .transport import (
     Nodes,
@@ -84,7 +86,7 @@ class Stored(Generic[S]):
     tags: dict[str, str]
 
 
-class Client:
+class Client(Insight):
     """Calls actors of one system. Use it as `async with Client() as client`, on one event loop.
 
     All calls share one stream unless `transport` is "unary". Failed attempts are repeated with the
@@ -121,7 +123,7 @@ class Client:
         self._closed = False
         #: Calls that are made by the clock.
         self.schedules = Schedules(self._unary, system)
-        #: Tools for single actors: save, leave memory, delete, look into the past.
+        #: Tools for actors: list, look at one, save, leave memory, delete, look into the past.
         self.actors = ActorTools(self._unary, system, self._refuse_own)
         #: Effects that could not be delivered.
         self.dead_letters = DeadLetters(self._unary, system)
@@ -239,7 +241,7 @@ class Client:
             payload=message_payload(message),
             request_id=request_id(options),
             created_at_ms=time.time_ns() // 1_000_000,
-            metadata=options.get("metadata") or {},
+            metadata=with_active_trace(options.get("metadata")),
         )
         check_size("message", len(request.payload.data))
         timeout = timeout_millis(options.get("timeout")) / 1000 or self._timeout
@@ -340,7 +342,7 @@ class Client:
             mode=InvokeMode.INVOKE_MODE_SYNC,
         )
         fill_target(request.actor, target)
-        request.metadata.update(options.get("metadata") or {})
+        request.metadata.update(with_active_trace(options.get("metadata")))
         check_size("call without its argument", request.ByteSize())
         return request
 

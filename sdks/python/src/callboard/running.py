@@ -26,6 +26,7 @@ from .protocol.callboard.host.v1.host_pb2 import (
 from .protocol.callboard.type.v1 import type_pb2
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .ref import CallOptions
+from .telemetry import TurnSpan
 from .workflow import Next, Outputs, fill_target, too_large
 
 if TYPE_CHECKING:
@@ -59,6 +60,7 @@ class Running:
         "names",
         "outputs",
         "reply_metadata",
+        "span",
         "stream",
         "tags",
         "task",
@@ -106,6 +108,8 @@ class Running:
         self.reply_metadata: dict[str, str] | None = None
         #: The messages, if the action streams.
         self.stream: TurnStream | None = None
+        #: Its span, if the program traces.
+        self.span: TurnSpan | None = None
         self._next_call = 0
         #: How calls are named in the step of a saga; None elsewhere.
         self.names: CallNames | None = None
@@ -145,7 +149,7 @@ class Running:
         if self.ended:
             raise RuntimeError("the turn has ended; its context sets nothing going any more")
         if self.outputs is None:
-            self.outputs = Outputs(self.link.link.payload_bytes_max, self._metadata)
+            self.outputs = Outputs(self.link.link.payload_bytes_max, self._metadata, self.span)
         return self.outputs
 
     def workflow(self, following: Next[Any] | None) -> Workflow | None:
@@ -234,6 +238,8 @@ class Running:
         if limit and len(call.payload.data) > limit:
             raise too_large("PAYLOAD_TOO_LARGE", "argument", len(call.payload.data), limit)
         call.timeout_ms = timeout_millis(options.get("timeout"))
+        if self.span is not None:  # else the node passes the turn's own context on
+            call.metadata.update(self.span.entries())
         call.metadata.update(options.get("metadata") or {})
         frame = self.link.link.frame(len(call.payload.data))
         if frame is None:

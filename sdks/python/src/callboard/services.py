@@ -16,6 +16,7 @@ from .errors import CallError, Code
 from .pem import FilePath
 from .rpc import Rep, Req, Rpc, StreamRpc
 from .rpcstatus import call_error
+from .telemetry import with_active_trace
 from .transport import Nodes
 
 #: A header holds ASCII only; the rest of a key or system is percent-encoded.
@@ -107,7 +108,7 @@ class ServiceClient:
 
     def _headers(self, key: str | None, more: Mapping[str, str] | None) -> list[tuple[str, str]]:
         headers = {"callboard-system": self._system, **dict(self._access.metadata())}
-        for name, value in (more or {}).items():
+        for name, value in with_active_trace(more).items():
             if not (value.isascii() and value.isprintable()):
                 raise ValueError(f"metadata {name!r}: gRPC takes printable ASCII only; encode it")
             headers[name.lower()] = value

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from .codec import any_value
 from .definition import ActorDef
 from .errors import CallError
 from .ids import ActorId
+from .listing import ActorInfo, ListOptions, list_actors, read_actor
 from .protocol.callboard.control.v1 import control_pb2 as pb
 from .protocol.callboard.control.v1 import dead_letters_pb2 as letters_pb
 from .protocol.callboard.control.v1.control_rpc import ActorsService
@@ -18,6 +19,9 @@ from .protocol.callboard.control.v1.dead_letters_rpc import DeadLettersService
 from .protocol.callboard.type.v1 import type_pb2
 from .schedules import Unary
 from .times import from_millis, to_millis
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 S = TypeVar("S")
 
@@ -63,6 +67,22 @@ class ActorTools:
         self._unary = unary
         self._system = system
         self._refuse_own = refuse_own
+
+    def list(
+        self, actor: str | ActorDef[Any], **options: Unpack[ListOptions]
+    ) -> AsyncIterator[ActorInfo]:
+        """The actors of a type by key, with one call per page: those that are stored, and those
+        that hold calls or a state.
+        """
+        name = actor if isinstance(actor, str) else actor.name
+        return list_actors(self._unary, self._system, name, options)
+
+    async def get(self, actor: str | ActorDef[Any], key: str) -> ActorInfo:
+        """What an actor is doing: which call runs and where, what waits, and what keeps it from
+        getting on.
+        """
+        request = pb.GetActorRequest(actor=self._actor(actor, key))
+        return read_actor((await self._unary(ActorsService.GET_ACTOR, request, None)).actor)
 
     async def checkpoint(self, actor: str | ActorDef[Any], key: str) -> int:
         """Saves a SNAPSHOT actor now, and answers the revision that is saved."""

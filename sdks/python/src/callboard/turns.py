@@ -28,6 +28,7 @@ from .protocol.callboard.type.v1.type_pb2 import Payload
 from .running import Running, log_timeout
 from .stacks import stack_trace
 from .statecell import StateCell, StateError
+from .telemetry import TurnSpan
 from .threads import Threads
 from .turnstream import TurnStream
 from .workflow import Next
@@ -166,6 +167,8 @@ class Executor:
             await self.threads.enter()
         link.begins(turn.turn_id, self.loop.time())
         running = Running(self, link, run.run.actor, turn, run.tags.copy(), run.task)
+        if turn.action != CHECK:
+            running.span = TurnSpan.begin(run.run.actor, turn)
         try:
             if link.refused(turn.turn_id):
                 if not link.broken:
@@ -190,6 +193,8 @@ class Executor:
                 self.threads.leave()
             running.ended = True
             link.ended(turn.turn_id)
+            if running.span is not None:
+                running.span.end()
 
     async def _run_action(
         self, run: _Run, turn: Turn, running: Running, bound: BoundActor, action: BoundAction
@@ -356,6 +361,8 @@ class Executor:
             return
         filled = error.to_proto()
         stack = "" if cause is None else stack_trace(cause)
+        if running.span is not None:
+            running.span.failed(error, cause, stack)
         size = filled.ByteSize() + len(stack.encode()) + running.attached_bytes
         frame = running.link.link.frame(size)
         if frame is not None:
@@ -366,6 +373,8 @@ class Executor:
             frame.result.reply_metadata.update(running.reply_metadata or {})
 
     def _cancelled(self, running: Running) -> None:
+        if running.span is not None and not running.answered:
+            running.span.failed(None, None, "")
         frame = None if running.answered else running.link.link.frame(16)
         if frame is not None:
             running.answered = True

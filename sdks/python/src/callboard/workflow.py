@@ -12,6 +12,7 @@ from .codec import fill_payload, message_payload
 from .errors import CallError, Code
 from .ids import ActorId
 from .protocol.callboard.host.v1.host_pb2 import Effect, Workflow
+from .telemetry import TurnSpan, trace_of
 from .times import millis, to_millis
 
 if TYPE_CHECKING:
@@ -22,13 +23,6 @@ Rep_co = TypeVar("Rep_co", covariant=True)
 
 #: Most effects and broadcasts of one turn.
 TURN_OUTPUTS_MAX = 1024
-
-_TRACE = ("traceparent", "tracestate")
-
-
-def trace_of(metadata: Mapping[str, str]) -> dict[str, str]:
-    """The W3C trace context, which goes on from a turn to all that it calls and sets going."""
-    return {name: metadata[name] for name in _TRACE if name in metadata}
 
 
 class Next(Generic[Rep_co]):
@@ -56,11 +50,14 @@ class Pipe(Next[Rep_co]):
 class Outputs:
     """Effects and broadcasts of one turn, in the order in which it asked for them."""
 
-    __slots__ = ("_payload_bytes_max", "_trace", "workflow")
+    __slots__ = ("_metadata", "_payload_bytes_max", "_span", "workflow")
 
-    def __init__(self, payload_bytes_max: int, metadata: Mapping[str, str]) -> None:
+    def __init__(
+        self, payload_bytes_max: int, metadata: Mapping[str, str], span: TurnSpan | None
+    ) -> None:
         self._payload_bytes_max = payload_bytes_max
-        self._trace = trace_of(metadata)
+        self._metadata = metadata
+        self._span = span
         self.workflow = Workflow()
 
     def tell(self, call: Call[Any], delay: timedelta | float | None, at: datetime | None) -> None:
@@ -74,7 +71,7 @@ class Outputs:
             action=call.action.name,
             delay_ms=delay_ms,
             due_at_ms=due_at_ms,
-            metadata={**self._trace, **(given.get("metadata") or {})},
+            metadata={**self._trace(), **(given.get("metadata") or {})},
         )
         fill_target(effect.target, call.target)
         if call.argument is not None:
@@ -87,7 +84,7 @@ class Outputs:
         payload = message_payload(message)
         self._check("message", len(payload.data))
         self.workflow.broadcasts.add(
-            channel=channel, payload=payload, metadata={**self._trace, **(metadata or {})}
+            channel=channel, payload=payload, metadata={**self._trace(), **(metadata or {})}
         )
 
     def filled(self, following: Next[Any] | None) -> Workflow:
@@ -97,6 +94,10 @@ class Outputs:
             fill_target(kind.target, following.call.target)
             kind.action = following.call.action.name
         return self.workflow
+
+    def _trace(self) -> dict[str, str]:
+        """The trace context, which goes on from a turn to all that it sets going."""
+        return (self._span and self._span.entries()) or trace_of(self._metadata)
 
     def _check(self, what: str, size: int) -> None:
         limit = self._payload_bytes_max

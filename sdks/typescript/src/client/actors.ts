@@ -1,13 +1,15 @@
 /**
  * Tools for single actors, and for effects that could not be delivered.
  */
+import { create } from "@bufbuild/protobuf";
+
 import { addressToId, idToAddress, keyOf } from "../address.js";
 import { decodeLoosely } from "../codec.js";
 import type { ActorDef } from "../definition.js";
 import type { CallboardError } from "../errors.js";
 import { errorFromWire } from "../errors.js";
 import type { Revision as WireRevision } from "../gen/callboard/control/v1/control_pb.js";
-import { ActorsService } from "../gen/callboard/control/v1/control_pb.js";
+import { ActorSchema, ActorsService } from "../gen/callboard/control/v1/control_pb.js";
 import { DeadLettersService } from "../gen/callboard/control/v1/dead_letters_pb.js";
 import type { ActorId } from "../gen/callboard/type/v1/type_pb.js";
 import { requestIdOf } from "../ids.js";
@@ -16,6 +18,8 @@ import { readState } from "../state.js";
 import { unixMillis } from "../turn/outputs.js";
 import type { StateOf } from "./client.js";
 import type { Control, ToolOptions } from "./control.js";
+import type { ActorInfo, ListOptions } from "./listing.js";
+import { listActors, readActor } from "./listing.js";
 
 /** A committed state that is kept. */
 export interface Revision {
@@ -49,6 +53,17 @@ export class ActorTools {
   /** @internal */
   constructor(control: Control) {
     this.#control = control;
+  }
+
+  /** Lists the actors of a type by key, with one call per page: those that are stored, and those that hold calls or a state. */
+  list(def: Pick<ActorDef, "type">, options: ListOptions = {}): AsyncGenerator<ActorInfo, void, undefined> {
+    return listActors(this.#control, def.type, options);
+  }
+
+  /** Tells what an actor is doing: which call runs and where, what waits, and what keeps it from getting on. */
+  async get(def: Type, key?: string, options?: ToolOptions): Promise<ActorInfo> {
+    const { actor = create(ActorSchema) } = await this.#control.call(methods.getActor, this.#actor(def, key), options);
+    return readActor(actor);
   }
 
   /** Saves a snapshot actor now, and tells the revision that is saved. */

@@ -26,6 +26,7 @@ import { ActorRef, refTo, tellReplyMetadata } from "../invoker.js";
 import type { AnyChannel, HeardOn, SayOn } from "../message-channel.js";
 import { channelOf } from "../message-channel.js";
 import { readState } from "../state.js";
+import { withActiveTrace } from "../telemetry.js";
 import { textsOf } from "../texts.js";
 import { unixMillis } from "../turn/outputs.js";
 import type { ServerOptions } from "../wire/access.js";
@@ -34,12 +35,17 @@ import { readAction } from "./action-stream.js";
 import { ActorTools, DeadLetters } from "./actors.js";
 import type { CallLimits } from "./call.js";
 import { runCall } from "./call.js";
+import type { ToolOptions } from "./control.js";
 import { Control } from "./control.js";
+import type { Activity, Failures, FailuresOptions, Hosts } from "./insight.js";
+import { activityOf, failuresOf, hostsOf } from "./insight.js";
 import { Schedules } from "./schedules.js";
 import { StreamTransport } from "./stream.js";
 import type { SubscribeOptions, SubscriptionItem } from "./subscription.js";
 import { hear } from "./subscription.js";
 import type { AttemptEnd, Transport } from "./transport.js";
+import type { TraceOptions } from "./turns.js";
+import { Trace } from "./turns.js";
 import { UnaryTransport } from "./unary.js";
 
 /** Settings of a client. */
@@ -123,6 +129,7 @@ export class Client implements Invoker {
   readonly actors: ActorTools;
   /** Effects that could not be delivered. */
   readonly deadLetters: DeadLetters;
+  readonly #control: Control;
   readonly #unary: UnaryTransport;
   readonly #transport: Transport;
   readonly #timeoutMs: number;
@@ -137,6 +144,7 @@ export class Client implements Invoker {
     this.#timeoutMs = toMillis(options.timeout ?? DEFAULT_TIMEOUT);
     this.#metadata = options.metadata ?? {};
     const control = new Control(this.system, this.#unary, this.#timeoutMs);
+    this.#control = control;
     this.schedules = new Schedules(control);
     this.actors = new ActorTools(control);
     this.deadLetters = new DeadLetters(control);
@@ -218,7 +226,7 @@ export class Client implements Invoker {
       message: value === undefined ? { case: undefined } : { case: "payload", value },
       requestId: requestIdOf(options.idempotencyKey, now),
       createdAtMs: BigInt(now),
-      metadata: textsOf({ ...this.#metadata, ...options.metadata }, "metadata"),
+      metadata: this.#metadataOf(options),
       timeoutMs: limits.timeoutMs,
     });
     const stamp = (): void => {
@@ -286,6 +294,26 @@ export class Client implements Invoker {
     return results.map(({ actor }) => idToAddress(actor));
   }
 
+  /** The newest turns that failed, of a type or of all, with stack traces. Nodes keep a few of each action and reason, in memory. */
+  failures(def?: Pick<ActorDef, "type">, options: FailuresOptions = {}): Promise<Failures> {
+    return failuresOf(this.#control, def?.type ?? "", options);
+  }
+
+  /** Counts actors, turns, their times and failures in the whole cluster, of a type or of all. */
+  activity(def?: Pick<ActorDef, "type">, options?: ToolOptions): Promise<Activity> {
+    return activityOf(this.#control, def?.type ?? "", options);
+  }
+
+  /** The host sessions of all nodes. */
+  hosts(options?: ToolOptions): Promise<Hosts> {
+    return hostsOf(this.#control, options);
+  }
+
+  /** Follows the turns of a type as they end, until a limit is reached. Settles when the trace has begun. */
+  async trace(def: Pick<ActorDef, "type">, options: TraceOptions = {}): Promise<Trace> {
+    return Trace.open(this.#unary, this.system, def.type, options, this.#limits(options));
+  }
+
   /** Ends the connection. Calls under way fail with CLIENT_CLOSED. */
   close(): void {
     this.#transport.close();
@@ -327,11 +355,15 @@ export class Client implements Invoker {
       requestId: requestIdOf(options.idempotencyKey, now),
       createdAtMs: BigInt(now),
       timeoutMs: 0,
-      metadata: textsOf({ ...this.#metadata, ...options.metadata }, "metadata"),
+      metadata: this.#metadataOf(options),
       mode,
       delayMs: BigInt(delay === undefined ? 0 : toMillis(delay)),
       dueAtMs: BigInt(at === undefined ? 0 : unixMillis(at)),
     };
+  }
+
+  #metadataOf(options: CallOptions): Record<string, string> {
+    return withActiveTrace(textsOf({ ...this.#metadata, ...options.metadata }, "metadata"));
   }
 
   #limits(options: CallOptions): CallLimits {

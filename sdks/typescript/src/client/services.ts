@@ -10,6 +10,7 @@ import { onAbort } from "../abort.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 import { CallboardError, Code } from "../errors.js";
+import { withActiveTrace } from "../telemetry.js";
 import { Access } from "../wire/access.js";
 import type { ClientOptions } from "./client.js";
 import { DEFAULT_TIMEOUT } from "./client.js";
@@ -132,7 +133,7 @@ export class ServiceClient {
   #headers({ key, metadata }: RpcOptions): Metadata {
     const headers = new Metadata();
     headers.set("callboard-system", percentEncoded(this.#options.system ?? "default"));
-    Object.entries({ ...this.#options.metadata, ...metadata }).forEach(([name, value]) => headers.set(name, value));
+    Object.entries(withActiveTrace({ ...this.#options.metadata, ...metadata })).forEach(([name, value]) => headers.set(name, value));
     if (key !== undefined) {
       headers.set("callboard-actor-key", percentEncoded(key));
     }

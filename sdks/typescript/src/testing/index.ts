@@ -3,6 +3,7 @@
  */
 export { VirtualClock } from "./clock.js";
 export type { BroadcastMade, CallMade, DeadLetterMade, Effect, NextMade } from "./outbox.js";
+export type { Difference, Played } from "./play.js";
 export type { StubCall, Stubs } from "./stubs.js";
 export type { KitActions, KitCallOptions, KitOf, StoredState, TestKitOptions } from "./test-kit.js";
 export { TestKit } from "./test-kit.js";

@@ -16,6 +16,7 @@ import type { CallRequest } from "../turn/calls.js";
 import type { ActorImage, TurnEnd, TurnOutcome, TurnSpec, TurnWorld } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { principalOf } from "../turn/principal.js";
+import type { RecordedTurn } from "./recording.js";
 import { isAnswer } from "./retries.js";
 import { StubRegistry } from "./stubs.js";
 import type { CallMade, OwnTell } from "./outbox.js";
@@ -116,6 +117,18 @@ export class KitNode {
   /** Queues a call behind those before it, as an actor's mailbox does. */
   call(call: KitCall): Promise<KitReply> {
     const end = this.#tail.then(() => this.#serve(call));
+    this.#tail = end.catch(() => undefined);
+    return end;
+  }
+
+  /** Runs a recorded turn by itself, on its own state and at its own time. Nothing of it is committed. */
+  alone(turn: RecordedTurn): Promise<TurnEnd> {
+    const { key, action, argument, requestId, arrivedAtMs, attempt, caller } = turn;
+    const def = this.#binding.actions.get(action)?.def ?? { name: action, readOnly: false };
+    const given = this.#spec(def, argument, requestId, 0, { attempt, ...(caller && { caller }) });
+    const spec = { ...given, actor: { ...this.#self, key }, createdAtMs: arrivedAtMs };
+    const place = { image: { state: turn.stateBefore, tags: {} }, now: () => arrivedAtMs };
+    const end = this.#tail.then(() => this.#run(spec, undefined, undefined, place));
     this.#tail = end.catch(() => undefined);
     return end;
   }
@@ -300,7 +313,7 @@ export class KitNode {
   }
 
   #spec(
-    action: AnyAction,
+    action: Pick<AnyAction, "name" | "readOnly">,
     argument: Payload | undefined,
     requestId: string,
     timeoutMs: number,
@@ -326,10 +339,15 @@ export class KitNode {
     };
   }
 
-  #run(spec: TurnSpec, signal: AbortSignal | undefined, message: TurnWorld["message"] = () => undefined): Promise<KitEnd> {
+  #run(
+    spec: TurnSpec,
+    signal: AbortSignal | undefined,
+    message: TurnWorld["message"] = () => undefined,
+    { image, now } = { image: this.image, now: this.#world.now },
+  ): Promise<KitEnd> {
     const execution = new Execution(this.#binding, spec, {
       logger: this.#world.logger,
-      now: this.#world.now,
+      now,
       call: (turn, request) => void this.#outgoing(turn, request),
       // The clock of a test stands still while a turn runs; a heartbeat only moves the turn's own deadline.
       alive: () => undefined,
@@ -339,7 +357,7 @@ export class KitNode {
     const abort = (): void => execution.abort("cancelled");
     signal?.addEventListener("abort", abort, { once: true });
     const ended = new Promise<TurnEnd>((resolve) => {
-      const end = execution.start(this.image, resolve);
+      const end = execution.start(image, resolve);
       if (end !== undefined) {
         resolve(end);
       }

@@ -17,6 +17,8 @@ import { guarded, silentLogger } from "../logger.js";
 import { VirtualClock } from "./clock.js";
 import { KitNode } from "./node.js";
 import type { BroadcastMade, CallMade, DeadLetterMade, Effect, NextMade } from "./outbox.js";
+import type { Played } from "./play.js";
+import { play } from "./play.js";
 import { readInKit } from "./reader.js";
 import type { Stubs } from "./stubs.js";
 
@@ -198,6 +200,16 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
   /** Loses the actor from memory, as a crash does. The next call activates it from its committed bytes. */
   async restart(): Promise<void> {
     await this.#node.restart();
+  }
+
+  /**
+   * Runs each turn that `callboard trace --record` wrote by itself, on its recorded state, and tells where replies, errors or
+   * states differ. Stubs answer its calls; the kit's own actor stays as it is.
+   *
+   * @throws Error if the file is no recording, or has no turn of the kit's type.
+   */
+  play(file: string | URL): Promise<Played> {
+    return play(file, this.#binding, (turn) => this.#node.alone(turn));
   }
 
   /** Calls an action; the methods of the kit end here. */

@@ -109,7 +109,7 @@ export class TurnCalls {
       argument,
       payload: action.input.encode(argument) as Payload | undefined,
       timeoutMs: options.timeout === undefined ? 0 : Math.max(1, toMillis(options.timeout)),
-      metadata: { ...withTrace(options.metadata, execution.spec.metadata), ...(key && { [KEY_ENTRY]: key }) },
+      metadata: { ...withTrace(options.metadata, execution.trace), ...(key && { [KEY_ENTRY]: key }) },
       requestId: named === undefined || key === undefined ? this.#ownName() : idOf(named.naming, named.number),
     };
     this.#next += 1;

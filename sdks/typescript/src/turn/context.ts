@@ -315,7 +315,7 @@ export class TurnContext implements Ctx<unknown> {
 
   #setsGoing(what: string): TurnOutputs {
     this.#mayChange(what);
-    return (this.#outputs ??= new TurnOutputs(this.metadata));
+    return (this.#outputs ??= new TurnOutputs(() => this.#execution.trace));
   }
 
   #mayChange(what: string): void {

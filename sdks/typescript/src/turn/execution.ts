@@ -14,6 +14,8 @@ import type { ActorAddress } from "../invoker.js";
 import type { LogFields, Logger, LogLevel } from "../logger.js";
 import { stackTrace } from "../stack.js";
 import type { ReadState } from "../state.js";
+import type { TurnSpan } from "../telemetry.js";
+import { beginSpan } from "../telemetry.js";
 import type { CallRequest } from "./calls.js";
 import { TurnCalls } from "./calls.js";
 import { TurnContext } from "./context.js";
@@ -120,6 +122,9 @@ export class Execution {
   #onEnd: ((end: TurnEnd) => void) | undefined;
   #context: TurnContext | undefined;
   #read: ReadState | undefined;
+  #span: TurnSpan | undefined;
+  /** What the turn failed by, for its span. */
+  #thrown: unknown;
   #startedMs = 0;
   #beatMs = 0;
 
@@ -155,6 +160,11 @@ export class Execution {
     return this.#controller.signal;
   }
 
+  /** The trace context for what the action calls or sets going now. */
+  get trace(): Readonly<Record<string, string>> {
+    return this.#span?.entries() ?? this.spec.metadata;
+  }
+
   /** Runs the turn on what the previous one left. Gives the end at once, or later through `onEnd`. */
   start(image: ActorImage, onEnd: (end: TurnEnd) => void): TurnEnd | undefined {
     if (this.aborted === "cancelled") {
@@ -162,6 +172,7 @@ export class Execution {
     }
     this.#startedMs = this.world.now();
     this.renew();
+    this.#span = this.spec.action === CHECK ? undefined : beginSpan(this.spec);
     const action = this.binding.actions.get(this.spec.action);
     if (action === undefined && this.spec.action !== CHECK) {
       return this.#notRun(unknownAction(this.spec));
@@ -191,11 +202,13 @@ export class Execution {
     try {
       const context = this.#context;
       const { actor, action: name } = this.spec;
-      // Not the spec: whatever the action opens, a connection for example, holds on to this.
-      result = runAs({ actor, action: name }, () => {
+      const run = (): unknown => {
         const returned = action.run(context, argument);
         return action.def.streaming === true ? (this.stream = new TurnStream(this)).run(action.def, returned) : returned;
-      });
+      };
+      const span = this.#span;
+      // Not the spec: whatever the action opens, a connection for example, holds on to this.
+      result = runAs({ actor, action: name }, span === undefined ? run : () => span.around(run));
     } catch (error) {
       return this.#end(this.#failure(error));
     }
@@ -224,6 +237,7 @@ export class Execution {
       this.#report(() => CANCELLED);
     } else if (cause === "detached") {
       this.ended = true;
+      this.#span?.end(undefined);
     }
     this.calls.failAll(error);
     this.#controller?.abort(error);
@@ -268,6 +282,7 @@ export class Execution {
   /** Refuses a turn before any code of the action's has run. Others may be able to run it. */
   #notRun(error: CallboardError): TurnEnd {
     this.log("error", "a turn could not be run", { reason: error.reason, why: error.message });
+    this.#thrown = error.cause;
     return this.#end({ ...refused(error), stackTrace: stackTrace(error.cause) });
   }
 
@@ -281,6 +296,7 @@ export class Execution {
 
   #end(end: TurnEnd): TurnEnd {
     this.ended = true;
+    this.#span?.end(end, this.#thrown);
     if (this.aborted === undefined && this.world.now() > this.deadlineMs) {
       // No timer can fire while an action has the thread.
       this.#logTimeout("timeout", "a turn took longer than it may: await now and then, or use worker threads");
@@ -341,6 +357,7 @@ export class Execution {
       return { outcome };
     }
     this.log("error", "an action failed unexpectedly", { error });
+    this.#thrown = error;
     return { outcome, stackTrace: stackTrace(error) };
   }
 }

@@ -80,7 +80,7 @@ const TRACE_KEYS = ["traceparent", "tracestate"] as const;
 export class TurnOutputs {
   readonly #effects: EffectOut[] = [];
   readonly #broadcasts: BroadcastOut[] = [];
-  readonly #inherited: Readonly<Record<string, string>>;
+  readonly #trace: () => Readonly<Record<string, string>>;
   /** Save a snapshot actor with this turn. */
   checkpoint = false;
   /** Take the actor out of memory after it. */
@@ -88,9 +88,9 @@ export class TurnOutputs {
   /** Delete the actor with it. */
   delete = false;
 
-  /** @param inherited The turn's own metadata, for the trace. */
-  constructor(inherited: Readonly<Record<string, string>>) {
-    this.#inherited = inherited;
+  /** @param trace Gives the trace context of the moment. */
+  constructor(trace: () => Readonly<Record<string, string>>) {
+    this.#trace = trace;
   }
 
   /** Adds an effect. Its argument is encoded at once: what becomes of it later does not count. */
@@ -109,7 +109,7 @@ export class TurnOutputs {
       payload: call.action.input.encode(call.argument) as Payload | undefined,
       delayMs: delay === undefined ? 0 : toMillis(delay),
       dueAtMs: at === undefined ? 0 : unixMillis(at),
-      metadata: withTrace(options.metadata, this.#inherited),
+      metadata: withTrace(options.metadata, this.#trace()),
     });
   }
 
@@ -119,7 +119,7 @@ export class TurnOutputs {
       channel: channel.name,
       codec: channel.message as Codec<unknown>,
       payload: channel.message.encode(message),
-      metadata: withTrace(options.metadata, this.#inherited),
+      metadata: withTrace(options.metadata, this.#trace()),
     });
   }
 

@@ -7,5 +7,16 @@ what passes here passes on a node. Time stands still unless the test advances it
 from .clock import START, VirtualClock
 from .kit import TestKit
 from .lives import Broadcast, Effect, Fault, NextCall
+from .play import Difference, Played
 
-__all__ = ["START", "Broadcast", "Effect", "Fault", "NextCall", "TestKit", "VirtualClock"]
+__all__ = [
+    "START",
+    "Broadcast",
+    "Difference",
+    "Effect",
+    "Fault",
+    "NextCall",
+    "Played",
+    "TestKit",
+    "VirtualClock",
+]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -21,6 +22,7 @@ from ..turnstream import cost
 from ..workflow import too_large
 from .clock import START, VirtualClock
 from .lives import Broadcast, Effect, Fault, Life, NextCall, Refused, Request
+from .play import Played, play
 from .rules import PAYLOAD_BYTES_MAX, refuse_stream, turn_timeout
 from .world import World, type_name
 
@@ -215,6 +217,15 @@ class TestKit(Generic[S, R]):
         """Says something on a channel from outside; the actors of the kit that listen hear it."""
         self._world.outgoing.say(None, channel, message_payload(message), metadata or {})
         await self._world.settle()
+
+    async def play(self, file: str | os.PathLike[str]) -> Played:
+        """Runs each turn that `callboard trace --record` wrote by itself, on its recorded state,
+        and tells where replies, errors or states differ. Stubs and added actors answer its calls;
+        the kit's own actor stays as it is.
+
+        Raises ValueError if the file is no recording, or has no turn of the kit's type.
+        """
+        return await play(file, self._world, self._world.actors[self._id.type])
 
     async def restart(self) -> None:
         """Ends every activation, as a crash of all hosts would: only committed state is left."""

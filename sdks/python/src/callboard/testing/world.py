@@ -26,8 +26,8 @@ from ..protocol.callboard.host.v1.host_pb2 import (
     TurnRun,
 )
 from ..protocol.callboard.type.v1.type_pb2 import Payload
+from ..telemetry import trace_of
 from ..turns import Executor
-from ..workflow import trace_of
 from .chains import crashed_host, follow, next_call, unless_endless
 from .clock import VirtualClock
 from .lives import Effect, Fault, Life, Refused, Request
@@ -124,6 +124,16 @@ class World:
                 )
             )
         return result
+
+    async def alone(self, life: Life, request: Request) -> TurnResult:
+        """Runs a turn by itself, at the time of its call. Nothing of it is committed."""
+        self._bind_loop()
+        now = self.clock.now()
+        self.clock.set(request.created_at)
+        try:
+            return await self._turn(life, request)
+        finally:
+            self.clock.set(now)
 
     async def answer(self, effect: Effect, request: Request) -> TurnResult:
         """What an actor of the kit, or a stub, answers to a call of another actor."""

@@ -1,19 +1,26 @@
 package io.callboard.sdk;
 
+import io.callboard.control.v1.ActorOrder;
 import io.callboard.control.v1.ActorsServiceMethods;
 import io.callboard.control.v1.CancelCallRequest;
 import io.callboard.control.v1.CheckpointActorRequest;
 import io.callboard.control.v1.DeactivateActorRequest;
 import io.callboard.control.v1.DeleteActorRequest;
+import io.callboard.control.v1.GetActorRequest;
 import io.callboard.control.v1.GetRevisionRequest;
 import io.callboard.control.v1.GetRevisionResponse;
+import io.callboard.control.v1.ListActorsRequest;
+import io.callboard.control.v1.ListActorsResponse;
 import io.callboard.control.v1.ListRevisionsRequest;
 import io.callboard.control.v1.RestoreActorRequest;
 import io.callboard.control.v1.RestoreActorResponse;
+import io.callboard.sdk.internal.Insights;
 import io.callboard.sdk.internal.Pages;
 import io.callboard.sdk.internal.Queries;
 import io.callboard.sdk.internal.Wire;
 import java.time.Instant;
+import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.List;
 import java.util.stream.Stream;
 
@@ -28,6 +35,49 @@ public final class ActorTools {
   ActorTools(Queries queries, String system) {
     this.queries = queries;
     this.system = system;
+  }
+
+  /**
+   * The actors of a type: those that are stored, and those that hold calls or a state. Asks for a page at a time, as the
+   * stream needs them.
+   *
+   * @param query which, and in which order
+   * @return the actors
+   */
+  public Stream<ActorInfo> list(ActorQuery query) {
+    Stream<ActorInfo> actors = Pages.stream("", token -> page(query, token));
+    if (query.request().getOrder() != ActorOrder.ACTOR_ORDER_STATE) {
+      return actors;
+    }
+    // A page has the largest of its own keys only.
+    List<ActorInfo> best = new ArrayList<>();
+    actors.forEach(
+        actor -> {
+          best.add(actor);
+          best.sort(Comparator.comparingLong(ActorInfo::stateBytes).reversed());
+          best.subList(Math.min(best.size(), query.request().getPageSize()), best.size()).clear();
+        });
+    return best.stream();
+  }
+
+  private Pages.Page<ActorInfo, String> page(ActorQuery query, String token) {
+    ListActorsRequest request = query.request().toBuilder().setSystem(system).setPageToken(token).build();
+    ListActorsResponse page = queries.ask(ActorsServiceMethods.LIST_ACTORS, request);
+    if (page.getSilentNodesCount() > 0) {
+      query.silent().accept(page.getSilentNodesList());
+    }
+    return new Pages.Page<>(page.getActorsList().stream().map(Insights::actor).toList(), Pages.more(page.getNextPageToken()));
+  }
+
+  /**
+   * What an actor is doing: which call runs and where, what waits, and what keeps it from getting on.
+   *
+   * @param actor which
+   * @return what its node sees
+   */
+  public ActorInfo get(ActorId actor) {
+    GetActorRequest request = GetActorRequest.newBuilder().setActor(wire(actor)).build();
+    return Insights.actor(queries.ask(ActorsServiceMethods.GET_ACTOR, request).getActor());
   }
 
   /**

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import io.callboard.control.v1.InsightServiceMethods;
 import io.callboard.gateway.v1.GatewayServiceMethods;
 import io.callboard.gateway.v1.GetStateRequest;
 import io.callboard.gateway.v1.GetStateResponse;
@@ -14,9 +15,11 @@ import io.callboard.gateway.v1.SubscribeRequest;
 import io.callboard.sdk.internal.Access;
 import io.callboard.sdk.internal.CallFuture;
 import io.callboard.sdk.internal.ClientCore;
+import io.callboard.sdk.internal.Insights;
 import io.callboard.sdk.internal.Replies;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.ResultLimits;
+import io.callboard.sdk.internal.Telemetry;
 import io.callboard.sdk.internal.Token;
 import io.callboard.sdk.internal.TypedStream;
 import io.callboard.sdk.internal.Wire;
@@ -46,6 +49,7 @@ public final class Client implements Caller, AutoCloseable {
   private final Schedules schedules;
   private final ActorTools actors;
   private final DeadLetters deadLetters;
+  private final Insights insights;
 
   private Client(Builder from) {
     this.core = new ClientCore(from.access(), from.transport == Transport.STREAM);
@@ -54,6 +58,7 @@ public final class Client implements Caller, AutoCloseable {
     this.schedules = new Schedules(this::ask, system);
     this.actors = new ActorTools(this::ask, system);
     this.deadLetters = new DeadLetters(this::ask, system);
+    this.insights = new Insights(this::ask, system);
   }
 
   private <Q, P> P ask(MethodDescriptor<Q, P> method, Q request) {
@@ -233,7 +238,7 @@ public final class Client implements Caller, AutoCloseable {
             .setPayload(payload)
             .setRequestId(options.idempotencyKey().orElseGet(() -> RequestIds.next(createdAtMs)))
             .setCreatedAtMs(createdAtMs)
-            .putAllMetadata(options.metadata())
+            .putAllMetadata(Telemetry.withCurrent(options.metadata()))
             .build();
     return core.publish(request, timeoutMs(options), options.retry());
   }
@@ -280,7 +285,7 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Tools for single actors: saving, deleting, going back to former states.
+   * Tools for actors: listing, looking at one, saving, deleting, going back to former states.
    *
    * @return the tools
    */
@@ -295,6 +300,57 @@ public final class Client implements Caller, AutoCloseable {
    */
   public DeadLetters deadLetters() {
     return deadLetters;
+  }
+
+  /**
+   * The newest turns that failed, with stack traces. Nodes keep a few of each action and reason, in memory.
+   *
+   * @param type of which type; empty for all
+   * @param key of which actor; empty for all
+   * @param limit how many at most, up to 200
+   * @return the turns
+   */
+  public Failures failures(String type, String key, int limit) {
+    return insights.failures(type, key, limit);
+  }
+
+  /**
+   * The 20 newest turns that failed.
+   *
+   * @param type of which type; empty for all
+   * @return the turns
+   */
+  public Failures failures(String type) {
+    return failures(type, "", 0);
+  }
+
+  /**
+   * Counts actors, turns, their times and failures in the whole cluster.
+   *
+   * @param type of which type; empty for all
+   * @return the counters
+   */
+  public Activity activity(String type) {
+    return insights.activity(type);
+  }
+
+  /**
+   * The host sessions of all nodes.
+   *
+   * @return the sessions
+   */
+  public Hosts hosts() {
+    return insights.hosts();
+  }
+
+  /**
+   * Follows turns as they end, until a limit is reached. Returns when the trace has begun.
+   *
+   * @param query which turns, and the limits
+   * @return the turns, to be closed
+   */
+  public Trace trace(TraceQuery query) {
+    return new Trace(core.follow(InsightServiceMethods.TRACE_TURNS, query.request(system), timeout.toMillis()));
   }
 
   /**
@@ -354,7 +410,7 @@ public final class Client implements Caller, AutoCloseable {
             .setAction(action.name())
             .setRequestId(options.idempotencyKey().orElseGet(() -> RequestIds.next(createdAtMs)))
             .setCreatedAtMs(createdAtMs)
-            .putAllMetadata(options.metadata())
+            .putAllMetadata(Telemetry.withCurrent(options.metadata()))
             .setDelayMs(options.delay().toMillis())
             .setDueAtMs(options.at().map(Instant::toEpochMilli).orElse(0L))
             .setMode(mode);

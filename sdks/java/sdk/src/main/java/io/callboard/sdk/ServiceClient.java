@@ -2,6 +2,7 @@ package io.callboard.sdk;
 
 import io.callboard.sdk.internal.Access;
 import io.callboard.sdk.internal.ServiceCalls;
+import io.callboard.sdk.internal.Telemetry;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import java.nio.charset.StandardCharsets;
@@ -118,7 +119,7 @@ public final class ServiceClient implements AutoCloseable {
     options.checkNow();
     Metadata headers = new Metadata();
     set(headers, "callboard-system", percentEncoded(system));
-    options.metadata().forEach((name, value) -> set(headers, name, value));
+    Telemetry.withCurrent(options.metadata()).forEach((name, value) -> set(headers, name, value));
     options.idempotencyKey().ifPresent(id -> set(headers, "idempotency-key", id));
     if (key != null) {
       set(headers, "callboard-actor-key", percentEncoded(key));

@@ -33,7 +33,8 @@ public final class CallFuture<R, O> extends CompletableFuture<O> {
           } catch (RuntimeException e) {
             completeExceptionally(e);
           }
-        });
+        },
+        Telemetry.carrying(call.defaultExecutor()));
   }
 
   @Override

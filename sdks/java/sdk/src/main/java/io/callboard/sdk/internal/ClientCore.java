@@ -6,6 +6,7 @@ import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.PublishRequest;
 import io.callboard.gateway.v1.PublishResponse;
 import io.callboard.gateway.v1.StreamActionRequest;
+import io.callboard.gateway.v1.StreamActionResponse;
 import io.callboard.gateway.v1.SubscribeRequest;
 import io.callboard.gateway.v1.SubscribeResponse;
 import io.callboard.sdk.CallException;
@@ -42,7 +43,7 @@ public final class ClientCore {
   private final Set<RetryingCall<?>> active = new LinkedHashSet<>();
   /** On the event loop only. */
   private final Set<ChannelStream> subscriptions = new LinkedHashSet<>();
-  private final Set<StreamingCall> streams = ConcurrentHashMap.newKeySet();
+  private final Set<StreamingCall<?>> streams = ConcurrentHashMap.newKeySet();
   private boolean scheduled;
   private boolean closed;
 
@@ -96,19 +97,56 @@ public final class ClientCore {
    * @param retry whether to retry where that is safe
    * @return its items
    */
-  public synchronized TypedStream.Source stream(InvokeRequest request, String name, long timeoutMs, boolean retry) {
-    StreamingCall stream = new StreamingCall(loop, streams::remove);
+  public TypedStream.Source stream(InvokeRequest request, String name, long timeoutMs, boolean retry) {
+    StreamingCall<StreamActionResponse> stream = new StreamingCall<>(loop, streams::remove);
     RetryingCall.Sender<Void> sender =
         (remainingMs, done) -> {
-          Link link = nodes.connection().link();
-          link.reconnectNow();
-          var call = link.channel().newCall(GatewayServiceMethods.STREAM_ACTION, within(remainingMs));
-          stream.start(call, watched(done));
-          return send(link, call, StreamActionRequest.newBuilder().setCall(attempt(request, remainingMs)).build());
+          StreamActionRequest one = StreamActionRequest.newBuilder().setCall(attempt(request, remainingMs)).build();
+          return open(stream, GatewayServiceMethods.STREAM_ACTION, one, within(remainingMs), done);
         };
-    stream.opensBy(start(new RetryingCall<>(loop, name, timeoutMs, ageMs(request.getCreatedAtMs()), retry, sender)));
-    streams.add(stream);
+    begin(stream, new RetryingCall<>(loop, name, timeoutMs, ageMs(request.getCreatedAtMs()), retry, sender));
+    return new TypedStream.Source() {
+      @Override
+      public StreamActionResponse take() throws InterruptedException {
+        return stream.take();
+      }
+
+      @Override
+      public void close() {
+        stream.close();
+      }
+    };
+  }
+
+  /**
+   * Calls a method that answers a stream for as long as the node goes on.
+   *
+   * @param method the method
+   * @param request the request
+   * @param timeoutMs how long the first item may take, retries included
+   * @param <Q> the request's type
+   * @param <P> the items' type
+   * @return its items
+   */
+  public <Q, P> StreamingCall<P> follow(MethodDescriptor<Q, P> method, Q request, long timeoutMs) {
+    StreamingCall<P> stream = new StreamingCall<>(loop, streams::remove);
+    RetryingCall.Sender<Void> sender = (remainingMs, done) -> open(stream, method, request, CallOptions.DEFAULT, done);
+    begin(stream, new RetryingCall<>(loop, method.getBareMethodName(), timeoutMs, 0, true, sender));
     return stream;
+  }
+
+  private synchronized void begin(StreamingCall<?> stream, RetryingCall<Void> attempts) {
+    stream.opensBy(start(attempts));
+    streams.add(stream);
+  }
+
+  private <Q, P> Runnable open(
+      StreamingCall<P> stream, MethodDescriptor<Q, P> method, Q request, CallOptions options, BiConsumer<Void, CallException> done) {
+    Link link = nodes.connection().link();
+    link.reconnectNow();
+    ClientCall<Q, P> call = link.channel().newCall(method, options);
+    stream.start(call, watched(done));
+    return send(link, call, request);
   }
 
   private static InvokeRequest attempt(InvokeRequest request, long remainingMs) {

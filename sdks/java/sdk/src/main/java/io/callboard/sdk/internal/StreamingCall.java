@@ -1,6 +1,5 @@
 package io.callboard.sdk.internal;
 
-import io.callboard.gateway.v1.StreamActionResponse;
 import io.callboard.sdk.CallException;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
@@ -14,23 +13,26 @@ import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
- * A client's call of a streaming action. Up to its first item it is a call like others, with retries; after it another attempt
- * would repeat messages, so every error is the reader's.
+ * A client's call that answers a stream. Up to its first item it is a call like others, with retries; after it another attempt
+ * would repeat or miss items, so every error is the reader's.
+ *
+ * @param <P> the type of the items
  */
-final class StreamingCall implements TypedStream.Source {
+public final class StreamingCall<P> {
   /** Most items that were asked for and not taken yet, which bounds the queue. */
   private static final int ITEMS_AHEAD = 16;
 
-  private record Heard(StreamActionResponse item, RuntimeException failure) {}
+  /** An item or a failure; {@code ended} if the node closed the stream in order. */
+  private record Heard<P>(P item, RuntimeException failure, boolean ended) {}
 
   private final Loop loop;
-  private final Consumer<StreamingCall> whenOver;
-  private final BlockingQueue<Heard> heard = new LinkedBlockingQueue<>();
+  private final Consumer<StreamingCall<?>> whenOver;
+  private final BlockingQueue<Heard<P>> heard = new LinkedBlockingQueue<>();
   private volatile CompletableFuture<Void> opening;
   /** The newest attempt. On the event loop only. */
-  private ClientCall<?, StreamActionResponse> call;
+  private ClientCall<?, P> call;
 
-  StreamingCall(Loop loop, Consumer<StreamingCall> whenOver) {
+  StreamingCall(Loop loop, Consumer<StreamingCall<?>> whenOver) {
     this.loop = loop;
     this.whenOver = whenOver;
   }
@@ -41,25 +43,25 @@ final class StreamingCall implements TypedStream.Source {
     attempts.whenComplete(
         (none, error) -> {
           if (error instanceof RuntimeException failure) {
-            heard.add(new Heard(null, failure));
+            heard.add(new Heard<>(null, failure, false));
           }
         });
   }
 
   /** Starts an attempt, on the event loop. {@code done} hears of its first item, or of an error before that. */
-  void start(ClientCall<?, StreamActionResponse> attempt, BiConsumer<Void, CallException> done) {
+  void start(ClientCall<?, P> attempt, BiConsumer<Void, CallException> done) {
     call = attempt;
     attempt.start(
         new ClientCall.Listener<>() {
           private boolean begun;
 
           @Override
-          public void onMessage(StreamActionResponse item) {
+          public void onMessage(P item) {
             if (!begun) {
               begun = true;
               loop.onLoop(() -> done.accept(null, null));
             }
-            heard.add(new Heard(item, null));
+            heard.add(new Heard<>(item, null, false));
           }
 
           @Override
@@ -67,7 +69,7 @@ final class StreamingCall implements TypedStream.Source {
             // After the end of the action nobody takes it.
             CallException cause = Statuses.exception(status, trailers);
             if (begun) {
-              heard.add(new Heard(null, cause));
+              heard.add(new Heard<>(null, cause, status.isOk()));
             } else {
               loop.onLoop(() -> done.accept(null, cause));
             }
@@ -77,9 +79,23 @@ final class StreamingCall implements TypedStream.Source {
     attempt.request(ITEMS_AHEAD);
   }
 
-  @Override
-  public StreamActionResponse take() throws InterruptedException {
-    Heard next = heard.take();
+  /** The next item of a stream whose last item says that it is the last. */
+  P take() throws InterruptedException {
+    return item(heard.take());
+  }
+
+  /**
+   * Waits for an item, or throws what the call failed with.
+   *
+   * @return null at the end
+   * @throws InterruptedException if the thread is interrupted
+   */
+  public P takeOrEnd() throws InterruptedException {
+    Heard<P> next = heard.take();
+    return next.ended() ? null : item(next);
+  }
+
+  private P item(Heard<P> next) {
     if (next.failure() != null) {
       throw next.failure();
     }
@@ -87,10 +103,10 @@ final class StreamingCall implements TypedStream.Source {
     return next.item();
   }
 
-  @Override
+  /** Cancels the call, unless it has ended. Whoever waits gets an exception. */
   public void close() {
     String message = "the client was closed before the stream had ended; its action may have run";
-    heard.add(new Heard(null, new CallException(ErrorCode.CANCELLED, "CLIENT_CLOSED", message, RetryAdvice.SAME_ID)));
+    heard.add(new Heard<>(null, new CallException(ErrorCode.CANCELLED, "CLIENT_CLOSED", message, RetryAdvice.SAME_ID), false));
     opening.cancel(true);
     whenOver.accept(this);
     loop.onLoop(

@@ -48,13 +48,13 @@ public final class TurnContext<S> implements Context<S> {
   private Payload shown;
   private volatile boolean ended;
 
-  TurnContext(TurnInput input, S state, ReadWatch reads, Codec<S> codec) {
+  TurnContext(TurnInput input, Telemetry.TurnSpan span, S state, ReadWatch reads, Codec<S> codec) {
     this.input = input;
     this.state = state;
     this.reads = reads;
     this.codec = codec;
     this.mutable = codec.mutable();
-    this.outputs = new TurnOutputs(input);
+    this.outputs = new TurnOutputs(input, span);
   }
 
   /** Whether the action has set the state. */
@@ -345,7 +345,7 @@ public final class TurnContext<S> implements Context<S> {
               }
               return Replies.decode(target, action, reply);
             },
-            input.executor());
+            Telemetry.carrying(input.executor()));
   }
 
   @Override
@@ -382,7 +382,7 @@ public final class TurnContext<S> implements Context<S> {
     if (tooLarge != null) {
       return new Sent(CompletableFuture.failedFuture(tooLarge), null, 0);
     }
-    Map<String, String> metadata = TurnOutputs.traced(input, options.metadata());
+    Map<String, String> metadata = outputs.traced(options.metadata());
     int index = callIndex.getAndIncrement();
     int number = names == null ? index : names.next();
     if (names != null) {

@@ -142,12 +142,22 @@ public final class TurnEngine<A, S> {
       done.accept(check(input, cell));
       return;
     }
+    Telemetry.TurnSpan span = Telemetry.begin(input);
+    if (span == null) {
+      dispatch(input, null, cell, done);
+      return;
+    }
+    Consumer<TurnOutcome> ended = span::end;
+    span.around(() -> dispatch(input, span, cell, ended.andThen(done)));
+  }
+
+  private void dispatch(TurnInput input, Telemetry.TurnSpan span, StateCell<S> cell, Consumer<TurnOutcome> done) {
     Binding<A, S, ?, ?> binding = definition.binding(input.turn().getAction());
     if (binding == null) {
       done.accept(unknownAction(input));
       return;
     }
-    runBound(binding, input, cell, done);
+    runBound(binding, input, span, cell, done);
   }
 
   private TurnOutcome check(TurnInput input, StateCell<S> cell) {
@@ -176,7 +186,7 @@ public final class TurnEngine<A, S> {
   }
 
   private <I, O> void runBound(
-      Binding<A, S, I, O> binding, TurnInput input, StateCell<S> cell, Consumer<TurnOutcome> done) {
+      Binding<A, S, I, O> binding, TurnInput input, Telemetry.TurnSpan span, StateCell<S> cell, Consumer<TurnOutcome> done) {
     TurnOutcome unreadable = load(input, cell);
     if (unreadable != null) {
       done.accept(unreadable);
@@ -202,7 +212,7 @@ public final class TurnEngine<A, S> {
         cell.expose();
       }
       S state = cell.exists() ? cell.value() : definition.initial(actor);
-      context = new TurnContext<>(input, state, readOnly ? reads : null, definition.state());
+      context = new TurnContext<>(input, span, state, readOnly ? reads : null, definition.state());
       reply = binding.handler().handle(actor, context, argument);
     } catch (Throwable e) { // The node waits for an answer whatever the user's code throws.
       done.accept(failed(input, context, cell, e, argument));

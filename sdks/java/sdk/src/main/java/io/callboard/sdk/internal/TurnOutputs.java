@@ -24,11 +24,14 @@ final class TurnOutputs {
   static final int OUTPUTS_MAX = 1_024;
 
   private final TurnInput input;
+  /** Null if the program traces nothing. */
+  private final Telemetry.TurnSpan span;
   /** Null until there is something: most turns set nothing going. */
   private Workflow.Builder workflow;
 
-  TurnOutputs(TurnInput input) {
+  TurnOutputs(TurnInput input, Telemetry.TurnSpan span) {
     this.input = input;
+    this.span = span;
   }
 
   <I> void tell(ActorCall<I, ?> call, Duration delay, Instant at) {
@@ -42,7 +45,7 @@ final class TurnOutputs {
             .setAction(call.action().name())
             .setDelayMs(delay.toMillis())
             .setDueAtMs(at == null ? 0 : at.toEpochMilli())
-            .putAllMetadata(traced(input, call.metadata()));
+            .putAllMetadata(traced(call.metadata()));
     Payload payload = ValueRefusal.encode(call.action().input(), call.argument(), "argument");
     if (!payload.getContentType().isEmpty()) {
       effect.setPayload(payload);
@@ -56,7 +59,7 @@ final class TurnOutputs {
         Broadcast.newBuilder()
             .setChannel(channel.name())
             .setPayload(ValueRefusal.encode(channel.codec(), message, "message"))
-            .putAllMetadata(traced(input, metadata)));
+            .putAllMetadata(traced(metadata)));
   }
 
   void checkpoint() {
@@ -135,8 +138,9 @@ final class TurnOutputs {
   }
 
   /** Metadata with the turn's trace context, so that one trace follows a call from actor to actor. */
-  static Map<String, String> traced(TurnInput input, Map<String, String> own) {
-    Map<String, String> turn = input.turn().getMetadataMap();
+  Map<String, String> traced(Map<String, String> own) {
+    Map<String, String> current = span == null ? Map.of() : span.entries();
+    Map<String, String> turn = current.isEmpty() ? input.turn().getMetadataMap() : current;
     if (!turn.containsKey("traceparent") && !turn.containsKey("tracestate")) {
       return own;
     }

@@ -69,7 +69,17 @@ final class Life<S> {
     this.clock = world.clock;
     this.cell = engine.cell(Payload.getDefaultInstance());
     this.lastCall = clock.instant();
-    world.put(this);
+  }
+
+  /** Runs a turn by itself, on a state of its own and at the time of its call. Nothing of it is committed. */
+  TurnOutcome alone(Turn turn, Payload state) {
+    Instant now = clock.instant();
+    clock.set(Instant.ofEpochMilli(turn.getCreatedAtMs()));
+    try {
+      return run(turn, false, engine.cell(state), Recipient.NONE);
+    } finally {
+      clock.set(now);
+    }
   }
 
   /** Answers a call of another actor, or of this one. */

@@ -19,6 +19,7 @@ import io.callboard.sdk.internal.Wire;
 import io.callboard.sdk.internal.json.MediaType;
 import io.callboard.sdk.internal.json.ValueRefusal;
 import io.callboard.type.v1.Payload;
+import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -48,7 +49,7 @@ public final class TestKit<S> implements Caller {
 
   private static <S> TestKit<S> in(World world, TurnEngine<?, S> engine, String key) {
     ActorId self = new ActorId(Wire.DEFAULT_SYSTEM, engine.definition().name(), key);
-    return new TestKit<>(world, new Life<>(world, engine, self));
+    return new TestKit<>(world, world.put(new Life<>(world, engine, self)));
   }
 
   /**
@@ -191,6 +192,18 @@ public final class TestKit<S> implements Caller {
     } catch (CallException e) {
       return CompletableFuture.failedFuture(e);
     }
+  }
+
+  /**
+   * Runs each turn that {@code callboard trace --record} wrote by itself, on its recorded state. Stubs and added actors answer
+   * its calls; the kit's own actor stays as it is.
+   *
+   * @param file the recording
+   * @return where replies, errors or states differ
+   * @throws IllegalArgumentException if the file is no recording, or has no turn of the kit's type
+   */
+  public Played play(Path file) {
+    return new Player(world, life.engine()).play(file);
   }
 
   // === life ===

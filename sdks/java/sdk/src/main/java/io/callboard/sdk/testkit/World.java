@@ -66,8 +66,9 @@ final class World {
     types.put(engine.definition().name(), engine);
   }
 
-  void put(Life<?> life) {
+  <S> Life<S> put(Life<S> life) {
     lives.put(life.self(), life);
+    return life;
   }
 
   /** The actor with this id; null if its type is neither under test nor added. */
@@ -80,7 +81,7 @@ final class World {
       return found;
     }
     boolean named = engine.definition().kind() == Kind.NAMED && id.key().isEmpty();
-    return named ? life(new ActorId(system, id.type(), id.type())) : new Life<>(this, engine, full);
+    return named ? life(new ActorId(system, id.type(), id.type())) : put(new Life<>(this, engine, full));
   }
 
   private boolean answers(Effect effect) {

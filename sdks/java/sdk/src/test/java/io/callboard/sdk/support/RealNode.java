@@ -1,0 +1,75 @@
+package io.callboard.sdk.support;
+
+import com.fasterxml.jackson.databind.ObjectMapper;
+import io.callboard.sdk.Client;
+import io.callboard.sdk.Host;
+import java.io.IOException;
+import java.lang.ProcessBuilder.Redirect;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
+
+/** A real node with a host and a client, and the command line. */
+public final class RealNode implements AutoCloseable {
+  /** Many times what anything here takes on a busy machine, in seconds. */
+  public static final int PATIENCE = 120;
+
+  private static final int POLL_MS = 20;
+  private static final Path ROOT = Path.of("../../..").toAbsolutePath().normalize();
+  private static String binary = System.getenv("CALLBOARD");
+
+  public final String server;
+  public final Client client;
+  private final Process node;
+  private final Host host;
+
+  /** Starts a node, and a host for these actors. */
+  public RealNode(Host.Builder actors) throws Exception {
+    node = callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0").start();
+    try {
+      server = new ObjectMapper().readTree(node.inputReader().readLine()).get("address").asText();
+      host = actors.server(server).version("v7").drainOnSignal(false).start().awaitReady(Duration.ofSeconds(PATIENCE));
+    } catch (Exception e) {
+      node.destroy();
+      throw e;
+    }
+    client = Client.builder().server(server).timeout(Duration.ofSeconds(PATIENCE)).build();
+  }
+
+  /** The command line, which is built if it is not there. */
+  public static synchronized ProcessBuilder callboard(String... arguments) throws IOException, InterruptedException {
+    if (binary == null) {
+      var cargo = new ProcessBuilder("cargo", "build", "--quiet", "--locked", "--bin", "callboard");
+      if (cargo.directory(ROOT.toFile()).redirectError(Redirect.INHERIT).start().waitFor() != 0) {
+        throw new IOException("callboard could not be built; CALLBOARD names one that is there");
+      }
+      binary = ROOT.resolve(System.getenv().getOrDefault("CARGO_TARGET_DIR", "target")).resolve("debug/callboard").toString();
+    }
+    List<String> command = new ArrayList<>(List.of(binary, "-q", "-o", "jsonl"));
+    command.addAll(List.of(arguments));
+    ProcessBuilder process = new ProcessBuilder(command).redirectError(Redirect.INHERIT);
+    process.environment().remove("OTEL_EXPORTER_OTLP_ENDPOINT");
+    return process;
+  }
+
+  /** Asks until the answer is as wanted: a node counts a turn beside answering it, not before. */
+  public static <T> T until(Supplier<T> ask, Predicate<T> wanted) throws InterruptedException {
+    for (T answer = ask.get(); ; answer = ask.get()) {
+      if (wanted.test(answer)) {
+        return answer;
+      }
+      Thread.sleep(POLL_MS);
+    }
+  }
+
+  @Override
+  public void close() {
+    client.close();
+    host.close();
+    node.destroy();
+    node.onExit().join();
+  }
+}

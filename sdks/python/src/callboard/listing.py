@@ -1,0 +1,185 @@
+"""Which actors there are, and what each is doing."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal, TypedDict
+
+from .errors import CallError
+from .ids import ActorId
+from .livetrace import EPOCH, HostRef, read_host, read_id
+from .protocol.callboard.control.v1 import control_pb2 as pb
+from .protocol.callboard.control.v1.control_rpc import ActorsService
+from .schedules import Unary
+from .times import from_millis
+
+#: What an actor is doing, or what its next call waits for.
+Condition = Literal[
+    "inactive",
+    "idle",
+    "running",
+    "loading",
+    "committing",
+    "no-host",
+    "queued",
+    "retrying",
+    "passed-on",
+]
+
+PAGE_MAX = 1000
+LARGEST_DEFAULT = 100
+
+_FILTERS = {
+    None: pb.ActorFilter.ACTOR_FILTER_UNSPECIFIED,
+    "busy": pb.ActorFilter.ACTOR_FILTER_BUSY,
+    "stuck": pb.ActorFilter.ACTOR_FILTER_STUCK,
+    "failing": pb.ActorFilter.ACTOR_FILTER_FAILING,
+}
+_ORDERS = {
+    None: pb.ActorOrder.ACTOR_ORDER_UNSPECIFIED,
+    "mailbox": pb.ActorOrder.ACTOR_ORDER_MAILBOX,
+    "state": pb.ActorOrder.ACTOR_ORDER_STATE,
+}
+_CONDITIONS: dict[int, Condition] = {
+    pb.ActorCondition.ACTOR_CONDITION_IDLE: "idle",
+    pb.ActorCondition.ACTOR_CONDITION_RUNNING: "running",
+    pb.ActorCondition.ACTOR_CONDITION_LOADING: "loading",
+    pb.ActorCondition.ACTOR_CONDITION_COMMITTING: "committing",
+    pb.ActorCondition.ACTOR_CONDITION_NO_HOST: "no-host",
+    pb.ActorCondition.ACTOR_CONDITION_QUEUED: "queued",
+    pb.ActorCondition.ACTOR_CONDITION_RETRYING: "retrying",
+    pb.ActorCondition.ACTOR_CONDITION_PASSED_ON: "passed-on",
+}
+
+
+class ListOptions(TypedDict, total=False):
+    """Which actors are listed."""
+
+    #: Only keys that begin with this.
+    prefix: str
+    #: Only actors that have all these tags.
+    tags: Mapping[str, str]
+    #: Only those that hold calls; that hold calls and have ended none for five seconds; that have a
+    #: trouble.
+    only: Literal["busy", "stuck", "failing"]
+    #: The largest first, in place of the order of keys. For "state" the node reads every key.
+    largest: Literal["mailbox", "state"]
+    #: How many at most. By default all; with `largest` 100, and 1,000 is the limit.
+    limit: int
+    #: Told of nodes that did not answer for a page: what they have in memory is missing.
+    on_silent: Callable[[tuple[int, ...]], object]
+
+
+@dataclass(frozen=True, slots=True)
+class HeldCall:
+    """A call that an actor holds."""
+
+    action: str
+    request_id: str
+    #: When its turn began, or when it arrived if it waits.
+    since: datetime
+    #: How often it has been handed to a host.
+    attempts: int
+    #: The host that runs it; None if it waits.
+    host: HostRef | None
+
+
+@dataclass(frozen=True, slots=True)
+class ActorInfo:
+    """An actor as its node sees it."""
+
+    actor: ActorId
+    #: True if it is in memory.
+    active: bool
+    #: The revision of its committed state; 0 if it has none.
+    revision: int
+    state_bytes: int
+    #: When it was last committed.
+    updated_at: datetime | None
+    #: The node that owns it; 0 if none does.
+    node_id: int
+    #: How many calls wait for it or run.
+    mailbox: int
+    condition: Condition
+    #: True if it holds calls and has ended none for five seconds.
+    stuck: bool
+    #: The call whose turn runs.
+    running: HeldCall | None
+    #: The first 20 calls that wait; `list` leaves them out.
+    waiting: tuple[HeldCall, ...]
+    #: The newest error that keeps its calls waiting.
+    trouble: CallError | None
+
+
+async def list_actors(
+    unary: Unary, system: str, actor_type: str, options: ListOptions
+) -> AsyncIterator[ActorInfo]:
+    """The actors of a type."""
+    _check(options)
+    largest = options.get("largest")
+    limit = options.get("limit") or (LARGEST_DEFAULT if largest else None)
+    request = pb.ListActorsRequest(
+        system=system,
+        type=actor_type,
+        key_prefix=options.get("prefix", ""),
+        tags=options.get("tags") or {},
+        only=_FILTERS[options.get("only")],
+        order=_ORDERS[largest],
+        page_size=min(limit or PAGE_MAX, PAGE_MAX),
+    )
+    best: list[pb.Actor] = []
+    while limit != 0:
+        page: pb.ListActorsResponse = await unary(ActorsService.LIST_ACTORS, request, None)
+        if page.silent_nodes and "on_silent" in options:
+            options["on_silent"](tuple(page.silent_nodes))
+        actors = list(page.actors)[:limit]
+        if largest == "state":  # a page has the largest of its own keys only
+            best = sorted(best + actors, key=lambda one: -one.state_bytes)[:limit]
+        else:
+            for one in actors:
+                yield read_actor(one)
+            limit = None if limit is None else limit - len(actors)
+        if not page.next_page_token:
+            break
+        request.page_token = page.next_page_token
+    for one in best:
+        yield read_actor(one)
+
+
+def _check(options: ListOptions) -> None:
+    """A filter that is passed over would list everybody."""
+    for name in options.keys() - ListOptions.__annotations__.keys():
+        raise TypeError(f"list takes {', '.join(ListOptions.__annotations__)}; not {name}")
+    for name, choices in (("only", _FILTERS), ("largest", _ORDERS)):
+        if options.get(name) not in choices:
+            known = ", ".join(one for one in choices if one)
+            raise ValueError(f"{name} is one of {known}; not {options.get(name)!r}")
+    limit = options.get("limit")
+    if limit is not None and (limit < 1 or (options.get("largest") and limit > PAGE_MAX)):
+        raise ValueError(f"limit is at least 1, and with largest up to {PAGE_MAX}; not {limit}")
+
+
+def read_actor(actor: pb.Actor) -> ActorInfo:
+    """An actor as users see it."""
+    return ActorInfo(
+        actor=read_id(actor.actor),
+        active=actor.active,
+        revision=actor.revision,
+        state_bytes=actor.state_bytes,
+        updated_at=from_millis(actor.updated_at_ms),
+        node_id=actor.shard.node_id,
+        mailbox=actor.mailbox_depth,
+        condition=_CONDITIONS.get(actor.condition, "inactive"),
+        stuck=actor.stuck,
+        running=_held(actor.running) if actor.HasField("running") else None,
+        waiting=tuple(_held(one) for one in actor.waiting),
+        trouble=CallError.from_proto(actor.trouble) if actor.HasField("trouble") else None,
+    )
+
+
+def _held(call: pb.HeldCall) -> HeldCall:
+    host = read_host(call.host) if call.HasField("host") else None
+    since = from_millis(call.since_ms) or EPOCH
+    return HeldCall(call.action, call.request_id, since, call.attempts, host)

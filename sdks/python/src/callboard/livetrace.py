@@ -1,0 +1,204 @@
+"""Turns that have ended, and the live trace of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Any
+
+from . import jsontext
+from .errors import CallError
+from .ids import ActorId
+from .protocol.callboard.control.v1 import control_pb2
+from .protocol.callboard.control.v1 import insight_pb2 as pb
+from .protocol.callboard.type.v1 import type_pb2
+from .retries import retried
+from .transport import ServerStream, connection_lost
+
+EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+
+
+@dataclass(frozen=True, slots=True)
+class HostRef:
+    """Names a host."""
+
+    #: Its session at the node.
+    session_id: int
+    #: The host process.
+    instance_id: str
+    #: The SDK and its version.
+    sdk: str
+    address: str
+    #: The version of its code; empty if it names none.
+    version: str
+
+
+@dataclass(frozen=True, slots=True)
+class TracedValue:
+    """An argument, a reply or a state in a trace."""
+
+    #: Its size.
+    bytes: int
+    #: True if it is larger than the trace allows; then it has neither `json` nor data.
+    cut: bool
+    #: The value as JSON, that of a protobuf message too; None if the node cannot read it.
+    json: Any
+    #: The value as it travelled.
+    payload: type_pb2.Payload
+
+
+@dataclass(frozen=True, slots=True)
+class EndedTurn:
+    """A turn that has ended."""
+
+    actor: ActorId
+    action: str
+    request_id: str
+    #: When the call arrived at the actor.
+    arrived_at: datetime
+    #: How long it waited there.
+    wait_time: timedelta
+    #: How long the host took, the way there and back included.
+    host_time: timedelta
+    #: How long it took from then until it was durable; nothing without a commit.
+    commit_time: timedelta
+    #: How often the call has been handed to a host, counted from 1.
+    attempt: int
+    #: The node that owns the actor.
+    node_id: int
+    #: The host that ran it.
+    host: HostRef | None
+    #: The actor that made the call; None for calls from outside.
+    caller: ActorId | None
+    #: The W3C trace id of the call; empty if it has none.
+    trace_id: str
+    #: What it failed with.
+    error: CallError | None
+    #: Where in the host's code it failed; empty for errors that the action declared.
+    stack_trace: str
+    #: Only in a trace with `values`, and None for no value; like the next three.
+    argument: TracedValue | None
+    reply: TracedValue | None
+    state_before: TracedValue | None
+    state_after: TracedValue | None
+
+
+class Trace:
+    """Turns as they end, to be read once with `async for`. It has begun when `async with` is
+    entered, or else with the first read.
+
+    Raises `CallError` if it breaks; it is not begun again, because turns would be missing unseen.
+    """
+
+    def __init__(self, open_stream: Callable[[], ServerStream], timeout: float) -> None:
+        self._open_stream = open_stream
+        self._timeout = timeout
+        self._stream: ServerStream | None = None
+        self._ahead: deque[pb.EndedTurn] = deque()
+        self._over = False
+        #: How many turns were left out so far: for the rate, or because the reader is slow.
+        self.dropped = 0
+        #: Nodes whose turns are missing.
+        self.silent_nodes: tuple[int, ...] = ()
+
+    async def __aenter__(self) -> Trace:
+        await self._begin()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def __aiter__(self) -> Trace:
+        return self
+
+    async def __anext__(self) -> EndedTurn:
+        await self._begin()
+        while not self._ahead:
+            if self._over or self._stream is None or not await self._read(self._stream):
+                self._over = True
+                raise StopAsyncIteration
+        return read_turn(self._ahead.popleft())
+
+    async def aclose(self) -> None:
+        """Ends the trace before its limits do."""
+        self._over = True
+        self._ahead.clear()
+        if self._stream is not None:
+            self._stream.cancel()
+
+    async def _begin(self) -> None:
+        if self._stream is None and not self._over:
+            self._stream = await retried(self._attempt, self._timeout, "")
+
+    async def _attempt(self, _: float, remaining: float) -> ServerStream:
+        stream = self._open_stream()
+        try:
+            if await asyncio.wait_for(self._read(stream), remaining):
+                return stream
+        except asyncio.TimeoutError:
+            pass
+        except BaseException:
+            stream.cancel()
+            raise
+        stream.cancel()
+        raise connection_lost("the node did not begin the trace")
+
+    async def _read(self, stream: ServerStream) -> bool:
+        """Takes a message; False at the end."""
+        message: pb.TraceTurnsResponse | None = await stream.read()
+        if message is not None:
+            self.dropped += message.dropped
+            self.silent_nodes = tuple(sorted({*self.silent_nodes, *message.silent_nodes}))
+            self._ahead.extend(message.turns)
+        return message is not None
+
+
+def read_turn(turn: pb.EndedTurn) -> EndedTurn:
+    """A turn as users see it."""
+    has = turn.HasField
+    return EndedTurn(
+        actor=read_id(turn.actor),
+        action=turn.action,
+        request_id=turn.request_id,
+        arrived_at=EPOCH + from_micros(turn.arrived_at_micros),
+        wait_time=from_micros(turn.wait_micros),
+        host_time=from_micros(turn.host_micros),
+        commit_time=from_micros(turn.commit_micros),
+        attempt=turn.attempt,
+        node_id=turn.node_id,
+        host=read_host(turn.host) if has("host") else None,
+        caller=read_id(turn.caller) if has("caller") else None,
+        trace_id=turn.trace_id,
+        error=CallError.from_proto(turn.error, turn.request_id) if has("error") else None,
+        stack_trace=turn.stack_trace,
+        argument=_value(turn.argument) if has("argument") else None,
+        reply=_value(turn.reply) if has("reply") else None,
+        state_before=_value(turn.state_before) if has("state_before") else None,
+        state_after=_value(turn.state_after) if has("state_after") else None,
+    )
+
+
+def read_id(actor: type_pb2.ActorId) -> ActorId:
+    """An actor's name as users see it."""
+    return ActorId(actor.type, actor.key, actor.system or "default")
+
+
+def read_host(host: pb.HostRef | control_pb2.Host) -> HostRef:
+    """A host's name as users see it."""
+    return HostRef(host.session_id, host.instance_id, host.sdk, host.remote_address, host.version)
+
+
+def from_micros(micros: int) -> timedelta:
+    """A span that travels in microseconds."""
+    return timedelta(microseconds=micros)
+
+
+def _value(value: pb.TracedValue) -> TracedValue:
+    try:
+        json = jsontext.loads(value.json.encode()) if value.json else None
+    except ValueError:  # what a caller sent as JSON need not be any, and is worth tracing then
+        json = None
+    return TracedValue(value.bytes, value.cut, json, value.payload)

@@ -1,0 +1,162 @@
+"""Plays a recording against the code of today, and tells where it does something else."""
+
+from __future__ import annotations
+
+import base64
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from google.protobuf import json_format
+from google.protobuf.message import DecodeError, Message
+
+from .. import jsontext
+from ..actor import BoundActor
+from ..codec import any_value
+from ..ids import ActorId
+from ..protocol.callboard.host.v1.host_pb2 import TurnResult
+from ..protocol.callboard.type.v1.type_pb2 import Payload
+from ..times import from_millis
+from .lives import Life, Request
+from .recording import RecordedTurn, Recording
+from .rules import turn_timeout
+from .world import World
+
+SHOWN_CHARS_MAX = 1000
+NOTHING = "nothing"
+#: None is JSON's null.
+_ABSENT = object()
+
+_What = Literal["error", "reply", "state"]
+#: A path, what was recorded there, and what was played.
+_Place = tuple[str, str, str]
+
+
+@dataclass(frozen=True)
+class Difference:
+    """Where a turn does something else than was recorded."""
+
+    #: Its line, counted from 1.
+    line: int
+    key: str
+    action: str
+    #: With another error, or none, reply and state are not compared.
+    what: _What
+    #: The first place in the value that differs, `.items[2].price`; empty for the whole.
+    path: str
+    #: What was there, as JSON or as "REASON: message"; "nothing" if there was none. At most 1,000
+    #: characters.
+    recorded: str
+    #: What is there now.
+    played: str
+
+
+@dataclass(frozen=True)
+class Played:
+    """What came of a recording."""
+
+    #: How many turns were run.
+    played: int
+    #: How many were not: a value was cut, they never ended, or they are of another type.
+    skipped: int
+    #: In the order of the lines.
+    differences: list[Difference]
+    #: The number of the last line if that is not whole; it is left out.
+    cut_line: int | None
+
+
+async def play(file: str | os.PathLike[str], world: World, bound: BoundActor) -> Played:
+    """Runs each turn of a type that a recording has."""
+    recording = Recording(file)
+    name = bound.definition.name
+    differences: list[Difference] = []
+    played = skipped = own = 0
+    for turn in recording:
+        own += turn.type == name
+        if not turn.playable or turn.type != name:
+            skipped += 1
+            continue
+        played += 1
+        result = await world.alone(Life(bound, turn.state_before), _request(turn, world, bound))
+        for what, (path, was, now) in _compared(turn, result):
+            where = (turn.line, turn.key, turn.action)
+            differences.append(Difference(*where, what, path, _clipped(was), _clipped(now)))
+    if not own:  # a test that finds no differences there would show nothing
+        cut = f"; line {recording.cut_line} is not whole" if recording.cut_line else ""
+        raise ValueError(f"{file} has no turn of {name}{cut}")
+    return Played(played, skipped, differences, recording.cut_line)
+
+
+def _request(turn: RecordedTurn, world: World, bound: BoundActor) -> Request:
+    caller_type, _, caller_key = turn.caller.partition("/")
+    return Request(
+        target=ActorId(turn.type, turn.key, world.system),
+        action=turn.action,
+        payload=turn.argument,
+        request_id=turn.request_id,
+        timeout=turn_timeout(bound, turn.action),
+        created_at=from_millis(turn.arrived_at_ms) or world.clock.now(),
+        caller=ActorId(caller_type, caller_key, world.system) if turn.caller else None,
+        attempt=turn.attempt,
+    )
+
+
+def _compared(turn: RecordedTurn, result: TurnResult) -> Iterator[tuple[_What, _Place]]:
+    error = None
+    if not result.HasField("reply"):
+        error = (result.error.reason or "CANCELLED", result.error.message)
+    if error or turn.error:
+        if (error and error[0]) != (turn.error and turn.error[0]):
+            yield "error", ("", ": ".join(turn.error or [NOTHING]), ": ".join(error or [NOTHING]))
+        return
+    state = result.state if result.HasField("state") else turn.state_before
+    if place := _place(turn.reply, result.reply):
+        yield "reply", place
+    if place := _place(turn.state_after, None if result.workflow.delete else state):
+        yield "state", place
+
+
+def _place(recorded: Payload | None, played: Payload | None) -> _Place | None:
+    """By value: the order of members, and of the entries of protobuf maps, is the writer's."""
+    return None if recorded == played else _first(_value(recorded), _value(played), "")
+
+
+def _value(payload: Payload | None) -> Any:
+    if payload is None or not payload.content_type:
+        return _ABSENT
+    try:
+        value = any_value(payload)
+        value = json_format.MessageToDict(value) if isinstance(value, Message) else value
+    except (ValueError, TypeError, DecodeError, json_format.Error):
+        value = payload.data
+    if isinstance(value, bytes):
+        return f"{payload.type_url or payload.content_type} {base64.b64encode(value).decode()}"
+    return value
+
+
+def _first(recorded: Any, played: Any, path: str) -> _Place | None:
+    if type(recorded) is type(played) and isinstance(recorded, (dict, list)):
+        step = ".{}" if isinstance(recorded, dict) else "[{}]"
+        was, now = _members(recorded), _members(played)
+        for name in {**was, **now}:
+            place = _first(was.get(name, _ABSENT), now.get(name, _ABSENT), path + step.format(name))
+            if place:
+                return place
+        return None
+    # True is 1 to Python, and not to JSON.
+    if recorded == played and isinstance(recorded, bool) == isinstance(played, bool):
+        return None
+    return path, _shown(recorded), _shown(played)
+
+
+def _members(value: dict[str, Any] | list[Any]) -> dict[Any, Any]:
+    return value if isinstance(value, dict) else dict(enumerate(value))
+
+
+def _shown(value: Any) -> str:
+    return NOTHING if value is _ABSENT else jsontext.text(value).decode()
+
+
+def _clipped(text: str) -> str:
+    return text if len(text) <= SHOWN_CHARS_MAX else text[: SHOWN_CHARS_MAX - 3] + "..."

@@ -1,0 +1,70 @@
+"""A real node, and the command line."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import json
+import os
+import subprocess
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import Any, TypeVar
+
+from callboard import Actor, Client, Host
+
+T = TypeVar("T")
+
+ROOT = Path(__file__).parents[3]
+#: Many times what anything here takes on a busy machine.
+PATIENCE = 120
+POLL = 0.02
+
+
+@functools.cache
+def binary() -> Path:
+    """The command line; built if it is not there."""
+    given = os.environ.get("CALLBOARD")
+    if given:
+        return Path(given)
+    subprocess.run(["cargo", "build", "--quiet", "--bin", "callboard"], cwd=ROOT, check=True)
+    return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug" / "callboard"
+
+
+@contextmanager
+def callboard(*arguments: str, stdout: int = subprocess.PIPE) -> Iterator[subprocess.Popen[bytes]]:
+    """The command line, which is ended with the block."""
+    environment = {name: one for name, one in os.environ.items() if not name.startswith("OTEL_")}
+    command = [str(binary()), "-q", "-o", "jsonl", *arguments]
+    with subprocess.Popen(command, stdout=stdout, env=environment) as running:
+        try:
+            yield running
+        finally:
+            running.terminate()
+
+
+@contextmanager
+def real_node() -> Iterator[str]:
+    """The address of a node."""
+    with callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0") as node:
+        assert node.stdout
+        yield json.loads(node.stdout.readline())["address"]
+
+
+@asynccontextmanager
+async def served(server: str, *actors: type[Actor[Any, Any]]) -> AsyncIterator[Client]:
+    """A client of a node, while a host runs these actors there."""
+    async with Host(*actors, server=server, version="v7") as host:
+        await host.ready()
+        async with Client(server, timeout=PATIENCE) as client:
+            yield client
+
+
+async def until(ask: Callable[[], Awaitable[T]], wanted: Callable[[T], bool]) -> T:
+    """Asks until the answer is as wanted: a node counts a turn beside answering it, not before."""
+    while True:
+        answer = await ask()
+        if wanted(answer):
+            return answer
+        await asyncio.sleep(POLL)

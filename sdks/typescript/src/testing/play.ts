@@ -1,0 +1,126 @@
+/**
+ * Plays a recording against the code of today, and tells where it does something else.
+ */
+import type { DescMessage } from "@bufbuild/protobuf";
+import { fromBinary, toJson } from "@bufbuild/protobuf";
+
+import type { Binding } from "../binding.js";
+import { isNothing, jsonText, messageBytes, samePayload } from "../codec.js";
+import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
+import { exactJson } from "../json/index.js";
+import type { TurnEnd } from "../turn/execution.js";
+import type { RecordedTurn } from "./recording.js";
+import { readRecording } from "./recording.js";
+
+/** What came of a recording. */
+export interface Played {
+  /** How many turns were run. */
+  readonly played: number;
+  /** How many were not: a value was cut, they never ended, or they are of another type. */
+  readonly skipped: number;
+  /** In the order of the lines. */
+  readonly differences: readonly Difference[];
+  /** The number of the last line if that is not whole; it is left out. */
+  readonly cutLine: number | undefined;
+}
+
+/** Where a turn does something else than was recorded. */
+export interface Difference {
+  /** Its line, counted from 1. */
+  readonly line: number;
+  readonly key: string;
+  readonly action: string;
+  /** With another error, or none, reply and state are not compared. */
+  readonly what: "error" | "reply" | "state";
+  /** The first place in the value that differs, ".items[2].price"; empty for the whole. */
+  readonly path: string;
+  /** What was there, as JSON or as "REASON: message"; "nothing" if there was none. At most 1,000 characters. */
+  readonly recorded: string;
+  /** What is there now. */
+  readonly played: string;
+}
+
+type Place = Pick<Difference, "path" | "recorded" | "played">;
+
+const NOTHING = "nothing";
+const SHOWN_CHARS_MAX = 1_000;
+
+/** Runs each turn of a recording by `run`. @internal */
+export async function play(file: string | URL, binding: Binding, run: (turn: RecordedTurn) => Promise<TurnEnd>): Promise<Played> {
+  const differences: Difference[] = [];
+  let [played, skipped, own] = [0, 0, 0];
+  let cutLine: number | undefined;
+  for await (const turn of readRecording(file, (line) => (cutLine = line))) {
+    own += turn.type === binding.def.type ? 1 : 0;
+    if (!turn.playable || turn.type !== binding.def.type) {
+      skipped += 1;
+      continue;
+    }
+    played += 1;
+    for (const [what, place] of compared(turn, await run(turn), binding)) {
+      if (place !== undefined) {
+        const { line, key, action } = turn;
+        differences.push({ line, key, action, what, path: place.path, recorded: clipped(place.recorded), played: clipped(place.played) });
+      }
+    }
+  }
+  if (own === 0) {
+    // A test that finds no differences there would show nothing.
+    const cut = cutLine === undefined ? "" : `; line ${cutLine} is not whole`;
+    throw new Error(`${String(file)} has no turn of "${binding.def.type}"${cut}.`);
+  }
+  return { played, skipped, differences, cutLine };
+}
+
+function compared(turn: RecordedTurn, end: TurnEnd, binding: Binding): [Difference["what"], Place | undefined][] {
+  const { outcome } = end;
+  const error = outcome.case === "reply" ? undefined : outcome.case === "error" ? outcome.value : { reason: "CANCELLED", message: "" };
+  if (outcome.case !== "reply" || turn.error !== undefined) {
+    const text = (one: RecordedTurn["error"]): string => (one === undefined ? NOTHING : `${one.reason}: ${one.message}`);
+    return error?.reason === turn.error?.reason ? [] : [["error", { path: "", recorded: text(turn.error), played: text(error) }]];
+  }
+  const state = end.workflow?.delete === true ? undefined : (end.state ?? turn.stateBefore);
+  return [
+    ["reply", placeOf(turn.reply, outcome.value, binding.actions.get(turn.action)?.def.output.schema)],
+    ["state", placeOf(turn.stateAfter, state, binding.def.state)],
+  ];
+}
+
+/** By value: the order of members, and of the entries of protobuf maps, is the writer's choice. */
+function placeOf(recorded: Payload | undefined, played: Payload | undefined, schema: DescMessage | undefined): Place | undefined {
+  return samePayload(recorded, played) ? undefined : firstDifference(valueOf(recorded, schema), valueOf(played, schema), "");
+}
+
+function valueOf(from: Payload | undefined, schema: DescMessage | undefined): unknown {
+  if (isNothing(from)) {
+    return undefined;
+  }
+  try {
+    return schema === undefined ? exactJson.parse(jsonText(from)) : toJson(schema, fromBinary(schema, messageBytes(schema, from)));
+  } catch {
+    return `${from.typeUrl || from.contentType} ${Buffer.from(from.data).toString("base64")}`;
+  }
+}
+
+function firstDifference(recorded: unknown, played: unknown, path: string): Place | undefined {
+  if (!isContainer(recorded) || !isContainer(played) || Array.isArray(recorded) !== Array.isArray(played)) {
+    const [was = NOTHING, is = NOTHING] = [exactJson.stringify(recorded), exactJson.stringify(played)];
+    return was === is ? undefined : { path, recorded: was, played: is };
+  }
+  const member = (of: Record<string, unknown>, name: string): unknown => (Object.hasOwn(of, name) ? of[name] : undefined);
+  for (const name of new Set([...Object.keys(recorded), ...Object.keys(played)])) {
+    const place = firstDifference(member(recorded, name), member(played, name), path + (Array.isArray(played) ? `[${name}]` : `.${name}`));
+    if (place !== undefined) {
+      return place;
+    }
+  }
+  return undefined;
+}
+
+function isContainer(value: unknown): value is Record<string, unknown> {
+  return Array.isArray(value) || (typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype);
+}
+
+function clipped(text: string): string {
+  return text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX - 3)}...` : text;
+}

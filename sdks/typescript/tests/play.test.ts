@@ -1,0 +1,121 @@
+/**
+ * The test kit plays what the command line recorded at a real node.
+ */
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+
+import { ActorError, Code, defineActor } from "@callboard/sdk";
+import { TestKit } from "@callboard/sdk/testing";
+import { PageActor, PageClient } from "./gen/routes_actor.js";
+import { callboard, realNode } from "./support/real-node.js";
+
+const folder = mkdtempSync(join(tmpdir(), "callboard-play-"));
+after(() => rmSync(folder, { recursive: true }));
+
+/** With `changed` it is the version that has a mistake in each action. */
+function tillOf(changed: boolean) {
+  return defineActor({
+    type: "Till",
+    initial: () => ({ lines: [{ price: 0 }], key: "" }),
+    actions: {
+      sell(ctx, price: number) {
+        const key = `${ctx.self.key}\u2028é`;
+        ctx.state = changed ? { key, lines: [{ price: price + 1 }] } : { lines: [{ price }], key };
+      },
+      refuse() {
+        throw new ActorError(Code.FAILED_PRECONDITION, changed ? "LOCKED" : "CLOSED", "Come again.");
+      },
+      leave: (ctx) => ctx.delete(),
+    },
+    reads: {
+      // Right only on the recorded state.
+      price: (ctx) => ({ price: ctx.state.lines[0]?.price, ...(changed && { tax: 1 }) }),
+      large: () => "x".repeat(500),
+    },
+  });
+}
+
+class Page extends PageActor {
+  initial = () => undefined;
+  render = () => ({ contentType: "text/plain" });
+}
+
+const till = tillOf(false);
+const { server, client } = await realNode(till, Page);
+
+/** Makes the calls of a round until the recorder has one of each: nobody knows with which it begins. */
+async function record(type: string, round: (() => Promise<unknown>)[]): Promise<string> {
+  const file = join(folder, `${type}.jsonl`);
+  const limits = ["--count", String(round.length), "--rate", "1000", "--for", "10m", "--value-bytes", "200"];
+  const recorder = callboard("--server", server, "trace", type, "--record", file, ...limits);
+  recorder.stdout.resume();
+  while (recorder.exitCode === null && recorder.signalCode === null) {
+    for (const call of round) {
+      await call();
+    }
+  }
+  assert.equal(recorder.exitCode, 0);
+  return file;
+}
+
+const ref = client.ref(till, "t/1");
+const refused = (): Promise<void> => assert.rejects(ref.refuse());
+const file = await record("Till", [() => ref.sell(5), () => ref.price(), () => ref.large(), refused, () => ref.leave()]);
+const lines = readFileSync(file, "utf8").trimEnd().split("\n");
+
+function edited(text: string | Buffer): string {
+  const path = join(folder, "edited.jsonl");
+  writeFileSync(path, text);
+  return path;
+}
+
+test("the code that was recorded does the same again, and the kit's own actor stays as it is", async () => {
+  const kit = TestKit.of(till, "mine");
+  await kit.sell(9);
+  assert.deepEqual(await kit.play(file), { played: 4, skipped: 1, differences: [], cutLine: undefined });
+  assert.deepEqual([kit.state.lines, kit.revision], [[{ price: 9 }], 1n]);
+});
+
+test("changed code is told by line and place", async () => {
+  const { differences } = await TestKit.of(tillOf(true)).play(file);
+  const at = (action: string) => ({ line: lines.findIndex((line) => line.includes(`"action":"${action}"`)) + 1, key: "t/1", action });
+  const expected = [
+    { ...at("sell"), what: "state", path: ".lines[0].price", recorded: "5", played: "6" },
+    { ...at("price"), what: "reply", path: ".tax", recorded: "nothing", played: "1" },
+    { ...at("refuse"), what: "error", path: "", recorded: "CLOSED: Come again.", played: "LOCKED: Come again." },
+  ];
+  assert.deepEqual(differences, expected.sort((a, b) => a.line - b.line));
+});
+
+test("protobuf messages are compared by their fields", async () => {
+  const page = new PageClient(client).ref("p");
+  const recorded = await record("Page", [() => page.render({})]);
+  class Changed extends Page {
+    override render = () => ({ contentType: "text/html" });
+  }
+  assert.deepEqual((await TestKit.of(Page).play(recorded)).differences, []);
+  const [one] = (await TestKit.of(Changed).play(recorded)).differences;
+  assert.deepEqual([one?.path, one?.recorded, one?.played], [".contentType", '"text/plain"', '"text/html"']);
+});
+
+test("what editors do to a file changes nothing, and a last line that is cut is named", async () => {
+  const cut = Buffer.from('{"key":"é').subarray(0, -1);
+  const path = edited(Buffer.concat([Buffer.from(`\ufeff${lines.join("\r\n\r\n")}\r\n`), cut]));
+  assert.deepEqual(await TestKit.of(till).play(path), { played: 4, skipped: 1, differences: [], cutLine: 10 });
+});
+
+test("a turn whose host was lost is not played", async () => {
+  const { played, skipped, differences } = await TestKit.of(till).play(edited(lines.join("\n").replace('"CLOSED"', '"HOST_LOST"')));
+  assert.deepEqual([played, skipped, differences], [3, 2, []]);
+});
+
+test("what is no recording of the type is refused, and no test passes on it", async () => {
+  const kit = TestKit.of(till);
+  await assert.rejects(kit.play(edited([lines[0], "{", lines[1]].join("\n"))), /Line 2 of .*edited.jsonl is no turn/);
+  await assert.rejects(kit.play(edited(`${lines[0]}\n{"kind":"Actor"}`)), /Line 2 of .* no "Turn"/);
+  await assert.rejects(kit.play(edited("")), /has no turn of "Till"/);
+  await assert.rejects(TestKit.of(Page).play(file), /has no turn of "Page"/);
+});
