@@ -1,0 +1,72 @@
+// JSON as text. JSON.parse would round the numbers that users have stored.
+import { diffArrays } from "diff/lib/diff/array.js";
+
+/** A string, which may be cut off; a word or number; an empty list or object; or a mark. */
+export const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"?|[^\s"{}[\],:]+|\{\s*\}|\[\s*\]|\S/g;
+
+const DEPTH_MAX = 40;
+
+/** One member a line. */
+export function indented(json: string): string {
+  let depth = 0;
+  const line = (step: number): string => `\n${"  ".repeat(Math.max(0, Math.min((depth += step), DEPTH_MAX)))}`;
+  const spaced = (token: string): string => {
+    if (token === "{" || token === "[") return token + line(1);
+    if (token === "}" || token === "]") return line(-1) + token;
+    return token === "," ? token + line(0) : token === ":" ? ": " : token;
+  };
+  return (json.match(TOKEN) ?? []).map(spaced).join("");
+}
+
+/** All on one line, with each token as `write` makes it. */
+export const inline = (json: string, write: (token: string) => string = (token) => token): string =>
+  (json.match(TOKEN) ?? []).map((token) => (token === "," || token === ":" ? `${token} ` : write(token))).join("");
+
+export interface Line {
+  kind: "same" | "added" | "removed" | "gap";
+  text: string;
+}
+
+const CONTEXT = 3;
+const LINES_MAX = 400;
+const COLUMNS_MAX = 300;
+/** The work grows with its square. */
+const EDITS_MAX = 1_000;
+
+/** The lines that differ, with a few around them. Empty if none does. */
+export function differences(before: string, after: string): Line[] {
+  if (before === after) return [];
+  const [old, fresh] = [before ? before.split("\n") : [], after ? after.split("\n") : []];
+  // A comma that came with the next member is no change.
+  const comparator = (a: string, b: string): boolean => a === b || a === `${b},` || b === `${a},`;
+  const changes = diffArrays(old, fresh, { comparator, maxEditLength: EDITS_MAX }) ?? [
+    { added: false, removed: true, value: old },
+    { added: true, removed: false, value: fresh },
+  ];
+  const lines = changes.flatMap(({ added, removed, value }, index): Line[] => {
+    const kind = added ? "added" : removed ? "removed" : "same";
+    const head = kind !== "same" ? LINES_MAX / 4 : index > 0 ? CONTEXT : 0;
+    const tail = kind === "same" && index < changes.length - 1 ? CONTEXT : 0;
+    const from = removed ? firstDifference(value[0], changes[index + 1]) : added ? firstDifference(value[0], changes[index - 1]) : 0;
+    const shown = (texts: string[]): Line[] => texts.map((text) => ({ kind, text: clipped(text, from) }));
+    const left = value.length - head - tail;
+    if (left < 2) return shown(value);
+    const gap: Line = { kind: "gap", text: `${left} ${kind === "same" ? "unchanged" : `more ${kind}`} lines` };
+    return [...shown(value.slice(0, head)), gap, ...shown(value.slice(value.length - tail))];
+  });
+  return lines.length > LINES_MAX ? [...lines.slice(0, LINES_MAX), { kind: "gap", text: "and more differences" }] : lines;
+}
+
+function firstDifference(line = "", other?: { added: boolean; removed: boolean; value: string[] }): number {
+  const rival = other?.added || other?.removed ? (other.value[0] ?? "") : "";
+  let at = 0;
+  while (at < line.length && line[at] === rival[at]) at += 1;
+  return at;
+}
+
+/** Of a long line, the part around a column. */
+function clipped(line: string, around: number): string {
+  if (line.length <= COLUMNS_MAX) return line;
+  const from = around < line.length + 1 ? Math.max(0, around - COLUMNS_MAX / 4) : 0;
+  return `${from ? "…" : ""}${line.slice(from, from + COLUMNS_MAX)}${from + COLUMNS_MAX < line.length ? "…" : ""}`;
+}

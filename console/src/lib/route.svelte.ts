@@ -1,0 +1,34 @@
+// Where the user is: `#/page?name=value`. Names stand in the query, where no key can pass for a path.
+import type { ActorId } from "../gen/callboard/type/v1/type_pb";
+
+type Params = Record<string, string>;
+
+function hashOf(page: string, params: Params): string {
+  const said = Object.entries(params).filter(([name, value]) => value && !(name === "system" && value === "default"));
+  return `#/${page}${said.length ? `?${new URLSearchParams(said)}` : ""}`;
+}
+
+class Route {
+  hash = $state(location.hash);
+  readonly page = $derived(/^#\/([\w-]+)/.exec(this.hash)?.[1] ?? "overview");
+  readonly #params: Params = $derived(Object.fromEntries(new URLSearchParams(this.hash.replace(/^[^?]*/, ""))));
+  readonly system = $derived(this.get("system") || "default");
+
+  get(name: string): string {
+    return this.#params[name] ?? "";
+  }
+
+  /** Changes this page's address, without a step in the history. */
+  amend(params: Params): void {
+    this.hash = hashOf(this.page, { ...this.#params, ...params });
+    history.replaceState(null, "", this.hash);
+  }
+}
+
+export const route = new Route();
+
+addEventListener("hashchange", () => (route.hash = location.hash));
+
+export const link = (page: string, params: Params = {}): string => hashOf(page, { system: route.system, ...params });
+
+export const actorLink = ({ system, type, key }: ActorId): string => link("actor", { system: system || route.system, type, key });

@@ -1,0 +1,104 @@
+<!-- One actor: what it does, what waits for it, what it holds and held. -->
+<script lang="ts">
+  import { api } from "../lib/api";
+  import { bytes, count, counted, hostName, moment, NOTHING, since } from "../lib/format";
+  import { Deed, poll } from "../lib/live.svelte";
+  import { link, route } from "../lib/route.svelte";
+  import Condition from "../parts/Condition.svelte";
+  import Confirm from "../parts/Confirm.svelte";
+  import Facts from "../parts/Facts.svelte";
+  import Failures from "../parts/Failures.svelte";
+  import History from "../parts/History.svelte";
+  import Outcome from "../parts/Outcome.svelte";
+  import Panel from "../parts/Panel.svelte";
+  import Refusal from "../parts/Refusal.svelte";
+  import Table from "../parts/Table.svelte";
+  import Text from "../parts/Text.svelte";
+  import Value from "../parts/Value.svelte";
+
+  /** A larger state is read again only when the user asks. */
+  const FOLLOWED_BYTES_MAX = 256_000;
+  const [type, key] = [route.get("type"), route.get("key")];
+  const actor = { system: route.system, type, key };
+  const described = poll(() => ({ actor }), api.actors.getActor, 2_000);
+  const it = $derived(described.data?.actor);
+  const large = $derived(!!it && it.stateBytes > FOLLOWED_BYTES_MAX);
+  const stored = poll(
+    () => (described.loading ? undefined : large || (it?.revision ?? 0)),
+    (_, options) => api.gateway.getState({ actor }, options),
+    // A state that is never committed changes without a revision.
+    ({ state }) => (it?.revision || (state?.data.length ?? 0) > FOLLOWED_BYTES_MAX ? 0 : 5_000),
+  );
+  const calls = $derived(it && [...(it.running ? [it.running] : []), ...it.waiting]);
+  const deed = new Deed(described.refresh);
+
+  const deactivate = (): Promise<void> =>
+    deed.run(async (options) => {
+      await api.actors.deactivateActor({ actor }, options);
+      return "The actor has left memory.";
+    });
+  const cancel = (requestId: string): Promise<void> =>
+    deed.run(async (options) => {
+      const { cancelled } = await api.actors.cancelCall({ actor, requestId }, options);
+      return cancelled ? "The call is cancelled." : "The call had ended.";
+    });
+</script>
+
+<div class="filters">
+  <a class="button" href={link("type", { type })}>Type</a>
+  <a class="button" href={link("traces", { type, key })}>Trace calls</a>
+  <a class="button" href={link("playground", { type, key })}>Call</a>
+  <button onclick={deactivate}>Deactivate</button>
+</div>
+<div class="pair">
+  <Panel title="Now" class="mid">
+    {#snippet tools()}{#if it}<Condition actor={it} />{/if}{/snippet}
+    <div class="scrolls">
+      {#if described.problem}
+        <Refusal problem={described.problem} />
+      {:else if it}
+        <Facts
+          facts={{
+            Running: it.running ? `${it.running.action}, for ${since(it.running.sinceMs)}` : NOTHING,
+            Host: hostName(it.running?.host),
+            Mailbox: counted(it.mailboxDepth, "call"),
+            Owner: it.shard?.nodeId ? `node ${it.shard.nodeId}, shard ${it.shard.shard}, epoch ${it.shard.epoch}` : "nobody",
+            Revision: count(it.revision),
+            Committed: moment(it.updatedAtMs),
+            Tags: Object.entries(stored.data?.tags ?? {}).map((tag) => tag.join("=")).sort().join(", "),
+          }}
+        />
+        {#if it.trouble}<Refusal problem={it.trouble} />{/if}
+      {/if}
+    </div>
+  </Panel>
+  <Panel title="State" class="mid" note={stored.data?.state && `Revision ${stored.data.revision}, ${bytes(stored.data.state.data.length)}`}>
+    {#snippet tools()}<button onclick={stored.refresh}>Read again</button>{/snippet}
+    {#if stored.problem}
+      <Refusal problem={stored.problem} />
+    {:else if stored.data}
+      <Value payload={stored.data.state} none="Nothing is committed." />
+    {/if}
+  </Panel>
+</div>
+<Panel title="Calls" class="low" note={it && calls && it.mailboxDepth > calls.length ? `The first ${calls.length} of ${count(it.mailboxDepth)}` : ""}>
+  <Table
+    columns={[["Action"], ["Condition", 7], ["For", 6, "num"], ["Attempts", 6, "num"], ["Request id", 21], ["", 6.5]]}
+    rows={calls && [...new Map(calls.map((call) => [call.requestId, call])).values()]}
+    key={({ requestId }) => requestId}
+    source={described}
+    empty="Nothing runs, and nothing waits."
+  >
+    {#snippet cells(call)}
+      <td><Text text={call.action} /></td>
+      <td><span class={["badge", call === it?.running && "busy"]}>{call === it?.running ? "running" : "waiting"}</span></td>
+      <td class="num">{since(call.sinceMs)}</td>
+      <td class="num">{call.attempts}</td>
+      <td class="mono"><Text text={call.requestId} /></td>
+      <td class="do"><Confirm label="Cancel" run={() => cancel(call.requestId)} /></td>
+    {/snippet}
+  </Table>
+</Panel>
+<History {actor} newest={it?.revision} />
+<Failures {type} {key} />
+<Outcome {deed} />

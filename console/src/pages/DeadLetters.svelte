@@ -1,0 +1,89 @@
+<script lang="ts">
+  import type { DeadLetter } from "../gen/callboard/control/v1/dead_letters_pb";
+  import { api } from "../lib/api";
+  import { counted, moment } from "../lib/format";
+  import { Deed, getCatalog, Pages, poll } from "../lib/live.svelte";
+  import { route } from "../lib/route.svelte";
+  import ActorLink from "../parts/ActorLink.svelte";
+  import Code from "../parts/Code.svelte";
+  import Confirm from "../parts/Confirm.svelte";
+  import Facts from "../parts/Facts.svelte";
+  import Field from "../parts/Field.svelte";
+  import Outcome from "../parts/Outcome.svelte";
+  import Pager from "../parts/Pager.svelte";
+  import Panel from "../parts/Panel.svelte";
+  import Table from "../parts/Table.svelte";
+  import Text from "../parts/Text.svelte";
+  import Value from "../parts/Value.svelte";
+
+  const catalog = getCatalog();
+  const names = $derived(catalog.data?.types.map(({ definition }) => definition?.name ?? "") ?? []);
+  const pages = new Pages(() => route.get("type"));
+  const listed = poll(
+    () => ({ system: route.system, sourceType: route.get("type"), pageSize: 25, pageToken: pages.token }),
+    api.deadLetters.listDeadLetters,
+    10_000,
+  );
+  const deed = new Deed(listed.refresh);
+  let wanted = $state<string>();
+  const chosen = $derived(listed.data?.letters.find(({ id }) => id === wanted));
+
+  const settle = (method: "retryDeadLetter" | "dropDeadLetter", { id }: DeadLetter, said: string): Promise<void> =>
+    deed.run(async (options) => {
+      await api.deadLetters[method]({ id }, options);
+      return said;
+    });
+</script>
+
+<div class="filters">
+  <Field name="type" label="From type" options={[["", "All"], ...names.map((name): [string, string] => [name, name])]} />
+</div>
+<div class="pair uneven">
+  <Panel title="Dead letters" class="tall" note="The oldest first">
+    {#snippet tools()}<Pager {pages} next={listed.data?.nextPageToken} loading={listed.loading} />{/snippet}
+    <Table
+      columns={[["Given up", 8.5], ["For"], ["Error"], ["", 9.5]]}
+      rows={listed.data?.letters}
+      key={({ id }) => id}
+      selected={wanted}
+      source={listed}
+      empty="Nothing was given up."
+    >
+      {#snippet cells(letter)}
+        <td class="dim"><button class="row" onclick={() => (wanted = letter.id)}>{moment(letter.diedAtMs)}</button></td>
+        <td>{#if letter.target}<ActorLink actor={letter.target} /> <Text text={letter.action} />{:else}#<Text text={letter.channel} />{/if}</td>
+        <td><Text text={letter.error?.message} /></td>
+        <td class="do">
+          <button onclick={() => settle("retryDeadLetter", letter, "The letter is delivered again.")}>Retry</button>
+          <Confirm label="Drop" run={() => settle("dropDeadLetter", letter, "The letter is dropped.")} />
+        </td>
+      {/snippet}
+    </Table>
+  </Panel>
+  <Panel title="Letter" class="tall">
+    <div class="scrolls">
+      {#if chosen}
+        <Facts
+          facts={{
+            Action: chosen.action,
+            Channel: chosen.channel,
+            Made: moment(chosen.createdAtMs),
+            "Given up": `${moment(chosen.diedAtMs)}, after ${counted(chosen.attempts, "attempt")}`,
+            "Request id": chosen.requestId,
+            Id: chosen.id,
+            Error: chosen.error?.reason,
+          }}
+        >
+          <div><dt>From</dt><dd><ActorLink actor={chosen.source} /></dd></div>
+          <div><dt>For</dt><dd><ActorLink actor={chosen.target} /></dd></div>
+        </Facts>
+        <div class="stack"><Code text={chosen.error?.message ?? ""} colours={false} /></div>
+        <h3>{chosen.channel ? "Message" : "Argument"}</h3>
+        <Value payload={chosen.payload} />
+      {:else}
+        <p class="empty">Choose a letter to read it whole.</p>
+      {/if}
+    </div>
+  </Panel>
+</div>
+<Outcome {deed} />

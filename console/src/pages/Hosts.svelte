@@ -1,0 +1,51 @@
+<!-- Host processes. One in cluster mode has a session at each node, and is one row. -->
+<script lang="ts">
+  import type { Host } from "../gen/callboard/control/v1/control_pb";
+  import { api } from "../lib/api";
+  import { count, counted, moment, NOTHING, silence } from "../lib/format";
+  import { Pages, poll } from "../lib/live.svelte";
+  import { route } from "../lib/route.svelte";
+  import Pager from "../parts/Pager.svelte";
+  import Panel from "../parts/Panel.svelte";
+  import Table from "../parts/Table.svelte";
+  import Text from "../parts/Text.svelte";
+
+  const prefix = `${route.system}/`;
+  const listed = poll(() => ({ allNodes: true }), api.hosts.listHosts, 3_000);
+  const hosts = $derived.by(() => {
+    const found = new Map<string, { id: string; host: Host; sessions: Host[]; types: string[] }>();
+    for (const host of listed.data?.hosts ?? []) {
+      const types = host.types.filter((type) => type.startsWith(prefix)).map((type) => type.slice(prefix.length));
+      if (host.types.length && !types.length) continue;
+      const id = `${host.instanceId || `${host.nodeId} ${host.sessionId}`} ${types}`;
+      found.set(id, { id, host, types, sessions: [...(found.get(id)?.sessions ?? []), host] });
+    }
+    return [...found.values()].sort((a, b) => a.id.localeCompare(b.id));
+  });
+  const pages = new Pages();
+  const page = $derived(pages.of(hosts, 50));
+</script>
+
+<Panel title="Hosts" note={listed.data && (silence(listed.data.silentNodes) || counted(hosts.length, "host"))}>
+  {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
+  <Table
+    columns={[["Host"], ["State", 6.5], ["SDK"], ["Version", 6], ["Types"], ["Nodes", 6], ["Turns / credits", 8, "num"], ["Since", 9, "num"]]}
+    rows={page.rows}
+    key={({ id }) => id}
+    source={listed}
+    empty="No host is connected for this system."
+  >
+    {#snippet cells({ host, sessions, types })}
+      {const draining = $derived(sessions.some((it) => it.draining))}
+      {const sum = $derived((field: "inFlight" | "credits") => count(sessions.reduce((all, it) => all + it[field], 0)))}
+      <td><Text text={host.instanceId} /><small class="dim"><Text text={host.remoteAddress} /></small></td>
+      <td><span class="badge {draining ? 'warn' : 'good'}">{draining ? "draining" : "serving"}</span></td>
+      <td><Text text={host.sdk} /><small class="dim"><Text text={host.runtime} /></small></td>
+      <td><Text text={host.version || NOTHING} /></td>
+      <td><Text text={types.join(", ")} /></td>
+      <td><Text text={sessions.map(({ nodeId }) => nodeId).join(", ")} /></td>
+      <td class="num">{sum("inFlight")} <span class="dim">/ {sum("credits")}</span></td>
+      <td class="num dim">{moment(host.connectedAtMs)}</td>
+    {/snippet}
+  </Table>
+</Panel>

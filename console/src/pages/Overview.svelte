@@ -1,0 +1,64 @@
+<script lang="ts">
+  import { NodeState } from "../gen/callboard/control/v1/control_pb";
+  import { watchActivity } from "../lib/activity.svelte";
+  import { alertsOf } from "../lib/alerts";
+  import { api } from "../lib/api";
+  import { counted, micros, rate } from "../lib/format";
+  import { poll } from "../lib/live.svelte";
+  import { link, route } from "../lib/route.svelte";
+  import Chart from "../parts/Chart.svelte";
+  import Panel from "../parts/Panel.svelte";
+  import Refusal from "../parts/Refusal.svelte";
+  import Text from "../parts/Text.svelte";
+  import TypeTable from "../parts/TypeTable.svelte";
+  import Vitals from "../parts/Vitals.svelte";
+
+  const { system } = route;
+  const activity = watchActivity();
+  const cluster = poll(() => ({}), api.cluster.getClusterStatus, 5_000);
+  const failures = poll(() => ({ system, limit: 50 }), api.insight.listFailures, 5_000);
+  const letters = poll(() => ({ system, pageSize: 1 }), api.deadLetters.listDeadLetters, 15_000);
+
+  const reading = $derived(activity.polled.data);
+  const points = $derived(activity.readings.of(""));
+  const alerts = $derived(
+    alertsOf({ cluster: cluster.data, activity: reading, failures: failures.data?.failures, hasDeadLetters: !!letters.data?.letters.length }),
+  );
+  const problem = $derived(activity.polled.problem ?? failures.problem);
+  const nodes = $derived(cluster.data?.nodes);
+  // By all their turns, which changes the order less often than the rate would.
+  const busiest = $derived(
+    reading?.types
+      .map((type) => ({ type, turns: type.actions.reduce((sum, { host }) => sum + Number(host?.count ?? 0), 0) }))
+      .sort((a, b) => b.turns - a.turns)
+      .slice(0, 7)
+      .map(({ type }) => type),
+  );
+</script>
+
+<Vitals {points} />
+<div class="pair">
+  <Chart title="Turns a second" {points} lines={[["turns", "host"], ["failures", "fail"]]} format={rate} />
+  <Chart title="p99" {points} lines={[["wait", "wait"], ["host", "host"], ["commit", "commit"]]} format={micros} />
+</div>
+<div class="pair first">
+  <Panel title="Alerts" class="fixed">
+    {#snippet tools()}
+      {#if nodes}
+        <a href={link("cluster")}>{nodes.filter(({ state }) => state === NodeState.UP).length} of {counted(nodes.length, "node")} up</a>
+      {/if}
+    {/snippet}
+    <div class="alerts">
+      {#if problem}<Refusal {problem} />{/if}
+      {#each alerts as { level, title, detail, href } (title)}
+        <a class={level} {href}><b><Text text={title} /></b><span class="dim"><Text text={detail} /></span></a>
+      {:else}
+        {#if reading && failures.data}<p class="empty">Nothing needs attention.</p>{/if}
+      {/each}
+    </div>
+  </Panel>
+  <Panel title="Busiest types" class="fixed">
+    {#snippet tools()}<a href={link("types")}>All types</a>{/snippet}
+    <TypeTable {activity} rows={busiest} />
+  </Panel>
+</div>

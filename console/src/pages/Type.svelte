@@ -1,0 +1,94 @@
+<!-- One type: is it Callboard or the code, and which action? -->
+<script lang="ts">
+  import { Durability, Kind } from "../gen/callboard/type/v1/type_pb";
+  import { PHASES, Tally, watchActivity } from "../lib/activity.svelte";
+  import { count, counted, micros, millis, word } from "../lib/format";
+  import { getCatalog, Pages } from "../lib/live.svelte";
+  import { link, route } from "../lib/route.svelte";
+  import Facts from "../parts/Facts.svelte";
+  import Failures from "../parts/Failures.svelte";
+  import Legend from "../parts/Legend.svelte";
+  import Pager from "../parts/Pager.svelte";
+  import Panel from "../parts/Panel.svelte";
+  import Phases from "../parts/Phases.svelte";
+  import Table from "../parts/Table.svelte";
+  import Text from "../parts/Text.svelte";
+  import Vitals from "../parts/Vitals.svelte";
+
+  const type = route.get("type");
+  const catalog = getCatalog();
+  const { readings, polled } = watchActivity();
+  const definition = $derived(catalog.data?.types.find((it) => it.definition?.name === type)?.definition);
+  let wanted = $state("");
+  const pages = new Pages(() => wanted);
+
+  const actions = $derived.by(() => {
+    const counters = new Map(polled.data?.types.find((it) => it.type === type)?.actions.map((it) => [it.action, [it]]));
+    const declared = new Set(definition?.actions.map(({ name }) => name));
+    return [...new Set([...counters.keys(), ...declared])]
+      .filter((name) => name.toLowerCase().includes(wanted.toLowerCase()))
+      .map((name) => {
+        const tally = new Tally(polled.data?.boundsMicros ?? [], counters.get(name) ?? []);
+        const [wait = 0, host = 0, commit = 0] = PHASES.map((phase) => tally.sums[phase] / (tally.turns || 1));
+        return { name, tally, mean: { wait, host, commit }, declared: declared.has(name) };
+      })
+      .sort((a, b) => Number(b.tally.turns > 0) - Number(a.tally.turns > 0) || a.name.localeCompare(b.name, "en", { numeric: true }));
+  });
+  const page = $derived(pages.of(actions, 25));
+  const slowest = $derived(Math.max(...page.rows.map(({ mean }) => mean.wait + mean.host + mean.commit)));
+</script>
+
+<div class="filters">
+  <a class="button" href={link("actors", { type })}>Actors</a>
+  <a class="button" href={link("traces", { type })}>Trace calls</a>
+  <a class="button" href={link("playground", { type })}>Call</a>
+</div>
+<Vitals points={readings.of(type)} />
+<!-- Who comes from an alert wants the error first. -->
+{#if route.get("action")}<Failures {type} />{/if}
+<Panel title="Actions" class="mid" note="{count(actions.length)}, since the nodes started">
+  {#snippet tools()}
+    <Legend />
+    <input type="search" aria-label="Action contains" placeholder="Filter" bind:value={wanted} />
+    <Pager {pages} next={page.next} />
+  {/snippet}
+  <Table
+    columns={[["Action"], ["Turns", 6, "num"], ["Failed", 5, "num"], ["Wait p50 / p99", 10, "num"], ["Host p50 / p99", 10, "num"], ["Commit p50 / p99", 10, "num"], ["Mean turn"]]}
+    rows={page.rows}
+    key={({ name }) => name}
+    source={polled}
+    empty="No such type, or no such action."
+  >
+    {#snippet cells({ name, tally, mean, declared })}
+      <td>{#if declared}<a href={link("traces", { type, action: name })}><Text text={name} /></a>{:else}<Text text={name} />{/if}</td>
+      <td class="num">{count(tally.turns)}</td>
+      <td class={["num", tally.failures > 0 && "bad"]}>{count(tally.failures)}</td>
+      {#each PHASES as phase (phase)}
+        <td class="num"><span class="dim">{micros(tally.percentile(phase, 0.5))} /</span> {micros(tally.percentile(phase, 0.99))}</td>
+      {/each}
+      <td><Phases times={mean} of={slowest} /></td>
+    {/snippet}
+  </Table>
+</Panel>
+{#if !route.get("action")}<Failures {type} />{/if}
+{#if definition}
+  <Panel title="Definition">
+    <Facts
+      facts={{
+        Kind: word(Kind, definition.kind),
+        Durability: word(Durability, definition.durability),
+        State: (definition.stateType || "JSON") + (definition.stateVersion ? `, version ${definition.stateVersion}` : ""),
+        Service: definition.service,
+        Shards: count(definition.shards),
+        Mailbox: counted(definition.mailboxLimit, "call"),
+        "Turn limit": millis(definition.turnTimeoutMs),
+        "Idle limit": millis(definition.idleTimeoutMs),
+        History: [definition.historyRevisions && counted(definition.historyRevisions, "revision"), definition.historyAgeMs && millis(definition.historyAgeMs)]
+          .filter(Boolean)
+          .join(", "),
+        Timers: definition.timers.map(({ action, intervalMs }) => `${action} every ${millis(intervalMs)}`).join(", "),
+        Hears: definition.subscriptions.map(({ channel }) => channel).join(", "),
+      }}
+    />
+  </Panel>
+{/if}

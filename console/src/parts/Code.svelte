@@ -1,0 +1,32 @@
+<!-- Text of many lines, a part at a time if it is long. -->
+<script lang="ts">
+  import { plain } from "../lib/format";
+
+  const { text, colours = true }: { text: string; colours?: boolean } = $props();
+  const PART = 20_000;
+  let wanted = $state(0);
+  const parts = $derived(Math.ceil(text.length / PART));
+  const part = $derived(Math.max(0, Math.min(wanted, parts - 1)));
+  /** Where a part begins: with a line, if one begins soon. */
+  const start = (at: number): number => at && at * PART + text.slice(at * PART, at * PART + 500).indexOf("\n") + 1;
+  const shown = $derived(plain(text.slice(start(part), start(part + 1)), "\n\t"));
+  /** Strings and numbers are the odd ones. */
+  const pieces = $derived(colours ? shown.split(/("[^"\\\n]*(?:\\.[^"\\\n]*)*":?|(?<= )(?:-?\d[\d.eE+-]*|true|false|null)\b)/) : [shown]);
+
+  function download(): void {
+    const href = URL.createObjectURL(new Blob([text], { type: "application/octet-stream" }));
+    Object.assign(document.createElement("a"), { href, download: "value.txt" }).click();
+    setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  }
+</script>
+
+<!-- svelte-ignore a11y_no_noninteractive_tabindex (it scrolls) -->
+<pre tabindex="0">{#each pieces as piece, at}{#if at % 2}<span class={piece.endsWith(":") ? "name" : piece[0] === '"' ? "string" : "number"}>{piece}</span>{:else}{piece}{/if}{/each}</pre>
+{#if parts > 1}
+  <div class="foot">
+    <span class="note">Part {part + 1} of {parts}</span>
+    <button class="square" aria-label="Previous part" aria-disabled={part === 0} onclick={() => (wanted = part - 1)}>‹</button>
+    <button class="square" aria-label="Next part" aria-disabled={part === parts - 1} onclick={() => (wanted = part + 1)}>›</button>
+    <button onclick={download}>Download</button>
+  </div>
+{/if}

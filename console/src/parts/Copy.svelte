@@ -1,0 +1,11 @@
+<script lang="ts">
+  const { text }: { text: string } = $props();
+  let copied = $state<string>();
+</script>
+
+<!-- Browsers keep the clipboard from pages without TLS. -->
+{#if isSecureContext}
+  <button class="copy" onclick={() => navigator.clipboard.writeText(text).then(() => (copied = text), () => {})} onblur={() => (copied = undefined)}>
+    {copied === text ? "Copied" : "Copy"}
+  </button>
+{/if}

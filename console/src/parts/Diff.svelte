@@ -1,0 +1,14 @@
+<script lang="ts">
+  import { plain } from "../lib/format";
+  import { differences } from "../lib/json";
+
+  const { before, after }: { before: string; after: string } = $props();
+  const lines = $derived(differences(before, after));
+</script>
+
+{#if lines.length}
+  <!-- svelte-ignore a11y_no_noninteractive_tabindex (it scrolls) -->
+  <pre class="diff" tabindex="0">{#each lines as { kind, text }}<span class={kind}>{plain(text)}</span>{/each}</pre>
+{:else}
+  <p class="empty">The state is as it was.</p>
+{/if}

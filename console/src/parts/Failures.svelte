@@ -1,0 +1,43 @@
+<!-- The newest failures of a type or an actor. One is open, and stays so while newer ones come. -->
+<script lang="ts">
+  import type { EndedTurn } from "../gen/callboard/control/v1/insight_pb";
+  import { api } from "../lib/api";
+  import { moment, silence } from "../lib/format";
+  import { poll } from "../lib/live.svelte";
+  import { route } from "../lib/route.svelte";
+  import Panel from "./Panel.svelte";
+  import Refusal from "./Refusal.svelte";
+  import Text from "./Text.svelte";
+  import TurnFacts from "./TurnFacts.svelte";
+
+  const { type, key = "" }: { type: string; key?: string } = $props();
+  const listed = poll(() => ({ system: route.system, type, key, limit: 50 }), api.insight.listFailures, 3_000);
+  const failures = $derived(listed.data?.failures ?? []);
+  const name = (turn: EndedTurn): string => `${turn.arrivedAtMicros} ${turn.attempt} ${turn.requestId} ${turn.actor?.key}`;
+  let open = $state.raw<EndedTurn>();
+
+  $effect(() => {
+    // A link from an alert says which action it was about. Without one, a crash is of more interest than a refusal.
+    open ??= failures.find(({ action }) => action === route.get("action")) ?? failures.find(({ error }) => error?.crashed) ?? failures[0];
+  });
+</script>
+
+<Panel title="Newest failures" note={silence(listed.data?.silentNodes)}>
+  <div class="split">
+    {#if listed.problem}
+      <Refusal problem={listed.problem} />
+    {:else if open}
+      <div class="choices">
+        {#each new Map(failures.map((turn) => [name(turn), turn])) as [id, turn] (id)}
+          <button aria-pressed={id === name(open)} onclick={() => (open = turn)}>
+            <b><Text text={turn.action} /></b><span class="dim">{moment(turn.arrivedAtMicros / 1_000n)}</span>
+            <span class="wide dim"><Text text={turn.error?.message} /></span>
+          </button>
+        {/each}
+      </div>
+      <div class="chosen"><TurnFacts turn={open} /></div>
+    {:else}
+      <p class="empty">{listed.loading ? "" : "No turn has failed since the nodes started."}</p>
+    {/if}
+  </div>
+</Panel>

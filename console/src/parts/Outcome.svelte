@@ -1,0 +1,17 @@
+<!-- What came of a button. It floats, so that nothing moves under the pointer. -->
+<script lang="ts">
+  import { plain } from "../lib/format";
+  import type { Deed } from "../lib/live.svelte";
+  import Refusal from "./Refusal.svelte";
+
+  let { deed }: { deed: Deed } = $props();
+</script>
+
+<div class="outcome" role="status">
+  {#if deed.problem || deed.said}
+    <div>
+      {#if deed.problem}<Refusal problem={deed.problem} />{:else}<p>{plain(deed.said)}</p>{/if}
+      <button onclick={() => deed.forget()}>Close</button>
+    </div>
+  {/if}
+</div>

@@ -1,0 +1,37 @@
+<!-- Columns keep their widths whatever is in them. Without rows it says why. -->
+<script lang="ts" generics="Row">
+  import type { Snippet } from "svelte";
+
+  import type { Problem } from "../lib/api";
+  import Refusal from "./Refusal.svelte";
+
+  interface Props {
+    /** Names with widths in rem; columns without one share the rest. */
+    columns: [name: string, width?: number, align?: "num"][];
+    rows: Row[] | undefined;
+    key: (row: Row) => unknown;
+    source: { problem: Problem | undefined; loading?: boolean };
+    empty: string;
+    cells: Snippet<[Row]>;
+    selected?: unknown;
+  }
+  const { columns, rows, key, source, empty, cells, selected }: Props = $props();
+</script>
+
+<div class="rows" aria-busy={source.loading}>
+  <table style:min-width="{columns.reduce((sum, [, width = 9]) => sum + width, 0)}rem">
+    <thead>
+      <tr>
+        {#each columns as [name, width, align]}<th class={align} style:width={width && `${width}rem`}>{name}</th>{/each}
+      </tr>
+    </thead>
+    <tbody>
+      {#each rows ?? [] as row (key(row))}<tr class={{ selected: key(row) === selected }}>{@render cells(row)}</tr>{/each}
+    </tbody>
+  </table>
+  {#if source.problem}
+    <Refusal problem={source.problem} />
+  {:else if !rows?.length}
+    <p class="empty">{source.loading ? "" : empty}</p>
+  {/if}
+</div>

@@ -1,0 +1,30 @@
+<!-- An argument, a reply, a message or a state. -->
+<script lang="ts">
+  import { untrack } from "svelte";
+
+  import type { Payload } from "../gen/callboard/type/v1/type_pb";
+  import { getCatalog } from "../lib/live.svelte";
+  import { textOf } from "../lib/payload";
+  import Code from "./Code.svelte";
+  import Text from "./Text.svelte";
+
+  const { payload, brief = false, none = "No value" }: { payload?: Payload; brief?: boolean; none?: string } = $props();
+  const catalog = getCatalog();
+  const known = $derived(!!catalog.data);
+  let text = $state<string>();
+
+  $effect(() => {
+    let current = true;
+    // The list of types is new with each poll, which is no reason to read megabytes again.
+    void textOf(payload, known ? untrack(() => catalog.data?.types) : []).then((read) => current && (text = read));
+    return () => (current = false);
+  });
+</script>
+
+{#if brief}
+  <Text text={text?.slice(0, 600).replace(/\n */g, " ")} />
+{:else if text}
+  <Code {text} />
+{:else}
+  <p class="empty">{text === "" ? none : ""}</p>
+{/if}

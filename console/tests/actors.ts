@@ -1,0 +1,136 @@
+// A small shop, with what an operator has to find in it.
+import { once } from "node:events";
+
+import { ActorError, Code, type Ctx, defineActor, defineChannel, to } from "@callboard/sdk";
+
+import { StockActor, type StockCtx } from "./gen/stock_actor.js";
+import type { Delivery } from "./gen/stock_pb.js";
+
+export const orders = defineChannel<{ cart: string; items: number }>("orders");
+
+/** What can be mended while the tests run. */
+export const world = { mailWorks: false, sent: [] as string[] };
+
+export const Mailer = defineActor({
+  type: "Mailer",
+  initial: () => ({ sent: 0 }),
+  channels: { orders: "note" },
+  perAction: { send: { retry: { attempts: 1 } } },
+  actions: {
+    send(ctx, { address }: { address: string }) {
+      if (!world.mailWorks) throw new Error(`The mail server refused ${address}`);
+      world.sent.push(address);
+      ctx.state.sent += 1;
+    },
+    note() {},
+    digest(ctx) {
+      ctx.state.sent += 1;
+    },
+  },
+});
+
+export const Cart = defineActor({
+  type: "Cart",
+  history: { revisions: 100 },
+  initial: () => ({ currency: "EUR", items: {} as Record<string, number> }),
+  actions: {
+    add(ctx, { item, count }: { item: string; count: number }) {
+      ctx.state.items[item] = (ctx.state.items[item] ?? 0) + count;
+      ctx.tags.last = item;
+      return ctx.state;
+    },
+    order(ctx) {
+      ctx.broadcast(orders, { cart: ctx.self.key, items: Object.keys(ctx.state.items).length });
+    },
+    remind(ctx, addresses: string[]) {
+      for (const address of addresses) ctx.tell(to(Mailer, "out").send({ address }));
+    },
+  },
+  reads: {
+    async *each(ctx) {
+      yield* Object.keys(ctx.state.items);
+    },
+  },
+});
+
+function feeOf(currency: string): number {
+  const fees: Record<string, { cents: number }> = { EUR: { cents: 25 } };
+  return fees[currency].cents;
+}
+
+export const Payment = defineActor({
+  type: "Payment",
+  turnTimeout: "1h",
+  initial: () => ({ cents: 0 }),
+  actions: {
+    charge: (ctx, { cents, currency }: { cents: number; currency: string }) => (ctx.state.cents += cents + feeOf(currency)),
+    async settle(ctx) {
+      await once(ctx.signal, "abort");
+    },
+  },
+});
+
+export class Stock extends StockActor {
+  override takeIn(ctx: StockCtx, { pieces, supplier }: Delivery) {
+    ctx.state.pieces += pieces;
+    if (!ctx.state.suppliers.includes(supplier)) ctx.state.suppliers.push(supplier);
+    return ctx.state;
+  }
+}
+
+export const shop = [Cart, Mailer, Payment, Stock];
+
+/** Keeps, says and throws whatever it is given. */
+export const Note = defineActor({
+  type: "Note",
+  history: { revisions: 10 },
+  initial: () => ({ text: "" }),
+  perAction: { crash: { retry: { attempts: 1 } } },
+  actions: {
+    write(ctx, text: string) {
+      ctx.state.text = text;
+      ctx.tags.text = text.slice(0, 200);
+      ctx.broadcast("notes", text);
+    },
+    crash(_, text: string) {
+      throw new Error(text);
+    },
+    refuse(_, text: string) {
+      throw new ActorError(Code.UNAUTHENTICATED, "NOT_YOU", text);
+    },
+  },
+});
+
+/** What Echo has been given, in order. */
+export const echoed: { key: string; argument: unknown }[] = [];
+
+export const Echo = defineActor({
+  type: "Echo",
+  initial: () => ({}),
+  actions: {
+    say(ctx, argument: object) {
+      echoed.push({ key: ctx.self.key, argument });
+      return "heard";
+    },
+  },
+});
+
+export const Ledger = defineActor({
+  type: "Ledger",
+  history: { revisions: 10 },
+  initial: () => ({ rows: [] as { id: number; text: string }[] }),
+  actions: {
+    fill(ctx, rows: number) {
+      ctx.state.rows = Array.from({ length: rows }, (_, id) => ({ id, text: "x".repeat(80) }));
+    },
+    amend(ctx, id: number) {
+      ctx.state.rows[id].text = "amended";
+    },
+  },
+});
+
+export const Wide = defineActor({
+  type: "Wide",
+  initial: () => ({}),
+  actions: Object.fromEntries(Array.from({ length: 256 }, (_, at) => [`step${at + 1}`, (_: Ctx<object>) => at + 1])),
+});

@@ -1,0 +1,67 @@
+// Chromium, and the ways in which the tests look at a page.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import { type BrowserContextOptions, chromium, type Locator, type Page } from "playwright-core";
+
+import { atEnd, PATIENCE_MS, run } from "./stage.js";
+
+const PICTURES = process.env.CALLBOARD_CONSOLE_PICTURES ?? "build/pictures";
+
+const browser = await chromium.launch({
+  executablePath: (await run("which", "chromium")).trim(),
+  args: ["--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
+  timeout: PATIENCE_MS,
+});
+atEnd(() => browser.close());
+
+export const picture = (page: Page, name: string): Promise<Buffer> => page.screenshot({ path: join(PICTURES, `${name}.png`), fullPage: true });
+
+/** A test with a tab of its own. It fails if the page throws, opens a dialog or breaks the node's content security policy. */
+export function story(name: string, body: (page: Page) => Promise<void>, options: BrowserContextOptions = {}): void {
+  void test(name, async () => {
+    const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, ...options });
+    const errors: string[] = [];
+    page.setDefaultTimeout(Number(process.env.CALLBOARD_CONSOLE_PATIENCE_MS ?? PATIENCE_MS));
+    page.on("pageerror", (error) => errors.push(error.stack ?? error.message));
+    page.on("dialog", (dialog) => void (errors.push(`a dialog: ${dialog.message()}`), dialog.dismiss()));
+    page.on("console", (message) => message.text().includes("Content Security Policy") && errors.push(message.text()));
+    try {
+      await body(page);
+    } catch (error) {
+      await picture(page, `failed-${name.replace(/\W+/g, "-")}`).catch(() => {});
+      throw errors.length ? new Error(errors.join("\n"), { cause: error }) : error;
+    } finally {
+      await page.close();
+    }
+    assert.deepEqual(errors, []);
+  });
+}
+
+/** Goes to a page of the console, as "actor" with a type and a key. */
+export async function open(page: Page, site: string, path: string, params: Record<string, string> = {}): Promise<void> {
+  await page.goto(`${site}/console/#/${path}?${new URLSearchParams(params)}`);
+}
+
+export const panel = (page: Page, name: string): Locator => page.getByRole("region", { name, exact: true });
+
+export const button = (within: Page | Locator, name: string): Locator => within.getByRole("button", { name, exact: true });
+
+export const rows = (within: Locator, hasText?: string | RegExp): Locator => within.locator("tbody tr").filter({ hasText });
+
+/** Waits until a text is there. */
+export const sees = (within: Page | Locator, text: string | RegExp): Promise<void> => within.getByText(text).first().waitFor();
+
+/** Waits until there are exactly so many. */
+export async function counts(found: Locator, count: number): Promise<void> {
+  await found.nth(count).waitFor({ state: "detached" });
+  if (count) await found.nth(count - 1).waitFor();
+  assert.equal(await found.count(), count);
+}
+
+/** Presses a button that asks back. */
+export async function confirm(within: Locator, name: string): Promise<void> {
+  await button(within, name).click();
+  await button(within, "Sure?").click();
+}

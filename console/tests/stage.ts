@@ -1,0 +1,143 @@
+// Nodes, hosts and a proxy for a file of tests. Each listens on a port that the system gives it, and ends with the file.
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer, request as forward } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { pipeline } from "node:stream";
+import { after } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
+import { promisify } from "node:util";
+
+import { type AnyActor, type Client, connect, serve, silentLogger } from "@callboard/sdk";
+
+export const PATIENCE_MS = 180_000;
+
+const endings: (() => unknown)[] = [];
+/** Runs when the file's tests are over, the last first. */
+export const atEnd = (ending: () => unknown): number => endings.unshift(ending);
+after(async () => {
+  for (const ending of endings) await ending();
+});
+
+/** Runs a program; what it printed. */
+export const run = async (program: string, ...words: string[]): Promise<string> => (await promisify(execFile)(program, words)).stdout;
+
+export function folder(): string {
+  const made = mkdtempSync(join(tmpdir(), "callboard-console-"));
+  atEnd(() => rmSync(made, { recursive: true, force: true }));
+  return made;
+}
+
+/** Asks until the answer is truthy. */
+export async function until<T>(what: string, ask: () => T | Promise<T>): Promise<T> {
+  for (const end = Date.now() + PATIENCE_MS; Date.now() < end; await pause(100)) {
+    const answer = await ask();
+    if (answer) return answer;
+  }
+  throw new Error(`this does not happen: ${what}`);
+}
+
+/** Starts a program that goes on after it has printed a line. */
+async function started(program: string, words: string[], signal?: NodeJS.Signals): Promise<[line: string, end: () => Promise<void>]> {
+  const child: ChildProcess = spawn(program, words, { stdio: ["pipe", "pipe", "pipe"] });
+  let log = "";
+  child.stderr?.on("data", (more) => (log = `${log}${more}`.slice(-20_000)));
+  const exited = once(child, "exit");
+  const stop = (): unknown => (signal ? child.kill(signal) : child.stdin?.end());
+  const end = async (): Promise<void> => void (stop(), await exited);
+  atEnd(end);
+  // A file that fails before its first test runs no `after`.
+  process.on("exit", stop);
+  const failed = exited.then(() => Promise.reject(new Error(`${program} has ended:\n${log}`)));
+  return [(await Promise.race([once(createInterface(child.stdout!), "line"), failed]))[0], end];
+}
+
+export class Node {
+  private constructor(
+    readonly address: string,
+    readonly token: string | undefined,
+    readonly kill: () => Promise<void>,
+  ) {}
+
+  static async start(settings: Record<string, string> = {}, data = folder()): Promise<Node> {
+    const any = "127.0.0.1:0";
+    const sets = Object.entries({ "node.workers": "1", ...settings }).flatMap(([name, value]) => ["--set", `${name}=${value}`]);
+    const words = ["-o", "jsonl", "serve", "--listen", any, "--admin", any, "--peer-listen", any, "--data", data, ...sets];
+    const [line, kill] = await started("callboard", words, "SIGKILL");
+    return new Node(JSON.parse(line).address, settings["access.admin_key"], kill);
+  }
+
+  get url(): string {
+    return `http://${this.address}`;
+  }
+
+  cli(...words: string[]): Promise<string> {
+    return run("callboard", "--server", this.address, ...(this.token ? ["--token", this.token] : []), ...words);
+  }
+
+  client(system?: string): Client {
+    const client = connect({ server: this.url, token: this.token, system, timeout: PATIENCE_MS });
+    atEnd(() => client.close());
+    return client;
+  }
+
+  async host(actors: AnyActor[], options: { system?: string; version?: string } = {}): Promise<() => Promise<void>> {
+    const quiet = { handleSignals: false, logger: silentLogger, drainTimeout: 100 };
+    const host = await serve({ server: this.url, token: this.token, actors, ...quiet, ...options });
+    const stop = (): Promise<void> => host.stop();
+    atEnd(stop);
+    return stop;
+  }
+}
+
+/** Three nodes on PostgreSQL. */
+export async function cluster(): Promise<Node[]> {
+  const [store] = await started("../tests/scripts/postgres.sh", ["run"]);
+  // A busy machine is to cost no node its lease, and no leader its place.
+  const patient = { "cluster.lease_ms": "20000", "cluster.lease_margin_ms": "1000", "cluster.election_min_ms": "3000", "cluster.election_max_ms": "6000" };
+  const settings = { "store.url": store, "cluster.secret": "the secret of the console's tests, long enough", ...patient };
+  const first = await Node.start({ ...settings, "cluster.bootstrap_expect": "1" });
+  const members = async (): Promise<{ peerAddress: string; role: string }[]> => JSON.parse(await first.cli("-o", "json", "cluster", "status")).nodes;
+  const joining = { ...settings, "cluster.peers": (await members())[0].peerAddress };
+  const nodes = [first, await Node.start(joining), await Node.start(joining)];
+  await until("all nodes vote", async () => (await members()).filter(({ role }) => role !== "learner").length === 3);
+  return nodes;
+}
+
+/** True while one works on the console: the binary has an older one than dist/. */
+const FROM_DISK = !!process.env.CALLBOARD_CONSOLE_FROM_DISK;
+const FILES: Record<string, [name: string, type: string]> = {
+  "/console/": ["index.html", "text/html"],
+  "/console/app.js": ["app.js", "text/javascript"],
+  "/console/app.css": ["app.css", "text/css"],
+};
+
+/** A proxy that has the node under a prefix, and nothing anywhere else. It names the node as the host, as nginx does. */
+export async function proxy(node: () => Node, prefix = ""): Promise<string> {
+  const server = createServer((request, response) => {
+    if (!request.url?.startsWith(`${prefix}/`)) return void response.writeHead(404).end();
+    const path = request.url.slice(prefix.length);
+    const file = FROM_DISK && FILES[path];
+    if (file) return void response.writeHead(200, { "content-type": file[1] }).end(readFileSync(`dist/${file[0]}`));
+    const headers = { ...request.headers, host: node().address };
+    const onward = forward(node().url + path, { method: request.method, headers, agent: false }, (answer) => {
+      response.writeHead(answer.statusCode ?? 502, answer.headers).flushHeaders();
+      pipeline(answer, response, () => {});
+    });
+    onward.on("error", () => (response.headersSent ? response.destroy() : response.writeHead(502).end()));
+    response.on("close", () => onward.destroy());
+    request.pipe(onward);
+  });
+  // A browser may send on a connection in the moment in which it is closed for idleness.
+  server.keepAliveTimeout = 0;
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  atEnd(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}${prefix}`;
+}
+
+/** Where a browser finds the node's console. */
+export const siteOf = async (node: Node): Promise<string> => (FROM_DISK ? proxy(() => node) : node.url);

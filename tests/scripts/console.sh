@@ -1,0 +1,41 @@
+#!/usr/bin/env bash
+# The web console (console/): its types, its built files, and its pages in Chromium against running nodes.
+#
+#   tests/scripts/console.sh           checks all that, with the console that the binary embeds; pictures go to target/console
+#   tests/scripts/console.sh build     writes console/dist anew
+#   tests/scripts/console.sh disk      the same, then the checks with those files in place of the binary's
+#   tests/scripts/console.sh picture   writes docs/console.png anew
+set -euo pipefail
+
+root=$(cd "$(dirname "$0")/../.." && pwd)
+cd "$root"
+target=${CARGO_TARGET_DIR:-$root/target}
+tools=$root/tests/scripts/tools.sh
+mode=${1:-test}
+[[ $mode =~ ^(test|build|disk|picture)$ ]] || { sed -n '2,/^set/p' "$0" | grep '^#' | cut -c3-; exit 2; }
+
+"$tools" node console
+[ "$mode" = test ] || (cd console && node_modules/.bin/vite build --logLevel warn)
+[ "$mode" != build ] || exit 0
+
+[ "$mode" = test ] || export CALLBOARD_CONSOLE_FROM_DISK=1
+[ "$mode" != test ] && [ -x "$target/debug/callboard" ] || cargo build --quiet --locked --bin callboard
+command -v chromium >/dev/null || "$tools" debian chromium
+# Installs PostgreSQL, which must not count against a test's time.
+tests/scripts/postgres.sh programs >/dev/null
+# The playground's snippets are run.
+grpcurl=$("$tools" grpcurl)
+venv=$("$tools" venv python sdks/python)
+export PATH=$target/debug:$(dirname "$grpcurl"):$venv/bin:$root/console/node_modules/.bin:$PATH
+export CALLBOARD_CONSOLE_PICTURES=$target/console
+
+cd console
+rm -rf build tests/gen "$CALLBOARD_CONSOLE_PICTURES"
+callboard gen -q --lang typescript -I tests --out tests/gen tests/stock.proto
+tsc -p tests
+if [ "$mode" = picture ]; then
+  "$tools" debian fonts-inter
+  CALLBOARD_CONSOLE_README_PICTURE=$root/docs/console.png exec node --test --test-name-pattern README build/pages.test.js
+fi
+svelte-check --fail-on-warnings --output human
+exec node --test --test-concurrency=1 --test-timeout=1800000 build/*.test.js
