@@ -1,7 +1,7 @@
 # What there is to do with this repository. CI calls the same targets; `verify` never writes to a tracked file.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo up down test chaos failover planted sim hunt verify fix gen bench
+.PHONY: help demo up down test chaos failover planted packages sim hunt verify fix gen bench
 
 help: ## Show this list
 	@grep -E '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -15,6 +15,9 @@ up: ## Start a cluster in containers: three nodes, PostgreSQL, a host in each la
 down: ## Stop the cluster of `make up` and throw its data, certificates and keys away
 	@docker/compose.sh down --volumes --remove-orphans
 	@rm -rf docker/access docker/env.sh
+
+packages: ## Build what users install into target/packages: PARTS="npm pypi maven deb image", from BINARY=FILE if there is one
+	@packaging/build.sh $(if $(BINARY),--binary "$(BINARY)") $(if $(OUT),--out "$(OUT)") $(if $(FAST),--fast) $(PARTS)
 
 test: ## Run every test of every language; a list with times at the end
 	@tests/scripts/tiers.sh test $(TIER)

@@ -1,0 +1,36 @@
+/**
+ * A user of every entry of the npm package. tests/scripts/packages.sh compiles it as an ES module and as CommonJS, and runs it:
+ * with the test kit, or with the argument "serve" as a host.
+ */
+import assert from "node:assert/strict";
+
+import { ActorError, Code, defineActor, serve } from "@callboard/sdk";
+import * as codegen from "@callboard/sdk/codegenv1";
+import { PayloadSchema } from "@callboard/sdk/gen/callboard/type/v1/type_pb.js";
+import { TestKit } from "@callboard/sdk/testing";
+
+const counter = defineActor({
+  type: "Counter",
+  initial: () => ({ total: 0 }),
+  actions: {
+    add(ctx, { amount }: { amount: number }) {
+      if (amount < 1) {
+        throw new ActorError(Code.INVALID_ARGUMENT, "BAD_AMOUNT", "A counter only counts up.");
+      }
+      ctx.state.total += amount;
+      return { total: ctx.state.total };
+    },
+  },
+});
+
+async function useTheKit(): Promise<void> {
+  assert.equal(PayloadSchema.typeName, "callboard.type.v1.Payload");
+  assert.ok(Object.keys(codegen).length > 1);
+  const kit = TestKit.of(counter, "u1");
+  assert.deepEqual(await kit.add({ amount: 2 }), { total: 2 });
+  // @ts-expect-error Were the SDK's types not found, everything would be allowed.
+  await assert.rejects(kit.add({ amount: "0" }), { reason: "BAD_AMOUNT" });
+  console.log("counted");
+}
+
+void (process.argv[2] === "serve" ? serve({ actors: [counter] }) : useTheKit());
