@@ -46,11 +46,14 @@
     document.documentElement.style.colorScheme = session.theme;
     document.title = `${title} · Callboard`;
   });
+  // On a phone the menu is wider than the screen.
+  $effect(() => {
+    if (section) document.querySelector("nav [aria-current]")?.scrollIntoView({ inline: "center", block: "nearest" });
+  });
 
   async function arrived(): Promise<void> {
     await tick();
     heading?.focus({ preventScroll: true });
-    document.querySelector("nav [aria-current]")?.scrollIntoView({ inline: "center", block: "nearest" });
     scrollTo(0, 0);
   }
 

@@ -52,6 +52,7 @@ story("HTML, ANSI codes, formulas and marks of direction stay text on every page
   await open(page, site, "actors", { type: "Note" });
   await staysText(page, "Actors");
   await rows(panel(page, "Actors")).getByRole("link").click();
+  await page.getByLabel("Whole state").check();
   await staysText(page, "Now", "State", "History", "Newest failures");
   await picture(page, "bad-text");
 
@@ -135,7 +136,7 @@ story("a type with 256 actions is paged and filtered", async (page) => {
   await client.ref(Wide, "w").step200();
   await open(page, site, "type", { type: "Wide" });
   const actions = panel(page, "Actions");
-  await sees(actions, "256, since");
+  await sees(actions, "256 actions");
   await counts(rows(actions), 25);
   await sees(rows(actions).first(), "step200");
   await actions.getByLabel("Action contains").fill("step256");

@@ -8,7 +8,7 @@ import type { Page } from "playwright-core";
 
 import { Cart, Mailer, Payment, shop, Stock, world } from "./actors.js";
 import { button, confirm, counts, open, panel, picture, rows, sees, story } from "./browser.js";
-import { atEnd, cluster, siteOf, until } from "./stage.js";
+import { cluster, membersOf, siteOf, until } from "./stage.js";
 
 const [first, , third] = await cluster();
 const site = await siteOf(first);
@@ -16,11 +16,18 @@ await first.host(shop, { version: "1.4.0" });
 await third.host([Cart], { version: "1.4.0" });
 const client = third.client();
 
+// A shard that moves takes its calls along, and leaves what its node has counted.
+await until("the shards are spread", async () => {
+  await first.cli("cluster", "rebalance");
+  return (await membersOf(first)).every(({ shardsOwned, shardsLeaving }) => shardsOwned >= 80 && !shardsLeaving);
+});
+
+const failing = () => assert.rejects(client.ref(Payment, "order-17").charge({ cents: 1_250, currency: "CHF" }), /cents/);
 const cart = (key: string) => client.ref(Cart, key);
 await Promise.all(Array.from({ length: 60 }, (_, at) => cart(`guest-${100 + at}`).add({ item: "tea", count: 1 })));
 for (const [item, count] of [["tea", 2], ["scones", 6], ["jam", 1], ["tea", 3]] as const) await cart("ann").add({ item, count });
 await client.ref(Stock.def, "tea").takeIn({ pieces: 40, supplier: "Assam Estates" });
-await assert.rejects(client.ref(Payment, "order-17").charge({ cents: 1_250, currency: "CHF" }));
+await failing();
 await cart("ann").remind(["ann@example.com", "bob@example.com", "cy@example.com"]);
 await client.send(client.ref(Payment, "order-9"), Payment.actions.settle, undefined);
 await client.send(client.ref(Payment, "order-9"), Payment.actions.charge, { cents: 5, currency: "EUR" });
@@ -28,15 +35,20 @@ await client.schedules.create({ call: to(Mailer, "daily").digest(), cron: "0 3 1
 await client.schedules.create({ call: to(Mailer, "news").digest(), cron: "0 */3 * * *", timeZone: "Europe/Berlin" }, { name: "digest" });
 await client.schedules.create({ call: to(Cart, "standing").order(), every: "45m" }, { name: "standing-order" });
 
-let shopping = true;
-const shoppers = (async () => {
-  for (let round = 0; shopping; round += 1) {
-    const guest = cart(`guest-${100 + (round % 7)}`);
-    const restock = () => client.ref(Stock.def, "jam").takeIn({ pieces: 1, supplier: "Orchard" });
-    await Promise.all([guest.add({ item: "jam", count: 1 }), round % 2 || guest.order(), round % 3 || restock(), pause(200)]);
-  }
-})();
-atEnd(() => ((shopping = false), shoppers));
+/** Runs `body` while `again` is done five times a second. */
+async function during(again: (round: number) => Promise<unknown>, body: () => Promise<unknown>): Promise<void> {
+  let going = true;
+  const rounds = (async () => {
+    for (let round = 0; going; round += 1) await Promise.allSettled([again(round), pause(200)]);
+  })();
+  await body().finally(() => ((going = false), rounds));
+}
+
+function shopping(round: number): Promise<unknown> {
+  const guest = cart(`guest-${100 + (round % 7)}`);
+  const restock = () => client.ref(Stock.def, "jam").takeIn({ pieces: 1, supplier: "Orchard" });
+  return Promise.all([guest.add({ item: "jam", count: 1 }), round % 2 || guest.order(), round % 3 || restock()]);
+}
 
 /** Each page with what it has to show. */
 const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) => Promise<unknown>][] = [
@@ -85,6 +97,7 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
     await sees(panel(page, "Reply"), "Ceylon & Sons");
   }],
   ["overview", {}, async (page) => {
+    await failing();
     for (const text of ["Payment.charge fails", "Payment is stuck", "There are dead letters", "3 of 3 nodes up"]) await sees(page, text);
     await sees(page.getByRole("group", { name: "Turns" }), /^[\d.]*[1-9][\d.]*$/);
   }],
@@ -93,7 +106,7 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
 story("every page shows the cluster, in light and dark and on a phone", async (page) => {
   for (const [path, params, shows] of PAGES) {
     await open(page, site, path, params);
-    await shows(page);
+    await during(shopping, () => shows(page));
     await picture(page, `${path}-light`);
     await page.emulateMedia({ colorScheme: "dark" });
     await picture(page, `${path}-dark`);
@@ -110,15 +123,17 @@ if (README_PICTURE) {
   story("the overview is pictured for the README", async (page) => {
     await open(page, site, "overview");
     // Charts need a minute to have something to show.
-    for (let second = 0; second < 60; second += 1) {
-      const charge = (at: number) => client.ref(Payment, `order-${100 + at}`).charge({ cents: 900, currency: second > 36 && second < 48 && at < 3 ? "CHF" : "EUR" });
-      await Promise.allSettled([pause(1_000), ...Array.from({ length: 14 + 8 * Math.sin(second / 6) }, (_, at) => charge(at))]);
-    }
-    await page.screenshot({ path: README_PICTURE });
+    const rush = (round: number) => {
+      const currency = (at: number) => (round > 180 && round < 240 && at === 0 ? "CHF" : "EUR");
+      const charge = (_: unknown, at: number) => client.ref(Payment, `order-${100 + at}`).charge({ cents: 900, currency: currency(at) });
+      return Promise.allSettled([shopping(round), ...Array.from({ length: 4 + 2.5 * Math.sin(round / 30) }, charge)]);
+    };
+    await during(rush, () => pause(70_000).then(() => page.screenshot({ path: README_PICTURE })));
   });
 }
 
 story("an error in a host is found in three steps from the overview", async (page) => {
+  await failing();
   await page.goto(`${site}/`);
   await panel(page, "Alerts").getByRole("link", { name: /Payment.charge fails.*reading 'cents'/ }).click();
   await sees(panel(page, "Newest failures"), /TypeError: Cannot read properties of undefined[^]*at feeOf \(.*actors\.[jt]s:\d+/);
@@ -129,16 +144,8 @@ story("an error in a host is found in three steps from the overview", async (pag
 });
 
 test("the same error is found in three steps on the command line", async () => {
-  let failing = true;
-  const failures = (async () => {
-    while (failing) await Promise.allSettled([client.ref(Payment, "order-17").charge({ cents: 1, currency: "CHF" }), pause(50)]);
-  })();
-  try {
-    await until("top shows failures", async () => /Payment\s+charge\s+[\d.]+\s+[\d.]*[1-9]/.test(await first.cli("top", "--every", "1s", "--count", "1")));
-  } finally {
-    failing = false;
-    await failures;
-  }
+  const top = () => first.cli("top", "--every", "1s", "--count", "1");
+  await during(failing, () => until("top shows failures", async () => /Payment\s+charge\s+[\d.]+\s+[\d.]*[1-9]/.test(await top())));
   const told = await first.cli("failures", "Payment", "--limit", "1");
   assert.match(told, /Payment\/order-17[^]*reading 'cents'[^]*at feeOf \(.*actors\.[jt]s:\d+/);
   assert.match(await first.cli("actors", "get", "Payment/order-17"), /order-17/);
@@ -178,9 +185,9 @@ story("actors are paged, and found by key and by tag", async (page) => {
 story("a call is traced with its trace id and its waterfall", async (page) => {
   const id = "4bf92f3577b34da6a3ce929d0e0e4736";
   await open(page, site, "traces", { type: "Cart", key: "traced" });
-  await panel(page, "Live trace").getByText("live", { exact: true }).waitFor();
-  await cart("traced").add({ item: "tea", count: 1 }, { metadata: { traceparent: `00-${id}-00f067aa0ba902b7-01` } });
-  await rows(panel(page, "Live trace")).getByRole("button").click();
+  const call = () => cart("traced").add({ item: "tea", count: 1 }, { metadata: { traceparent: `00-${id}-00f067aa0ba902b7-01` } });
+  await during(call, () => rows(panel(page, "Live trace")).first().waitFor());
+  await rows(panel(page, "Live trace")).last().getByRole("button").click();
   await sees(panel(page, "Turn"), id);
   assert.match(await page.getByRole("group", { name: "Waterfall" }).innerText(), /wait.*\s+.*s\s+host\s+[1-9].*s\s+commit\s+[1-9].*s/);
 });
@@ -189,6 +196,7 @@ story("a schedule is paused, triggered and resumed", async (page) => {
   await open(page, site, "schedules");
   const row = rows(panel(page, "Schedules"), "new-year");
   await button(row, "Pause").click();
+  await sees(page, "Paused: new-year");
   await sees(row, "paused");
   assert.equal((await client.schedules.get("new-year")).paused, true);
   await button(row, "Trigger").click();
@@ -245,10 +253,12 @@ story("nothing on the overview moves when its figures come", async (page) => {
 
 story("the map follows the shards of a node that is drained", async (page) => {
   await open(page, site, "cluster");
+  const map = page.getByRole("group", { name: "Shards of Cart" });
+  await map.getByRole("img", { name: /^Node 2: \d+, / }).waitFor();
   await confirm(rows(panel(page, "Nodes"), "Node 2"), "Drain");
   await rows(panel(page, "Nodes"), "draining").waitFor();
-  await page.getByRole("group", { name: "Shards of Cart" }).getByText("32", { exact: true }).nth(1).waitFor();
-  await page.getByRole("group", { name: "Shards of Cart" }).getByRole("img", { name: "Node 2: none" }).waitFor();
+  await map.getByRole("img", { name: "Node 2: none" }).waitFor();
+  await sees(panel(page, "Events"), /shard|drain/);
   await open(page, site, "overview");
   await sees(panel(page, "Alerts"), "Node 2 is draining");
 });

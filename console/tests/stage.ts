@@ -94,6 +94,16 @@ export class Node {
   }
 }
 
+/** A node as `cluster status` tells it. */
+export interface Member {
+  peerAddress: string;
+  role: string;
+  shardsOwned: number;
+  shardsLeaving: number;
+}
+
+export const membersOf = async (node: Node): Promise<Member[]> => JSON.parse(await node.cli("-o", "json", "cluster", "status")).nodes;
+
 /** Three nodes on PostgreSQL. */
 export async function cluster(): Promise<Node[]> {
   const [store] = await started("../tests/scripts/postgres.sh", ["run"]);
@@ -101,10 +111,9 @@ export async function cluster(): Promise<Node[]> {
   const patient = { "cluster.lease_ms": "20000", "cluster.lease_margin_ms": "1000", "cluster.election_min_ms": "3000", "cluster.election_max_ms": "6000" };
   const settings = { "store.url": store, "cluster.secret": "the secret of the console's tests, long enough", ...patient };
   const first = await Node.start({ ...settings, "cluster.bootstrap_expect": "1" });
-  const members = async (): Promise<{ peerAddress: string; role: string }[]> => JSON.parse(await first.cli("-o", "json", "cluster", "status")).nodes;
-  const joining = { ...settings, "cluster.peers": (await members())[0].peerAddress };
+  const joining = { ...settings, "cluster.peers": (await membersOf(first))[0].peerAddress };
   const nodes = [first, await Node.start(joining), await Node.start(joining)];
-  await until("all nodes vote", async () => (await members()).filter(({ role }) => role !== "learner").length === 3);
+  await until("all nodes vote", async () => (await membersOf(first)).filter(({ role }) => role !== "learner").length === 3);
   return nodes;
 }
 

@@ -2,7 +2,7 @@
 import { type GetClusterStatusResponse, NodeState } from "../gen/callboard/control/v1/control_pb";
 import type { EndedTurn, GetActivityResponse } from "../gen/callboard/control/v1/insight_pb";
 import { backlogOf } from "./activity.svelte";
-import { counted, silence } from "./format";
+import { counted, gist, silence } from "./format";
 import { link } from "./route.svelte";
 
 export interface Alert {
@@ -41,7 +41,7 @@ export function alertsOf({ cluster, activity, failures = [], hasDeadLetters }: S
     // An error that an action declares is its answer, and may be all in a day's work.
     const declared = error?.fromActor && !error.crashed;
     const title = `${type}.${action} ${declared ? `answers ${error.reason}` : "fails"}`;
-    add(declared ? "warn" : "bad", title, error?.message ?? "", link("type", { type, action }));
+    add(declared ? "warn" : "bad", title, gist(error), link("type", { type, action }));
   }
   for (const it of activity?.types ?? []) {
     const { type } = it;

@@ -8,8 +8,8 @@ import { counted, millis, moment } from "./format";
 /** More marks than this run together. */
 export const TIMES_MAX = 200;
 
-export function ruleOf({ when, timeZone }: ScheduleSpec): string {
-  if (when.case === "cron") return `${when.value} ${timeZone || "UTC"}`;
+export function ruleOf({ when }: ScheduleSpec): string {
+  if (when.case === "cron") return when.value;
   if (when.case === "intervalMs") return `every ${millis(when.value)}`;
   if (when.case === "intervalMonths") return `every ${counted(when.value, "month")}`;
   return when.case === "atMs" ? `once, ${moment(when.value)}` : "once";

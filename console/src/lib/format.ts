@@ -57,7 +57,15 @@ export const since = (ms: Amount): string => millis(Math.max(0, Date.now() - Num
 /** A member of a generated enum in words: NO_HOST is "no host". */
 export const word = (names: Record<number, string>, member: number): string => (names[member] ?? "unknown").toLowerCase().replace("_", " ");
 
+/** Of a UUID, as much as tells hosts apart. */
+export const instance = (id: string): string => id.replace(/^([\da-f]{8})(-[\da-f]{4}){4}[\da-f]{8}$/, "$1");
+
+export const sdkName = (sdk: string): string => sdk.replace(/^callboard-/, "");
+
 export const hostName = (host?: HostRef): string =>
-  host ? [host.instanceId, host.version, host.sdk, host.remoteAddress].filter(Boolean).join(" · ") : NOTHING;
+  host ? [instance(host.instanceId), host.version, sdkName(host.sdk), host.remoteAddress].filter(Boolean).join(" · ") : NOTHING;
+
+/** An error for a narrow column: without the words that all of them begin with. */
+export const gist = (error?: { message: string }): string => error?.message.replace(/^The action failed: /i, "") ?? "";
 
 export const silence = (nodes: bigint[] = []): string => (nodes.length ? `No answer from node ${nodes.join(", ")}: its share is missing.` : "");

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { ActorFilter, ActorOrder } from "../gen/callboard/control/v1/control_pb";
   import { api } from "../lib/api";
-  import { bytes, count, moment, NOTHING, silence, since } from "../lib/format";
+  import { bytes, count, gist, moment, NOTHING, silence, since } from "../lib/format";
   import { Pages, poll } from "../lib/live.svelte";
   import { actorLink, route } from "../lib/route.svelte";
   import Condition from "../parts/Condition.svelte";
@@ -57,7 +57,7 @@
     {#snippet cells(row)}
       <td>{#if row.actor}<a href={actorLink(row.actor)}><Text text={row.actor.key} /></a>{/if}</td>
       <td><Condition actor={row} /></td>
-      <td class="dim"><Text text={row.running ? `${row.running.action}, for ${since(row.running.sinceMs)}` : row.trouble?.message} /></td>
+      <td class="dim"><Text text={row.running ? `${row.running.action}, for ${since(row.running.sinceMs)}` : gist(row.trouble)} /></td>
       <td class="num">{count(row.mailboxDepth)}</td>
       <td class="num">{bytes(row.stateBytes)}</td>
       <td class="num">{count(row.revision)}</td>

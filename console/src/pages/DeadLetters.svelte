@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { DeadLetter } from "../gen/callboard/control/v1/dead_letters_pb";
   import { api } from "../lib/api";
-  import { counted, moment } from "../lib/format";
+  import { counted, gist, moment } from "../lib/format";
   import { Deed, getCatalog, Pages, poll } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import ActorLink from "../parts/ActorLink.svelte";
@@ -42,7 +42,7 @@
   <Panel title="Dead letters" class="tall" note="The oldest first">
     {#snippet tools()}<Pager {pages} next={listed.data?.nextPageToken} loading={listed.loading} />{/snippet}
     <Table
-      columns={[["Given up", 8.5], ["For"], ["Error"], ["", 9.5]]}
+      columns={[["Given up", 9], ["For whom, and why"], ["", 9.5]]}
       rows={listed.data?.letters}
       key={({ id }) => id}
       selected={wanted}
@@ -51,8 +51,10 @@
     >
       {#snippet cells(letter)}
         <td class="dim"><button class="row" onclick={() => (wanted = letter.id)}>{moment(letter.diedAtMs)}</button></td>
-        <td>{#if letter.target}<ActorLink actor={letter.target} /> <Text text={letter.action} />{:else}#<Text text={letter.channel} />{/if}</td>
-        <td><Text text={letter.error?.message} /></td>
+        <td>
+          {#if letter.target}<ActorLink actor={letter.target} /> <Text text={letter.action} />{:else}#<Text text={letter.channel} />{/if}
+          <small class="dim"><Text text={gist(letter.error)} /></small>
+        </td>
         <td class="do">
           <button onclick={() => settle("retryDeadLetter", letter, "The letter is delivered again.")}>Retry</button>
           <Confirm label="Drop" run={() => settle("dropDeadLetter", letter, "The letter is dropped.")} />

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Host } from "../gen/callboard/control/v1/control_pb";
   import { api } from "../lib/api";
-  import { count, counted, moment, NOTHING, silence } from "../lib/format";
+  import { count, instance, moment, NOTHING, sdkName, silence } from "../lib/format";
   import { Pages, poll } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import Pager from "../parts/Pager.svelte";
@@ -26,10 +26,10 @@
   const page = $derived(pages.of(hosts, 50));
 </script>
 
-<Panel title="Hosts" note={listed.data && (silence(listed.data.silentNodes) || counted(hosts.length, "host"))}>
+<Panel title="Hosts" note={listed.data && (silence(listed.data.silentNodes) || `${count(hosts.length)} connected`)}>
   {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
   <Table
-    columns={[["Host"], ["State", 6.5], ["SDK"], ["Version", 6], ["Types"], ["Nodes", 6], ["Turns / credits", 8, "num"], ["Since", 9, "num"]]}
+    columns={[["Host", 10], ["State", 6], ["SDK", 9], ["Version", 6], ["Types"], ["Nodes", 6], ["Turns / credits", 7.5, "num"], ["Since", 9, "num"]]}
     rows={page.rows}
     key={({ id }) => id}
     source={listed}
@@ -38,9 +38,9 @@
     {#snippet cells({ host, sessions, types })}
       {const draining = $derived(sessions.some((it) => it.draining))}
       {const sum = $derived((field: "inFlight" | "credits") => count(sessions.reduce((all, it) => all + it[field], 0)))}
-      <td><Text text={host.instanceId} /><small class="dim"><Text text={host.remoteAddress} /></small></td>
+      <td><Text text={instance(host.instanceId)} /><small class="dim"><Text text={host.remoteAddress} /></small></td>
       <td><span class="badge {draining ? 'warn' : 'good'}">{draining ? "draining" : "serving"}</span></td>
-      <td><Text text={host.sdk} /><small class="dim"><Text text={host.runtime} /></small></td>
+      <td><Text text={sdkName(host.sdk)} /><small class="dim"><Text text={host.runtime} /></small></td>
       <td><Text text={host.version || NOTHING} /></td>
       <td><Text text={types.join(", ")} /></td>
       <td><Text text={sessions.map(({ nodeId }) => nodeId).join(", ")} /></td>

@@ -57,9 +57,9 @@
     empty="No schedules. callboard schedule create makes one."
   >
     {#snippet cells({ name, spec, paused, nextMs, fired, missed, failed, lastError })}
-      <td><Text text={name} />{#if lastError}<small class="bad"><Text text={lastError} /></small>{/if}</td>
-      <td><ActorLink actor={spec?.target} /> <Text text={spec?.action} /></td>
-      <td><Text text={spec && ruleOf(spec)} /></td>
+      <td><Text text={name} /><small class="bad"><Text text={lastError} /></small></td>
+      <td><ActorLink actor={spec?.target} /><small class="dim"><Text text={spec?.action} /></small></td>
+      <td><Text text={spec && ruleOf(spec)} /><small class="dim"><Text text={spec?.timeZone || (spec?.when.case === "cron" ? "UTC" : "")} /></small></td>
       <td class="num">{#if paused}<span class="badge warn">paused</span>{:else}{nextMs ? moment(nextMs) : "ended"}{/if}</td>
       <td class="num">{count(fired)}</td>
       <td class="num">{count(missed)}</td>

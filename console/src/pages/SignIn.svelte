@@ -37,7 +37,7 @@
     </label>
     <button class="primary">Sign in</button>
     {#if optional}<button type="button" onclick={done}>Go on without</button>{/if}
-    <p class="dim">An admin makes one with <code>callboard keys create NAME --role viewer</code>.</p>
+    <p class="dim">An admin makes one with <code>callboard keys create NAME --role viewer</code></p>
     {#if shown}<Refusal problem={shown} />{/if}
   </form>
 </main>

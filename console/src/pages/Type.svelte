@@ -46,7 +46,7 @@
 <Vitals points={readings.of(type)} />
 <!-- Who comes from an alert wants the error first. -->
 {#if route.get("action")}<Failures {type} />{/if}
-<Panel title="Actions" class="mid" note="{count(actions.length)}, since the nodes started">
+<Panel title="Actions" class="mid" note="{counted(actions.length, 'action')}, since the nodes started">
   {#snippet tools()}
     <Legend />
     <input type="search" aria-label="Action contains" placeholder="Filter" bind:value={wanted} />

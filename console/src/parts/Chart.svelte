@@ -15,7 +15,7 @@
     format: (value?: number | null) => string;
   }
   const { title, points, lines, format }: Props = $props();
-  const HEIGHT = 170;
+  const HEIGHT = 204;
   let width = $state(0);
   let pointed = $state<number | null>();
   let plot = $state.raw<UPlot>();
@@ -26,6 +26,8 @@
     const colour = (tone: string): string => style.getPropertyValue(`--${tone}`);
     // Both themes take these, so that a canvas need not follow a change.
     const axis = { stroke: "#7f8596", font: `11px ${style.fontFamily}`, ticks: { show: false }, grid: { stroke: "#7f859626", width: 1 } };
+    // Without its dot, a lone turn of a quiet system would draw nothing.
+    const series = (stroke: string): UPlot.Series => ({ stroke, width: 1.75, points: { show: true, size: 3, width: 0, fill: stroke } });
     const options: UPlot.Options = {
       width: element.clientWidth,
       height: HEIGHT,
@@ -41,7 +43,7 @@
         { ...axis, size: 26, space: 90, incrs: [5, 10, 15, 30, 60, 120, 300], grid: { show: false }, values: (_, times) => times.map((time) => clock(time * 1e3)) },
         { ...axis, size: 62, space: 32, values: (_, values) => values.map((value) => (value ? format(value) : "0")) },
       ],
-      series: [{}, ...lines.map(([, tone]) => ({ stroke: colour(tone), fill: `${colour(tone)}14`, width: 1.75, points: { show: false } }))],
+      series: [{}, ...lines.map(([, tone]) => series(colour(tone)))],
     };
     const made = (plot = new UPlot(options, [[], ...lines.map(() => [])], element));
     return () => made.destroy();

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { EndedTurn } from "../gen/callboard/control/v1/insight_pb";
   import { api } from "../lib/api";
-  import { moment, silence } from "../lib/format";
+  import { gist, moment, silence } from "../lib/format";
   import { poll } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import Panel from "./Panel.svelte";
@@ -31,7 +31,7 @@
         {#each new Map(failures.map((turn) => [name(turn), turn])) as [id, turn] (id)}
           <button aria-pressed={id === name(open)} onclick={() => (open = turn)}>
             <b><Text text={turn.action} /></b><span class="dim">{moment(turn.arrivedAtMicros / 1_000n)}</span>
-            <span class="wide dim"><Text text={turn.error?.message} /></span>
+            <span class="wide dim"><Text text={gist(turn.error)} /></span>
           </button>
         {/each}
       </div>
