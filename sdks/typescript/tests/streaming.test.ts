@@ -73,6 +73,8 @@ test("leaving an endless stream cleans up, and the next call finds the state as 
   const ticker = new TickerClient(TestKit.of(Ticker, "endless")).ref("endless");
   for await (const { n } of ticker.count({ n: -1 })) {
     if (n === 5) {
+      // Longer than a stream keeps the thread, so that it is about to give it back.
+      await setTimeout(20);
       break;
     }
   }

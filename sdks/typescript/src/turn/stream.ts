@@ -68,7 +68,8 @@ export class TurnStream {
       }
       // Before the message leaves: a test that has it may move its clock, and must find the turn held back then.
       if (performance.now() - sliceMs >= SLICE_MS) {
-        await setImmediate();
+        // An abort does not wait for that: whoever has left a stream finds its `finally` blocks run.
+        await setImmediate(undefined, { signal }).catch(() => undefined);
         sliceMs = performance.now();
       }
       signal.throwIfAborted();
