@@ -1,11 +1,11 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use callboard_types::{Durability, ErrorKind, Tick, TypeDefinition};
+use callboard_types::{Durability, ErrorKind, TypeDefinition};
 use futures::future::join_all;
 use tempfile::TempDir;
 
-use super::fixture::counter;
+use super::fixture::{PATIENCE, counter};
 use crate::{ControlPlane, Error, Handle, Options, raft::types::Proposal};
 
 fn options(folder: &TempDir) -> Options {
@@ -17,18 +17,14 @@ async fn start(options: Options) -> (ControlPlane, Handle) {
 }
 
 #[tokio::test]
-async fn a_fresh_node_is_ready_well_below_300_ms() {
-    let mut fastest = u64::MAX;
-    // The fastest of several: other tests use the same disk.
-    for _ in 0..5 {
-        let folder = tempfile::tempdir().expect("a folder");
-        let began = Tick::now();
-        let (plane, handle) = start(options(&folder)).await;
-        fastest = fastest.min(Tick::now().micros_since(began));
-        assert!(handle.view().borrow().has_system("default"), "ready means ready");
-        plane.shutdown().await;
-    }
-    assert!(fastest < 300_000, "it took {fastest} us");
+async fn a_fresh_node_is_ready_without_waiting_for_an_election_or_a_lease() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (election, lease) = ((PATIENCE * 2, PATIENCE * 4), PATIENCE * 20);
+    let started = start(Options { election, lease, ..options(&folder) });
+    let (plane, handle) =
+        tokio::time::timeout(PATIENCE, started).await.expect("it waits for neither");
+    assert!(handle.view().borrow().has_system("default"), "ready means ready");
+    plane.shutdown().await;
 }
 
 #[tokio::test]
