@@ -77,7 +77,7 @@ impl ActorTypes {
             (system.is_empty() || *found.system == *system)
                 && visitor.sees(&view.access, &Target::of_type(&found.system, &found.name))
         };
-        let types = view.types.iter().filter(wanted).map(|view| self.encode(view));
+        let types = view.types.iter().filter(wanted).map(|found| self.encode(view, found));
         Ok(ListActorTypesResponse { types: types.collect() })
     }
 
@@ -92,24 +92,31 @@ impl ActorTypes {
             system => system,
         };
         visitor.check(&view.access, &Target::of_type(system, &request.r#type))?;
-        let view = require_type(view, system, &request.r#type)?;
+        let (cluster, view) = (view, require_type(view, system, &request.r#type)?);
         let shards = (0_u32..).zip(view.shards.iter()).map(|(shard, owner)| ShardOwner {
             shard,
             node_id: owner.node.0,
             epoch: owner.epoch.0,
         });
         Ok(GetActorTypeResponse {
-            r#type: Some(self.encode(view)),
+            r#type: Some(self.encode(cluster, view)),
             descriptor_set: view.descriptor_set.to_vec().into(),
             shards: shards.collect(),
         })
     }
 
-    fn encode(&self, view: &TypeView) -> ActorType {
+    fn encode(&self, cluster: &ClusterView, view: &TypeView) -> ActorType {
+        let mut definition = encode_definition(&view.definition);
+        if let Some(evolution) = cluster.evolutions.get(&view.id) {
+            for action in &mut definition.actions {
+                let known = evolution.history.interface.actions.get(&action.name);
+                action.streaming = known.is_some_and(|signature| signature.streaming);
+            }
+        }
         let activity = (self.activity)(&view.system, &view.name);
         ActorType {
             system: view.system.to_string(),
-            definition: Some(encode_definition(&view.definition)),
+            definition: Some(definition),
             descriptor_hash: view.descriptor_hash.to_string(),
             hosts: activity.hosts,
             active: activity.active,
