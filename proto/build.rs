@@ -11,6 +11,7 @@ const FILES: &[&str] = &[
     "callboard/control/v1/data.proto",
     "callboard/control/v1/dead_letters.proto",
     "callboard/control/v1/evolution.proto",
+    "callboard/control/v1/insight.proto",
     "callboard/control/v1/node.proto",
     "callboard/control/v1/quotas.proto",
     "callboard/control/v1/schedules.proto",

@@ -11,11 +11,14 @@ mod context;
 mod data;
 mod dead_letters;
 mod dev;
+mod failures;
 mod generate;
 mod health;
 mod hosts;
 mod invoke;
 mod keys;
+mod manpages;
+mod new;
 mod node;
 mod publish;
 mod quotas;
@@ -26,6 +29,9 @@ mod serve;
 mod state;
 mod subscribe;
 mod systems;
+mod top;
+mod trace;
+mod turn;
 mod types;
 mod vacuum;
 mod version;
@@ -47,6 +53,8 @@ pub(crate) enum Command {
     Dev(dev::DevArgs),
     /// Run a node as a service
     Serve(serve::ServeArgs),
+    /// Make a project with an actor, a test and a compose file
+    New(new::NewArgs),
     /// Call an action of an actor
     Invoke(invoke::InvokeArgs),
     /// Say something on a channel
@@ -56,6 +64,12 @@ pub(crate) enum Command {
     /// Look at actors, and save, delete or restore them
     #[command(subcommand, alias = "actor")]
     Actors(actors::ActorsCommand),
+    /// Show turns, failures and times by type and action, again and again
+    Top(top::TopArgs),
+    /// Show the newest turns that failed, with their stack traces
+    Failures(failures::FailuresArgs),
+    /// Show the turns of actors as they end; record them, and play them again
+    Trace(trace::TraceArgs),
     /// Have actions called by the clock
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
@@ -117,6 +131,8 @@ pub(crate) enum Command {
     Config(config::ConfigCommand),
     /// Print a completion script for a shell
     Completions(completions::CompletionsArgs),
+    /// Write the manual pages of all commands into a folder
+    Manpages(manpages::ManpagesArgs),
     /// Print the versions of this binary and of the protocol
     Version,
 }
@@ -137,6 +153,8 @@ impl Command {
                 | Self::Generate(_)
                 | Self::Config(_)
                 | Self::Completions(_)
+                | Self::Manpages(_)
+                | Self::New(_)
                 | Self::Version
         )
     }
@@ -173,6 +191,11 @@ impl Command {
             Self::Generate(args) => generate::run(&args, global),
             Self::Config(command) => command.run(global),
             Self::Completions(args) => args.run(global),
+            Self::Manpages(args) => args.run(global),
+            Self::New(args) => args.run(global),
+            Self::Top(args) => client(args.run(global)),
+            Self::Failures(args) => client(args.run(global)),
+            Self::Trace(args) => client(args.run(global)),
             Self::Version => version::run(global),
         }?;
         Ok(ExitCode::SUCCESS)

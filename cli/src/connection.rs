@@ -12,7 +12,8 @@ use callboard_proto::{
         cluster_service_client::ClusterServiceClient, data_service_client::DataServiceClient,
         dead_letters_service_client::DeadLettersServiceClient,
         evolution_service_client::EvolutionServiceClient, hosts_service_client::HostsServiceClient,
-        node_service_client::NodeServiceClient, quotas_service_client::QuotasServiceClient,
+        insight_service_client::InsightServiceClient, node_service_client::NodeServiceClient,
+        quotas_service_client::QuotasServiceClient,
         schedules_service_client::SchedulesServiceClient,
         systems_service_client::SystemsServiceClient,
     },
@@ -114,6 +115,11 @@ impl Connection {
     /// What is stored and active.
     pub(crate) fn actors(&self) -> ActorsServiceClient<Line> {
         ActorsServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// What is going on.
+    pub(crate) fn insight(&self) -> InsightServiceClient<Line> {
+        InsightServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Actors in bulk.

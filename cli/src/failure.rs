@@ -133,6 +133,11 @@ impl Failure {
         self.exit
     }
 
+    /// The stable reason.
+    pub(crate) fn reason(&self) -> &str {
+        &self.reason
+    }
+
     /// A fact that the server gave with its refusal.
     pub(crate) fn fact(&self, name: &str) -> Option<&str> {
         self.metadata.get(name).map(String::as_str)

@@ -75,7 +75,7 @@ pub(crate) trait Noun: Serialize {
 
 /// The text with everything escaped that is no letter on a screen: names come from callers, and might move the cursor, wipe
 /// a line, or look like two names.
-fn visible(text: &str) -> String {
+pub(crate) fn visible(text: &str) -> String {
     let is_hidden = |letter: char| {
         letter.is_control()
             || matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -232,6 +232,13 @@ impl Talk {
         self.note(&format!("warning: {text}"));
     }
 
+    /// Says that an answer lacks what some nodes know.
+    pub(crate) fn silent_nodes(self, nodes: &[u64]) {
+        for node in nodes {
+            self.warn(&format!("node {node} does not answer; what happens there is missing"));
+        }
+    }
+
     /// Says what is being done; only with `-v`.
     pub(crate) fn detail(self, text: &str) {
         if self.level >= 1 {
@@ -253,6 +260,19 @@ pub(crate) fn time(unix_ms: i64) -> String {
             humantime::format_rfc3339_seconds(time).to_string()
         }
         _ => "-".into(),
+    }
+}
+
+/// A span of time for people, to about three digits.
+pub(crate) fn micros(micros: u64) -> String {
+    let time = micros as f64;
+    match micros {
+        0..1_000 => format!("{micros}us"),
+        1_000..100_000 => format!("{:.1}ms", time / 1e3),
+        100_000..1_000_000 => format!("{:.0}ms", time / 1e3),
+        1_000_000..60_000_000 => format!("{:.1}s", time / 1e6),
+        _ => humantime::format_duration(std::time::Duration::from_secs(micros / 1_000_000))
+            .to_string(),
     }
 }
 

@@ -91,6 +91,7 @@ pub(crate) fn run(
             tags: None,
             workflow: done.workflow,
             reply_metadata: done.metadata,
+            stack_trace: String::new(),
         };
         if window > 0 {
             return Some(Streamed::new(done.messages, window, ended));

@@ -6,7 +6,7 @@ use axum::{Router, extract::State, http::StatusCode, routing::get};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::telemetry;
+use crate::telemetry::scrape::Scraper;
 
 /// What probes are told.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,12 +33,13 @@ pub(crate) fn bind(address: SocketAddr) -> std::io::Result<std::net::TcpListener
 pub(crate) async fn serve(
     listener: std::net::TcpListener,
     ready: watch::Receiver<Readiness>,
+    scraper: Scraper,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let app = Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
-        .route("/metrics", get(metrics))
+        .route("/metrics", get(|| async move { scraper.text().await }))
         .with_state(Arc::new(ready));
     let listener = TcpListener::from_std(listener)?;
     axum::serve(listener, app).with_graceful_shutdown(stop.cancelled_owned()).await
@@ -52,10 +53,4 @@ async fn readyz(State(ready): State<Arc<watch::Receiver<Readiness>>>) -> (Status
     }
     let warning = if warning.is_empty() { warning } else { warning + "\n" };
     (StatusCode::OK, format!("ready\n{warning}"))
-}
-
-async fn metrics() -> String {
-    let handle = telemetry::metrics();
-    handle.run_upkeep();
-    handle.render()
 }

@@ -8,6 +8,7 @@ mod cluster;
 mod joining;
 mod layers;
 mod memory;
+mod otlp;
 mod secret;
 mod store;
 mod tls;
@@ -22,6 +23,7 @@ pub use cluster::ClusterConfig;
 pub(crate) use cluster::is_host_and_port;
 pub use layers::{ENV_PREFIX, Error, Loaded, Origin, load};
 pub use memory::{Memory, size};
+pub use otlp::{OtlpConfig, Share};
 pub use secret::Secret;
 pub use store::StoreConfig;
 pub(crate) use tls::TlsFiles;
@@ -45,6 +47,8 @@ pub struct Config {
     pub limits: LimitsConfig,
     /// What it writes to the log.
     pub log: LogConfig,
+    /// Where it sends traces and metrics.
+    pub otlp: OtlpConfig,
 }
 
 /// The node itself.
@@ -209,6 +213,7 @@ impl Config {
         }
         self.access.check()?;
         self.origins()?;
+        self.otlp.collector()?;
         self.store.read_encryption_keys()?;
         for (key, given) in [
             ("listen.advertise", &listen.advertise),
@@ -230,8 +235,8 @@ impl Config {
 
     /// Which web pages may call.
     pub(crate) fn origins(&self) -> Result<Origins, Error> {
-        let is_local = self.listen.gateway.ip().is_loopback() && !self.access.required;
-        let origins = Origins::new(&self.listen.cors_origins, is_local);
+        let loopback = self.listen.gateway.ip().is_loopback();
+        let origins = Origins::new(&self.listen.cors_origins, loopback, self.access.required);
         origins.map_err(|why| Error::Invalid(format!("listen.cors_origins: {why}")))
     }
 

@@ -20,6 +20,7 @@ pub mod node;
 pub mod recover;
 pub mod telemetry;
 mod threads;
+mod web;
 
 pub use callboard_control_plane::{Tolerance, schedules::time_zones};
 pub use callboard_statestore_sql::vacuum;

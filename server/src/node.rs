@@ -12,6 +12,7 @@ mod join_token;
 mod keeper;
 mod leaving;
 mod membership;
+mod observers;
 mod peer_certificates;
 mod peers;
 mod process;
@@ -32,14 +33,14 @@ use callboard_transport::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Config, VERSION, adapters::ControlDirectory, admin, telemetry, threads};
+use crate::{Config, VERSION, adapters::ControlDirectory, admin, telemetry};
 pub(crate) use membership::{encryption_keys, open_store, timings};
 pub(crate) use secrets::Secrets;
 
 use certificates::Certificates;
-use gateway::Alarm;
 use keeper::Keeper;
 use leaving::while_heard;
+use observers::Observers;
 use peers::LateForwarding;
 
 /// Silence of the cluster after which a node that stops no longer asks others to take its shards.
@@ -93,6 +94,7 @@ pub struct Node {
     threads: Vec<JoinHandle<()>>,
     background: Background,
     keeper: tokio::task::JoinHandle<()>,
+    observers: Observers,
     /// Cancelled when callers are to go elsewhere: no connection is taken any more, and those that there are take no new
     /// request.
     closing: CancellationToken,
@@ -163,7 +165,8 @@ impl Node {
         let identity = listeners.secrets.as_ref().map(Secrets::identity);
         listeners.certificates.into_iter().for_each(|read| background.spawn(files::follow(read)));
         // Probes are answered while the node waits for its cluster: it lives, and is not ready.
-        let ready = answer_probes(listeners.admin, stop, background);
+        let mut observers = Observers::new(config)?;
+        let ready = observers.answer_probes(listeners.admin, stop, background);
         if let Some(secrets) = listeners.secrets {
             secrets.start(background).await?;
         }
@@ -197,6 +200,7 @@ impl Node {
         let plane = DataPlane::new(&data_options, node, state, directory);
         let data = plane.handle;
         background.spawn(plane.catalog);
+        observers.open(&data, &control_handle, store, background).await;
         forwarding.open(data.forward_service());
 
         let process = process::Process::new(&config.log.filter, control_handle.view(), identity);
@@ -204,18 +208,11 @@ impl Node {
         let (health, routes) = gateway::routes(&data, &control_handle, store, process).await;
         let origins = config.origins().map_err(|error| settings(&error))?;
         let front = Front::new(data.gateway.clone(), door, routes, origins);
-        // The store's tasks go beside the first worker.
-        let mut store_tasks = plane.store_tasks;
         let closing = stop.child_token();
-        let threads = plane.workers.into_iter().zip(listeners.gateway.1).enumerate();
-        let threads = threads.map(|(number, (worker, incoming))| {
-            let beside = std::mem::take(&mut store_tasks);
-            let ends = gateway::Ends { closing: closing.clone(), stop: stop.clone() };
-            let served = gateway::Served { incoming, front: front.clone() };
-            let serving = gateway::serve(worker, beside, served, ends, Alarm(alarm.clone()));
-            threads::spawn(format!("worker-{number}"), move || serving)
-        });
-        let threads = threads.collect::<Result<_, _>>().map_err(Error::Thread)?;
+        let ends = gateway::Ends { closing: closing.clone(), stop: stop.clone() };
+        let workers = plane.workers.into_iter().zip(listeners.gateway.1);
+        let threads = gateway::spawn(workers, plane.store_tasks, &front, &ends, &alarm);
+        let threads = threads.map_err(Error::Thread)?;
         background.spawn(gateway::accept_until(listeners.gateway.0, closing.clone(), alarm));
 
         let leaving = CancellationToken::new();
@@ -236,6 +233,7 @@ impl Node {
             data,
             threads,
             keeper,
+            observers,
             leaving,
             closing,
             failed,
@@ -317,6 +315,7 @@ impl Node {
             None => self.data.drain(Duration::ZERO).await,
         };
         drop(self.data);
+        self.observers.close().await;
         self.control.shutdown().await;
         self.stop.cancel();
         self.store.close().await;
@@ -340,6 +339,7 @@ struct Parts {
     data: DataHandle,
     threads: Vec<JoinHandle<()>>,
     keeper: tokio::task::JoinHandle<()>,
+    observers: Observers,
     leaving: CancellationToken,
     closing: CancellationToken,
     failed: watch::Receiver<Option<String>>,
@@ -364,6 +364,7 @@ impl Parts {
             threads: self.threads,
             background,
             keeper: self.keeper,
+            observers: self.observers,
             leaving: self.leaving,
             closing: self.closing,
             stop,
@@ -446,22 +447,6 @@ impl Addresses {
         let peer = self.peer.map(|bound| advertised(&config.listen.advertise_peer, bound));
         (gateway, peer.unwrap_or_default())
     }
-}
-
-/// Serves health and metrics. Returns where the node says whether it is ready.
-fn answer_probes(
-    listener: std::net::TcpListener,
-    stop: &CancellationToken,
-    background: &mut Background,
-) -> watch::Sender<admin::Readiness> {
-    let (ready, ready_seen) = watch::channel(admin::Readiness::default());
-    let admin = admin::serve(listener, ready_seen, stop.clone());
-    background.spawn(async move {
-        if let Err(error) = admin.await {
-            tracing::error!(%error, "the admin listener failed");
-        }
-    });
-    ready
 }
 
 fn data_options(config: &Config, identity: Option<PeerIdentity>) -> DataOptions {

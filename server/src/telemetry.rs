@@ -1,5 +1,8 @@
 //! Logs, and the recorder behind `/metrics`. Both are the process's, not a node's.
 
+pub(crate) mod otlp;
+pub(crate) mod scrape;
+
 use std::sync::OnceLock;
 
 use callboard_transport::door::AUDIT;

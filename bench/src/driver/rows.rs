@@ -4,6 +4,7 @@ mod cluster;
 mod data;
 mod databases;
 mod durable;
+mod insight;
 mod joins;
 mod quota;
 mod resting;
@@ -50,6 +51,7 @@ enum Kind {
     Broadcast,
     Quota,
     Data,
+    Insight,
     Schedules,
     ClusterSchedules,
 }
@@ -77,6 +79,7 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["broadcast"], kind: Kind::Broadcast },
     Group { rows: &["quota"], kind: Kind::Quota },
     Group { rows: &["export-import"], kind: Kind::Data },
+    Group { rows: &["insight"], kind: Kind::Insight },
     Group { rows: &["schedules"], kind: Kind::Schedules },
     Group { rows: &["cluster-schedules"], kind: Kind::ClusterSchedules },
     Group { rows: &["cluster-forwarding"], kind: Kind::Forwarding },
@@ -113,6 +116,7 @@ impl Group {
             Kind::Pipe => talk::measure_pipe(bench).await,
             Kind::Broadcast => talk::measure_broadcast(bench).await,
             Kind::Data => data::measure(bench).await,
+            Kind::Insight => insight::measure(bench).await,
             Kind::Quota => quota::measure(bench).await,
             Kind::Schedules => schedules::measure(bench).await,
             Kind::ClusterSchedules => schedules::measure_cluster(bench).await,

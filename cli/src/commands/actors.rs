@@ -13,9 +13,9 @@ use crate::{args::Global, failure::Failure};
 /// What can be asked about actors.
 #[derive(Subcommand)]
 pub(crate) enum ActorsCommand {
-    /// List stored actors by key
+    /// List actors: all by key, those that are busy, stuck or failing, or the largest
     List(list::ListArgs),
-    /// Show where an actor lives and what waits for it
+    /// Show where an actor lives, what it does, and what waits for it
     Get(get::GetArgs),
     /// Save a snapshot actor now
     Checkpoint(tools::ToolArgs),

@@ -12,6 +12,7 @@ use std::time::Duration;
 pub(crate) use export::ExportArgs;
 pub(crate) use import::ImportArgs;
 pub(crate) use purge::PurgeArgs;
+pub(crate) use selection::{check_tags, tag};
 use tokio::time::Instant;
 
 use crate::{failure::Failure, output::Talk};

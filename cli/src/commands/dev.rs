@@ -90,6 +90,7 @@ fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
         "Callboard {version} is ready after {started_in_ms} ms
 
   gateway  {scheme}{address}
+  console  {web}://{address}/console/
   OpenAPI  {web}://{address}/openapi.json
   metrics  http://{admin_address}/metrics
   data     {data}

@@ -10,7 +10,11 @@ use crate::{args::Global, failure::Failure};
 #[derive(Subcommand)]
 pub(crate) enum HostsCommand {
     /// List the sessions of the node, oldest first
-    List,
+    List {
+        /// Those of every node of the cluster
+        #[arg(long)]
+        all_nodes: bool,
+    },
 }
 
 // === impl HostsCommand ===
@@ -19,7 +23,7 @@ impl HostsCommand {
     /// Runs the verb.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
-            Self::List => list::run(global).await,
+            Self::List { all_nodes } => list::run(global, all_nodes).await,
         }
     }
 }

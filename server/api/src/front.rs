@@ -19,8 +19,8 @@ use tonic_web::GrpcWebLayer;
 use tower::{Layer as _, Service, ServiceExt as _, service_fn};
 
 use crate::{
-    Origins, api::Api, failure::Failure, headers, linger::lingering, reflection, rest, rpc::Rpc,
-    services::Services,
+    Origins, api::Api, console, failure::Failure, headers, linger::lingering, reflection, rest,
+    rpc::Rpc, services::Services,
 };
 
 /// How the paths of Callboard's own methods begin.
@@ -51,6 +51,9 @@ impl Front {
 
     /// Lets in the web pages that may call.
     fn admit(&self, request: Request<Body>) -> Answer {
+        if let Some(file) = console::serve(&request) {
+            return Box::pin(std::future::ready(Ok(file)));
+        }
         if let Err(error) = self.0.origins.check(&request) {
             return Box::pin(std::future::ready(Ok(Failure::from(error).response(None))));
         }

@@ -4,6 +4,7 @@
 //! which checks rights and limits and knows no protocol. [`Front`] says which adapter a request is for.
 
 mod api;
+mod console;
 mod failure;
 mod front;
 mod headers;

@@ -22,6 +22,7 @@ pub struct Origins {
     listed: Vec<Origin>,
     all: bool,
     is_local: bool,
+    asks: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,12 +42,12 @@ impl Origin {
 }
 
 impl Origins {
-    /// Those that are `listed`. A node that `is_local` asks nobody who they are, because only its own machine reaches it:
-    /// pages of that machine may call it too.
+    /// Those that are `listed`, and the node's own. If a node listens on `loopback` and `asks` nobody who they are, because
+    /// only its own machine reaches it, pages of that machine may call it too.
     ///
     /// # Errors
     /// Names what is no origin.
-    pub fn new(listed: &[String], is_local: bool) -> Result<Self, String> {
+    pub fn new(listed: &[String], loopback: bool, asks: bool) -> Result<Self, String> {
         let (all, named): (Vec<_>, Vec<_>) = listed.iter().partition(|text| text.trim() == "*");
         let parse = |text: &String| {
             Origin::parse(text).ok_or_else(|| {
@@ -54,7 +55,7 @@ impl Origins {
             })
         };
         let listed = named.into_iter().map(parse).collect::<Result<_, _>>()?;
-        Ok(Self { listed, all: !all.is_empty(), is_local })
+        Ok(Self { listed, all: !all.is_empty(), is_local: loopback && !asks, asks })
     }
 
     /// What tells a browser that a page which was let in may do all.
@@ -73,10 +74,22 @@ impl Origins {
         if self.all {
             return Ok(());
         }
+        let asked = request.uri().authority().cloned();
+        let asked = asked.or_else(|| header(HOST.as_str()).parse::<Authority>().ok());
         if request.headers().contains_key(ORIGIN) {
             let said = header(ORIGIN.as_str());
-            let may =
-                |it: Origin| self.listed.contains(&it) || (self.is_local && is_loopback(&it.host));
+            let is_own = |it: &Origin| {
+                let here =
+                    asked.as_ref().and_then(|at| Origin::parse(&format!("{}://{at}", it.scheme)));
+                // A proxy may change the host. No page can make a browser say this falsely.
+                let is_same =
+                    here.as_ref() == Some(it) || header("sec-fetch-site") == "same-origin";
+                // Anybody can let a name of theirs lead here, which must not be all that it takes.
+                is_same && (self.asks || is_loopback(&it.host) || address(&it.host).is_some())
+            };
+            let may = |it: Origin| {
+                self.listed.contains(&it) || (self.is_local && is_loopback(&it.host)) || is_own(&it)
+            };
             if Origin::parse(said).is_some_and(may) {
                 return Ok(());
             }
@@ -92,8 +105,6 @@ impl Origins {
             return refused("a page of another site made the request without saying which; use fetch, or the attribute crossorigin".into());
         }
         // Anybody's page is of the same origin once its name leads to this machine (DNS rebinding).
-        let asked = request.uri().authority().cloned();
-        let asked = asked.or_else(|| header(HOST.as_str()).parse::<Authority>().ok());
         let Some(host) = asked.filter(|_| self.is_local) else { return Ok(()) };
         let host = host.host().to_ascii_lowercase();
         if is_loopback(&host)
@@ -114,4 +125,23 @@ fn address(host: &str) -> Option<IpAddr> {
 
 fn is_loopback(host: &str) -> bool {
     host.rsplit('.').next() == Some("localhost") || address(host).is_some_and(|ip| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_lets_in_its_own_pages_unless_a_name_alone_would_open_it() {
+        let may = |asks, origin: &str, host: &str, site: &str| {
+            let request = Request::post("/").header(ORIGIN, origin).header(HOST, host);
+            let request = request.header("sec-fetch-site", site).body(()).expect("a request");
+            Origins::new(&[], false, asks).expect("none is listed").check(&request).is_ok()
+        };
+        assert!(may(true, "https://node.example:7070", "node.example:7070", ""));
+        assert!(may(true, "https://ops.example", "node.example:7070", "same-origin"));
+        assert!(!may(true, "https://node.example", "node.example:7070", "same-site"));
+        assert!(may(false, "http://192.0.2.7:7070", "192.0.2.7:7070", ""));
+        assert!(!may(false, "http://evil.example:7070", "evil.example:7070", "same-origin"));
+    }
 }

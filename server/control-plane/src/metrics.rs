@@ -48,6 +48,8 @@ pub const SCHEDULE_BATCH_CHANGES: &str = "callboard_control_schedule_batch_chang
 pub const SCHEDULE_BATCH_SECONDS: &str = "callboard_control_schedule_batch_seconds";
 /// Occurrences that this node found too late to be fired.
 pub const SCHEDULE_LATE: &str = "callboard_control_schedule_late_total";
+/// At the leader: how many entries of the log the slowest voter lacks. 0 at other nodes.
+pub const REPLICATION_LAG: &str = "callboard_control_replication_lag_entries";
 
 /// Registers names, units and help texts with the installed recorder. Called whenever a control plane is opened.
 pub fn describe() {
@@ -63,6 +65,7 @@ pub fn describe() {
     );
     describe_gauge!(SNAPSHOT_BYTES, Unit::Bytes, "Size of the control plane's newest snapshot");
     describe_gauge!(IS_LEADER, Unit::Count, "1 while this node leads the control plane");
+    describe_gauge!(REPLICATION_LAG, Unit::Count, "Entries that the slowest voter lacks");
     describe_gauge!(TERM, Unit::Count, "Term of the control plane");
     describe_gauge!(VIEW_VERSION, Unit::Count, "Version of the newest cluster view");
     describe_gauge!(
@@ -125,6 +128,10 @@ pub fn describe() {
         "Occurrences of schedules that this node found too late to be fired"
     );
     describe_counter!(SHARDS_MOVED, Unit::Count, "Shards that changed their owner, by why");
+}
+
+pub(crate) fn replication_lag(entries: u64) {
+    gauge!(REPLICATION_LAG).set(entries as f64);
 }
 
 pub(crate) fn command_applied(command: &'static str) {

@@ -56,6 +56,18 @@ impl std::fmt::Debug for Proposer {
 }
 
 impl Proposer {
+    /// How many entries the slowest voter lacks; 0 unless this node leads.
+    pub(crate) fn replication_lag(&self) -> u64 {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let (Some(matched), Some(last)) = (&metrics.replication, metrics.last_log_index) else {
+            return 0;
+        };
+        let voters = metrics.membership_config.membership().voter_ids();
+        let has = voters.filter_map(|voter| Some(matched.get(&voter)?.map_or(0, |at| at.index)));
+        last.saturating_sub(has.min().unwrap_or(last))
+    }
+
     /// The cluster's time.
     ///
     /// # Errors

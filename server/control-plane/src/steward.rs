@@ -146,6 +146,7 @@ impl Steward {
             let stalled = now.micros_since(looked) > STALL_MICROS;
             looked = now;
             self.watch_down(now);
+            metrics::replication_lag(self.proposer.replication_lag());
             let leads = self.proposer.leadership();
             if leads != leadership {
                 (self.membership, self.agreement, self.placement) = Default::default();

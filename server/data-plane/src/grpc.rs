@@ -7,5 +7,7 @@ pub mod dead_letters;
 pub mod forward;
 pub mod gateway;
 pub mod host;
+pub mod insight;
 mod remains;
+pub mod survey;
 mod tools;

@@ -14,6 +14,7 @@ pub mod budget;
 pub mod call;
 pub mod catalog;
 pub mod convert;
+pub mod insight;
 pub mod metrics;
 pub mod pools;
 pub mod ports;

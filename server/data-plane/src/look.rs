@@ -120,7 +120,7 @@ impl Looker {
             Err(_) if volatile => return Err(lease_lost()),
             Err(_) => ActorStats::default(),
         };
-        let unknown = record.is_none() && !stats.active;
+        let unknown = record.is_none() && !stats.active && stats.depth == 0;
         let (state, tags, revision, updated_at_ms) = match record {
             Some(record) => (record.state, record.tags, record.revision.0, record.updated_at.0),
             None if volatile => (stats.state, stats.tags, stats.revision.0, 0),
@@ -139,6 +139,7 @@ impl Looker {
             updated_at_ms,
             unknown,
             trouble: stats.trouble.as_ref().map(convert::error_to_proto),
+            doing: stats.doing,
         })
     }
 }

@@ -62,6 +62,9 @@ pub const MEMORY_LIMIT_BYTES: &str = "callboard_memory_limit_bytes";
 /// Requests that were refused because the memory was full.
 pub const MEMORY_REFUSED_TOTAL: &str = "callboard_memory_refused_total";
 
+/// Sampled turns (`signal` `traces`) and sets of metrics (`metrics`) that did not reach the OTLP collector.
+pub const OTLP_DROPPED_TOTAL: &str = "callboard_otlp_dropped_total";
+
 /// Counters that a worker adds up by itself and passes on once per tick.
 #[derive(Debug)]
 pub struct WorkerMetrics {
@@ -257,4 +260,9 @@ pub fn schedule_answered(outcome: &'static str) {
 /// The age of the oldest occurrence without an end.
 pub fn schedule_oldest(millis: i64) {
     gauge!(SCHEDULE_OLDEST_SECONDS).set(millis as f64 / 1e3);
+}
+
+/// Something did not reach the collector.
+pub fn otlp_dropped(signal: &'static str, count: usize) {
+    counter!(OTLP_DROPPED_TOTAL, "signal" => signal).increment(count as u64);
 }

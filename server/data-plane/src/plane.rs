@@ -23,12 +23,14 @@ use crate::{
         dead_letters::DeadLetters,
         forward::Forwarding,
         host::{Hosts, Sessions},
+        survey::Surveyor,
     },
+    insight::{SampledTurn, Sampler},
     look::Looker,
     ports::Directory,
     router::Router,
     scheduler::Scheduler,
-    store::{ReadQueue, Reader, WriteQueue, Writer},
+    store::{ReadJob, ReadQueue, Reader, WriteQueue, Writer},
     worker::{Worker, WorkerParts},
     workers::{self, Message, Workers},
 };
@@ -79,6 +81,8 @@ pub struct Handle {
     pub actors: Actors,
     /// `DeadLettersService` of `callboard.control.v1`.
     pub dead_letters: DeadLetters,
+    /// `InsightService` of `callboard.control.v1`.
+    pub insight: Surveyor,
     forwarding: Forwarding,
     channels: Channels,
     forwards: ForwardQueue,
@@ -97,17 +101,12 @@ impl DataPlane {
         store: Arc<dyn StateStore>,
         directory: Arc<dyn Directory>,
     ) -> Self {
-        let count = options.workers.clamp(1, 256);
         let (fatal, fatal_seen) = watch::channel(None);
         let budget = Budget::new(options.memory);
         let (writer, writes) =
             Writer::new(Arc::clone(&store), node, limits::COMMIT_QUEUE_MAX, fatal.clone());
-        let (reads, read_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-        let (chores, chore_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-        let reads = ReadQueue::new(reads, chores);
-        let (senders, inboxes): (Vec<_>, Vec<_>) =
-            (0..count).map(|_| mpsc::channel(limits::WORKER_INBOX_BATCHES)).unzip();
-        let workers = Workers::new(senders);
+        let (reads, [read_jobs, chore_jobs]) = read_queues();
+        let (workers, inboxes) = inboxes(options.workers);
         let (catalog, follow) = workers::follow(directory.view(), workers.clone());
         let peers = Peers::new(options.peers.clone(), budget.clone());
         let (forwards, custody) =
@@ -134,10 +133,11 @@ impl DataPlane {
         let router = router.over(budget.clone());
         let channels = Channels::new(router.clone(), said.clone(), local);
         let schedules = directory.schedules();
-        let looker = Looker::new(router.clone(), Arc::clone(&store), peers);
+        let looker = Looker::new(router.clone(), Arc::clone(&store), peers.clone());
         let watch = looker.clone().watch_usage();
         let sinks = Arc::new(AtomicU64::new(1));
         let sessions = Sessions::default();
+        let insight = Surveyor::new(router.clone(), peers, sessions.clone());
         let announce = sessions.clone().announce_nodes(router.catalog_reader());
         let reader = |jobs| {
             let (store, budget) = (Arc::clone(&store), budget.clone());
@@ -148,6 +148,9 @@ impl DataPlane {
         let told = (options.host_ping, options.version);
         let hosts = Hosts::new(router.clone(), directory, sessions.clone(), told);
         let review = hosts.clone().review_schemas();
+        let (here, said_here) = (insight.clone(), channels.clone());
+        let forwarding =
+            Forwarding::new(router.clone(), looker.clone(), here, said_here, Arc::clone(&sinks));
         Self {
             workers: built,
             store_tasks: vec![
@@ -166,12 +169,13 @@ impl DataPlane {
                     looker.clone(),
                     Arc::clone(&schedules),
                     channels.clone(),
-                    Arc::clone(&sinks),
+                    sinks,
                 ),
                 hosts,
                 dead_letters: DeadLetters::new(router.clone(), Arc::clone(&store), said),
-                actors: Actors::new(router.clone(), store, looker.clone(), sessions.clone()),
-                forwarding: Forwarding::new(router.clone(), looker, channels.clone(), sinks),
+                actors: Actors::new(router.clone(), store, looker, insight.clone()),
+                forwarding,
+                insight,
                 channels,
                 forwards,
                 sessions,
@@ -183,6 +187,23 @@ impl DataPlane {
     }
 }
 
+/// Batches of jobs, each with the number of its worker.
+type ReadJobs = mpsc::Receiver<(usize, Vec<ReadJob>)>;
+
+/// The way to the readers, and the jobs of each: loads, and chores.
+fn read_queues() -> (ReadQueue, [ReadJobs; 2]) {
+    let (reads, read_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
+    let (chores, chore_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
+    (ReadQueue::new(reads, chores), [read_jobs, chore_jobs])
+}
+
+/// The way to so many workers, and the inbox of each.
+fn inboxes(count: usize) -> (Workers, Vec<mpsc::Receiver<Message>>) {
+    let inbox = |_| mpsc::channel(limits::WORKER_INBOX_BATCHES);
+    let (senders, inboxes): (Vec<_>, _) = (0..count.clamp(1, 256)).map(inbox).unzip();
+    (Workers::new(senders), inboxes)
+}
+
 impl Handle {
     /// Takes the calls of other nodes. For the listener for nodes, behind
     /// [`PeerGuard`](callboard_transport::peer::PeerGuard); serve it on the workers' threads, so that a forwarded call
@@ -191,6 +212,13 @@ impl Handle {
     pub fn forward_service(&self) -> ForwardServiceServer<Forwarding> {
         ForwardServiceServer::new(self.forwarding.clone())
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
+    }
+
+    /// The turns of sampled traces from now on. A share, from 0 to 1, of the calls that are in no trace begin one.
+    pub async fn sample(&self, share: f64) -> mpsc::Receiver<SampledTurn> {
+        let (to, turns) = mpsc::channel(limits::SPANS_WAITING_MAX);
+        self.router.workers().send_all(|| Message::Sample(Sampler::new(share, to.clone()))).await;
+        turns
     }
 
     /// Waits until the state store has failed for good, and says why.

@@ -7,6 +7,7 @@
 mod backlog;
 mod choice;
 mod claims;
+mod counts;
 mod deliveries;
 mod dispatch;
 mod draining;
@@ -17,8 +18,10 @@ mod operate;
 mod outage;
 mod outbox;
 mod pressure;
+mod sights;
 mod steady;
 mod streams;
+mod survey;
 mod table;
 mod targets;
 mod types;
@@ -55,6 +58,7 @@ use epochs::not_served;
 use moves::Moves;
 use outbox::Outbox;
 use pressure::Pressure;
+use sights::Sights;
 use table::Table;
 use types::{Standing, TypeSlot};
 use walks::Walks;
@@ -150,6 +154,7 @@ pub struct Worker {
     pressure: Pressure,
     backlogs: Backlogs,
     metrics: WorkerMetrics,
+    sights: Sights,
 }
 
 impl Worker {
@@ -200,6 +205,7 @@ impl Worker {
             pressure: Pressure::default(),
             backlogs: Backlogs::default(),
             metrics: WorkerMetrics::new(parts.number),
+            sights: Sights::default(),
         }
     }
 
@@ -293,6 +299,9 @@ impl Worker {
                     drop(to.send(stats));
                 }
             }
+            Message::Survey { about, from, to } => drop(to.send(self.survey(&about, from))),
+            Message::Watch(watch) => self.sights.watches.push(watch),
+            Message::Sample(sampler) => self.sights.sampler = Some(sampler),
             Message::Drain(to) => {
                 self.refusing = true;
                 self.sender.machine.close_down();
@@ -403,7 +412,10 @@ impl Worker {
         slot
     }
 
-    fn admit(&mut self, slot: Slot, call: Call) {
+    fn admit(&mut self, slot: Slot, mut call: Call) {
+        if let Some(sampler) = &mut self.sights.sampler {
+            sampler.consider(&mut call);
+        }
         let sequence = if call.asynchronous { self.next_sequence(slot) } else { 0 };
         let behind = self.behind_of(slot);
         let stays = behind > 0 || self.budget.is_at(limits::MEMORY_STORES_PERCENT);
@@ -471,6 +483,7 @@ impl Worker {
         }
         // What they ask for now comes in a later round, whatever time it names.
         for slot in due {
+            self.see_timeout(slot);
             let timer = self.step(slot, |activation, env, fx| activation.on_timer(env, fx));
             if timer == Some(Timer::Evict) {
                 self.evict(slot);
@@ -492,6 +505,7 @@ impl Worker {
         // Another worker's turns may have freed a session that this one waits for.
         self.retry_starved();
         self.metrics.flush(self.held);
+        self.look_after_sights();
         self.look_at_memory();
         self.read_backlogs(true);
         if self.busy.len() > 2 * self.table.len() + BUSY_SLACK {
@@ -508,6 +522,7 @@ impl Worker {
             slot_type.runtime.deactivated();
         }
         self.metrics.deactivated();
+        self.sights.forget(slot);
     }
 
     /// Gives each touched activation its commit and its turns, then sends everything.

@@ -4,6 +4,10 @@ use std::{collections::HashSet, sync::Arc};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use callboard_proto::{
+    control::v1::Actor,
+    peer::v1::{SurveyResponse, survey_request::About},
+};
 use callboard_statestore::{ActorRecord, BroadcastRow, Claimed, InboxRow, StateBlob, Verdict};
 use callboard_types::{
     ActorId, CallError, ClusterView, Epoch, ErrorKind, Kind, NodeId, Revision, SessionId,
@@ -17,6 +21,7 @@ use crate::{
     catalog::{Catalog, CatalogReader, Place, TypeRuntime},
     channels::Said,
     deliveries::machine::Page,
+    insight::{Sampler, Watch},
     pools::Seat,
     session::SessionLink,
 };
@@ -226,6 +231,8 @@ pub struct ActorStats {
     pub tags: Bytes,
     /// Why it does not get on, if it does not.
     pub trouble: Option<CallError>,
+    /// What it is doing, if it is in memory.
+    pub doing: Option<Actor>,
 }
 
 /// A type as a session offers it.
@@ -348,6 +355,19 @@ pub enum Message {
         /// Who asks.
         to: oneshot::Sender<ActorStats>,
     },
+    /// What is going on here?
+    Survey {
+        /// About what.
+        about: Arc<About>,
+        /// The place in the table from which actors are looked at.
+        from: usize,
+        /// Gets the answer, and the place to go on from; 0 if there is no more.
+        to: oneshot::Sender<(SurveyResponse, usize)>,
+    },
+    /// A live trace has begun.
+    Watch(Arc<Watch>),
+    /// Turns of sampled traces are to be exported from now on.
+    Sample(Sampler),
     /// Take no new calls, finish what is there, save what must be saved, then say so.
     Drain(oneshot::Sender<()>),
 }

@@ -97,8 +97,14 @@ pub fn load(
         };
         let table: Table = text.parse().map_err(unread)?;
         for (key, value) in flatten(&table) {
-            if ["cluster.secret", "cluster.join_token", "access.admin_key", "store.encryption_keys"]
-                .contains(&key.as_str())
+            if [
+                "cluster.secret",
+                "cluster.join_token",
+                "access.admin_key",
+                "store.encryption_keys",
+                "otlp.headers",
+            ]
+            .contains(&key.as_str())
             {
                 let what = format!("a configuration file that holds {key}");
                 secret::check_private(path, &what)?;
@@ -106,7 +112,8 @@ pub fn load(
             layers.set(&key, value, Origin::File(path.to_owned()))?;
         }
     }
-    for (name, value) in env {
+    let env: Vec<_> = env.into_iter().collect();
+    for (name, value) in env.iter().cloned() {
         // `CALLBOARD_ACCESS__REQUIRED` would seem to protect a node that is open.
         if !name.starts_with(ENV_PREFIX)
             && let Some((section, _)) =
@@ -127,6 +134,12 @@ pub fn load(
     }
     for (key, value) in flags {
         layers.set_text(key, value, Origin::Flag)?;
+    }
+    for (key, (name, value)) in super::otlp::standard(&env) {
+        if layers.origins[key] != Origin::Default {
+            break;
+        }
+        layers.set_text(key, value, Origin::Env(name.clone()))?;
     }
     layers.finish()
 }

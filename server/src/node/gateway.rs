@@ -24,7 +24,8 @@ use callboard_proto::{
         cluster_service_server::ClusterServiceServer, data_service_server::DataServiceServer,
         dead_letters_service_server::DeadLettersServiceServer,
         evolution_service_server::EvolutionServiceServer, hosts_service_server::HostsServiceServer,
-        node_service_server::NodeServiceServer, quotas_service_server::QuotasServiceServer,
+        insight_service_server::InsightServiceServer, node_service_server::NodeServiceServer,
+        quotas_service_server::QuotasServiceServer,
         schedules_service_server::SchedulesServiceServer,
         systems_service_server::SystemsServiceServer,
     },
@@ -41,13 +42,13 @@ use tonic::{service::Routes, transport::Server};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::process::Process;
-use crate::backup::Backups;
+use crate::{backup::Backups, threads};
 
 /// How long connections may take to send their last replies when the node stops.
 const LAST_REPLIES: Duration = Duration::from_secs(1);
 
 /// Tells the node that a worker's thread ended without being asked.
-pub(super) struct Alarm(pub(super) watch::Sender<Option<String>>);
+struct Alarm(watch::Sender<Option<String>>);
 
 impl Alarm {
     fn disarm(self) {
@@ -64,6 +65,7 @@ impl Drop for Alarm {
 }
 
 /// When connections end.
+#[derive(Clone)]
 pub(super) struct Ends {
     /// They take no new request from here on; what runs on them goes on.
     pub(super) closing: CancellationToken,
@@ -72,13 +74,30 @@ pub(super) struct Ends {
 }
 
 /// A share of the connections, and what answers them.
-pub(super) struct Served {
-    pub(super) incoming: accept::Incoming,
-    pub(super) front: Front,
+struct Served {
+    incoming: accept::Incoming,
+    front: Front,
+}
+
+/// Starts a thread for each worker with its share of the connections. The store's tasks go beside the first one.
+pub(super) fn spawn(
+    workers: impl Iterator<Item = (Worker, accept::Incoming)>,
+    mut store_tasks: Vec<BoxFuture<'static, ()>>,
+    front: &Front,
+    ends: &Ends,
+    alarm: &watch::Sender<Option<String>>,
+) -> std::io::Result<Vec<std::thread::JoinHandle<()>>> {
+    let spawn = |(number, (worker, incoming))| {
+        let (beside, served) =
+            (std::mem::take(&mut store_tasks), Served { incoming, front: front.clone() });
+        let serving = serve(worker, beside, served, ends.clone(), Alarm(alarm.clone()));
+        threads::spawn(format!("worker-{number}"), move || serving)
+    };
+    workers.enumerate().map(spawn).collect()
 }
 
 /// What a worker's thread does: runs the worker with what goes beside it, and serves its share of the connections.
-pub(super) async fn serve(
+async fn serve(
     worker: Worker,
     beside: Vec<BoxFuture<'static, ()>>,
     Served { incoming, front }: Served,
@@ -165,6 +184,7 @@ pub(super) async fn routes(
         .add_service(DataServiceServer::new(data.actors.clone()).max_decoding_message_size(most))
         .add_service(BackupServiceServer::new(Backups::new(control.clone(), store)))
         .add_service(HostsServiceServer::new(data.actors.clone()))
+        .add_service(InsightServiceServer::new(data.insight.clone()))
         .add_service(DeadLettersServiceServer::new(data.dead_letters.clone()))
         .add_service(SystemsServiceServer::new(Systems::new(view.clone())))
         .add_service(ActorTypesServiceServer::new(ActorTypes::new(

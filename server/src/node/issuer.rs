@@ -1,27 +1,14 @@
 //! The keys of the issuer of tokens: fetched at start, now and then, and when a token comes that was signed with another.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use callboard_transport::{
-    certificates::{certificates, provider},
-    door::tokens::{Issuer as Trusted, Tokens},
-};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use callboard_transport::door::tokens::{Issuer as Trusted, Tokens};
+use http_body_util::{BodyExt, Limited};
 
 use crate::{
     config::AccessConfig,
     node::{Error, settings},
+    web::{self, Web},
 };
 
 /// How often the keys are fetched anew.
@@ -49,8 +36,6 @@ enum Source {
     Discovered(Web),
 }
 
-type Web = Client<HttpsConnector<HttpConnector>, Empty<Bytes>>;
-
 /// The issuer of the settings, if there is one.
 pub(super) fn of(config: &AccessConfig) -> Result<Option<Issuer>, Error> {
     let name = config.jwt_issuer.clone();
@@ -58,12 +43,13 @@ pub(super) fn of(config: &AccessConfig) -> Result<Option<Issuer>, Error> {
         return Ok(None);
     }
     let given = config.jwt_keys.as_str();
+    let web = || web::client("access.jwt_ca", &config.jwt_ca).map_err(invalid);
     let keys = if given.is_empty() {
         check_private(&name)?;
-        Source::Discovered(web(&config.jwt_ca)?)
+        Source::Discovered(web()?)
     } else if given.contains("://") {
         check_private(given)?;
-        Source::Url(web(&config.jwt_ca)?, given.to_owned())
+        Source::Url(web()?, given.to_owned())
     } else {
         Source::File(given.into())
     };
@@ -89,31 +75,6 @@ fn check_private(url: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(invalid(format!("the keys of an issuer come over https:// only, and not from {url}")))
-}
-
-/// Whom a client trusts: whoever the file vouches for, or else the system.
-fn trusting(ca: &Path) -> Result<ClientConfig, Error> {
-    let mut roots = RootCertStore::empty();
-    let found = if ca.as_os_str().is_empty() {
-        rustls_native_certs::load_native_certs().certs
-    } else {
-        let wrong = |error: &dyn std::fmt::Display| {
-            invalid(format!("access.jwt_ca {} cannot be used: {error}", ca.display()))
-        };
-        let pem = std::fs::read(ca).map_err(|error| wrong(&error))?;
-        certificates(&pem).map_err(|reason| wrong(&format!("it {reason}")))?
-    };
-    roots.add_parsable_certificates(found);
-    let builder = ClientConfig::builder_with_provider(Arc::new(provider()));
-    let builder = builder.with_safe_default_protocol_versions().expect("the provider has them");
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
-}
-
-fn web(ca: &Path) -> Result<Web, Error> {
-    let client = trusting(ca)?;
-    let connector =
-        HttpsConnectorBuilder::new().with_tls_config(client).https_or_http().enable_http1().build();
-    Ok(Client::builder(TokioExecutor::new()).build(connector))
 }
 
 impl Issuer {

@@ -7,9 +7,6 @@ use std::sync::{
 
 use callboard_statestore::Error;
 
-/// What the store did not take, by `request`: `read` or `write`.
-const REJECTED_TOTAL: &str = "callboard_store_rejected_total";
-
 /// What a failed read means to whoever asked. Whatever the database says, nothing was changed and no commit is in doubt: the
 /// writers find out by themselves if the store has failed.
 pub(crate) fn of_read(error: Error) -> Error {
@@ -38,7 +35,7 @@ pub(crate) fn is_misunderstood(error: &sqlx::Error) -> bool {
 
 fn rejected(request: &'static str, why: &str) {
     tracing::warn!(%why, request, "the store did not take a request and goes on");
-    metrics::counter!(REJECTED_TOTAL, "request" => request).increment(1);
+    metrics::counter!(crate::measures::REJECTED_TOTAL, "request" => request).increment(1);
 }
 
 /// Shared by the handles and the store's tasks.

@@ -50,6 +50,8 @@ pub(crate) enum Question {
     DeadLetter(String, Reply<Option<DeadLetterRow>>),
     /// The name of the cluster that the data belongs to, if it was recorded.
     Cluster(Reply<Option<String>>),
+    /// The size of the database in bytes.
+    Size(Reply<u64>),
     /// Every fence row's epoch.
     Epochs(Reply<Vec<(ShardId, Epoch)>>),
     /// A pool of sea-orm's own, for work that takes long. Whoever asks closes it.

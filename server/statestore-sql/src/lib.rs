@@ -41,6 +41,7 @@ pub mod dump;
 mod fences;
 mod health;
 mod jobs;
+mod measures;
 mod mysql;
 mod own_thread;
 mod postgres;
@@ -134,6 +135,15 @@ impl SqlStore {
     #[boxed]
     pub async fn highest_epochs(&self) -> Result<Vec<(ShardId, Epoch)>, Error> {
         self.ask(Question::Epochs).await
+    }
+
+    /// How many bytes the database takes, as it says itself; a shared one with whatever else is in it.
+    ///
+    /// # Errors
+    /// As for every read.
+    #[boxed]
+    pub async fn size(&self) -> Result<u64, Error> {
+        self.ask(Question::Size).await
     }
 
     /// Finishes what was accepted, closes the database and gives up the data folder. Later calls are refused with

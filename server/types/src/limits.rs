@@ -261,6 +261,49 @@ pub const RETRY_PAUSE_MAX_MS: u64 = 24 * 3_600 * 1_000;
 /// Reasons of errors that an action may list to be tried again.
 pub const RETRY_REASONS_MAX: usize = 32;
 
+/// An actor that holds calls and has ended none for so many milliseconds counts as stuck.
+pub const STUCK_AFTER_MS: u64 = 5_000;
+/// Waiting calls that the description of an actor names.
+pub const WAITING_SHOWN_MAX: usize = 20;
+/// Pairs of type and action that a worker counts apart. Each is about fifty series of metrics.
+pub const ACTIONS_COUNTED_MAX: usize = 500;
+/// Reasons of failure that are counted apart for one action: an action's code may make up any number.
+pub const REASONS_COUNTED_MAX: usize = 16;
+/// Failed turns that a worker remembers.
+pub const FAILURES_KEPT_MAX: usize = 256;
+/// How many of them may have the same type, action and reason, so that a frequent one does not push out the rest.
+pub const FAILURES_ALIKE_MAX: usize = 5;
+/// Failures in one answer.
+pub const FAILURES_LISTED_MAX: u32 = 200;
+/// What operators see of an error's message.
+pub const ERROR_SHOWN_BYTES_MAX: usize = 2 * 1_024;
+/// What they see of a stack trace.
+pub const STACK_TRACE_BYTES_MAX: usize = 8 * 1_024;
+/// Stored actors that one page of the largest states looks at.
+pub const STATES_COMPARED_MAX: usize = 20_000;
+/// Live traces at one node, whichever node they were asked of.
+pub const TRACES_MAX: usize = 16;
+/// Turns of a live trace that names no number.
+pub const TRACE_TURNS_DEFAULT: u32 = 100;
+/// Turns of a live trace.
+pub const TRACE_TURNS_MAX: u32 = 100_000;
+/// Turns per second and node of a live trace that names no rate.
+pub const TRACE_RATE_DEFAULT: u32 = 10;
+/// Turns per second and node of a live trace.
+pub const TRACE_RATE_MAX: u32 = 1_000;
+/// How long a live trace lasts that names no time.
+pub const TRACE_DEFAULT_MS: u64 = 60_000;
+/// How long a live trace lasts at most: an hour.
+pub const TRACE_MAX_MS: u64 = 3_600_000;
+/// The largest value that a live trace shows unless it asks for another size.
+pub const TRACE_VALUE_BYTES_DEFAULT: u32 = 4 * 1_024;
+/// The largest value that a live trace shows. A turn has four, and fits one message with their JSON.
+pub const TRACE_VALUE_BYTES_MAX: u32 = 256 * 1_024;
+/// Traced turns that wait for one reader, or at one worker for their commits.
+pub const TRACE_WAITING_BYTES_MAX: usize = 8 * 1_024 * 1_024;
+/// Sampled turns that wait for the OTLP collector. More are dropped and counted.
+pub const SPANS_WAITING_MAX: usize = 4_096;
+
 const _: () = assert!(STATE_BYTES_MAX + PAYLOAD_BYTES_MAX < MESSAGE_BYTES_MAX);
 const _: () = assert!(RUN_TURNS_MAX < SPECULATION_DEPTH_MAX);
 const _: () = assert!(INLINE_OUTCOMES_MAX < KNOWN_IDS_MAX);

@@ -202,8 +202,7 @@ impl Actor {
                 outcome: Some(Ok(state::number(count))),
                 state: Some(state::blob(&adds)),
                 tags: None,
-                workflow: None,
-                metadata: None,
+                ..TurnEnd::default()
             };
             (turn.turn_id, end)
         });

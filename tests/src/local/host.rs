@@ -164,7 +164,7 @@ impl ScriptedHost {
             state: None,
             tags: None,
             workflow: None,
-            reply_metadata: Default::default(),
+            ..TurnResult::default()
         };
         self.send(vec![host_frame::Frame::Result(result)]).await;
     }
@@ -257,7 +257,7 @@ pub fn result(turn_id: u64, reply: &str, state: Option<&str>) -> host_frame::Fra
         state: state.map(json),
         tags: None,
         workflow: None,
-        reply_metadata: Default::default(),
+        ..TurnResult::default()
     })
 }
 

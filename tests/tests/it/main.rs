@@ -20,6 +20,7 @@ mod forward;
 mod guards;
 mod hard_values;
 mod host;
+mod insight;
 mod invoke;
 mod memory;
 mod node;

@@ -2,12 +2,14 @@
 //!
 //! Commands block the thread they are run on: such tests need another one for their hosts.
 
+use std::process::{Command, Stdio};
+
 use callboard_tests::local::{Definition, ScriptedHost, connect};
 use serde_json::Value;
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
-use crate::node::Node;
+use crate::node::{Node, callboard};
 
 /// A shell, and the node that its commands go to.
 pub(crate) struct Shell(Node);
@@ -47,6 +49,13 @@ impl Shell {
         let mut host = ScriptedHost::connect(self.channel().await, 100).await;
         host.register("default", vec![definition]).await.expect("registered");
         host
+    }
+
+    /// A command for a test that reads it while it runs.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(callboard());
+        command.args(arguments).env("CALLBOARD_SERVER", self.0.address()).stdin(Stdio::null());
+        command
     }
 
     /// Runs a command; its exit code, what it prints, and what it says beside that.

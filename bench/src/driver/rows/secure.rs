@@ -130,7 +130,7 @@ async fn guarded(bench: &Bench, name: &str, kind: usize) -> Result<Guarded, Erro
 }
 
 /// Runs the command line. What it printed.
-async fn callboard(node_bin: &Path, arguments: &[&str]) -> Result<String, Error> {
+pub(super) async fn callboard(node_bin: &Path, arguments: &[&str]) -> Result<String, Error> {
     let output = Command::new(node_bin).args(arguments).output().await?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);

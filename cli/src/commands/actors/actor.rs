@@ -3,10 +3,12 @@
 use std::io::{self, Write};
 
 use callboard_proto::control::v1 as control;
+use callboard_types::Millis;
 use serde::Serialize;
 
 use crate::{
     actor_ref::name_of,
+    commands::turn::Host,
     output::{self, Noun},
 };
 
@@ -20,13 +22,54 @@ pub(super) struct Actor {
     key: String,
     active: bool,
     revision: u64,
-    state_bytes: u64,
-    mailbox_depth: u32,
+    pub(super) state_bytes: u64,
+    pub(super) mailbox_depth: u32,
     shard: Option<Shard>,
     updated_at_ms: i64,
     /// Why it does not get on; left out if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<Trouble>,
+    /// What it is doing; left out unless it is in memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    condition: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stuck: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    running: Option<HeldCall>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waiting: Vec<HeldCall>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct HeldCall {
+    action: String,
+    request_id: String,
+    since_ms: i64,
+    attempts: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host: Option<Host>,
+}
+
+impl From<control::HeldCall> for HeldCall {
+    fn from(call: control::HeldCall) -> Self {
+        let control::HeldCall { action, request_id, since_ms, attempts, host } = call;
+        Self { action, request_id, since_ms, attempts, host: host.map(Host::from) }
+    }
+}
+
+impl HeldCall {
+    fn briefly(&self) -> String {
+        let millis = u64::try_from(Millis::now().0 - self.since_ms).unwrap_or(0);
+        format!("{} for {}", self.action, output::micros(millis * 1_000))
+    }
+
+    fn in_full(&self) -> String {
+        let host = self.host.as_ref().map(|host| format!(", on {host}")).unwrap_or_default();
+        let attempt =
+            if self.attempts > 1 { format!(", attempt {}", self.attempts) } else { String::new() };
+        output::visible(&format!("{}, request {}{attempt}{host}", self.briefly(), self.request_id))
+    }
 }
 
 #[derive(Serialize)]
@@ -45,8 +88,15 @@ struct Shard {
 
 impl From<control::Actor> for Actor {
     fn from(actor: control::Actor) -> Self {
+        let condition =
+            Some(actor.condition()).filter(|it| *it != control::ActorCondition::Unspecified);
+        let condition = condition.map(|it| it.as_str_name().trim_start_matches("ACTOR_CONDITION_"));
         let id = actor.actor.unwrap_or_default();
         Self {
+            condition: condition.map(|name| name.to_lowercase().replace('_', "-")),
+            stuck: actor.stuck,
+            running: actor.running.map(HeldCall::from),
+            waiting: actor.waiting.into_iter().map(HeldCall::from).collect(),
             name: name_of(&id),
             system: id.system,
             r#type: id.r#type,
@@ -70,20 +120,38 @@ impl From<control::Actor> for Actor {
 
 impl Noun for Actor {
     const KIND: &'static str = "Actor";
-    const COLUMNS: &'static [&'static str] =
-        &["ACTOR", "STATUS", "REVISION", "STATE BYTES", "MAILBOX", "NODE", "SHARD", "UPDATED"];
+    const COLUMNS: &'static [&'static str] = &[
+        "ACTOR",
+        "STATUS",
+        "REVISION",
+        "STATE BYTES",
+        "MAILBOX",
+        "NODE",
+        "SHARD",
+        "UPDATED",
+        "DOING",
+    ];
 
     fn cells(&self) -> Vec<String> {
         let shard = self.shard.as_ref();
+        let status = match self {
+            Self { stuck: true, .. } => "stuck",
+            Self { trouble: Some(_), .. } => "failing",
+            Self { active: true, .. } => "active",
+            Self { .. } => "idle",
+        };
+        let waits = self.condition.clone().filter(|condition| condition != "idle");
+        let doing = self.running.as_ref().map(HeldCall::briefly).or(waits);
         vec![
             self.name.clone(),
-            if self.active { "active" } else { "idle" }.into(),
+            status.into(),
             self.revision.to_string(),
             self.state_bytes.to_string(),
             self.mailbox_depth.to_string(),
             shard.map_or("-".into(), |shard| shard.node_id.to_string()),
             shard.map_or("-".into(), |shard| shard.shard.to_string()),
             output::time(self.updated_at_ms),
+            doing.unwrap_or_else(|| "-".into()),
         ]
     }
 
@@ -97,7 +165,10 @@ impl Noun for Actor {
         let trouble = self.trouble.iter();
         let trouble =
             trouble.map(|one| ("trouble".to_owned(), format!("{} [{}]", one.message, one.reason)));
-        output::pairs(out, rows.chain(trouble))
+        let running = self.running.iter().map(|call| ("running".to_owned(), call.in_full()));
+        let waiting: Vec<String> = self.waiting.iter().map(HeldCall::in_full).collect();
+        let waiting = (!waiting.is_empty()).then(|| ("waiting".to_owned(), waiting.join("\n")));
+        output::pairs(out, rows.chain(running).chain(waiting).chain(trouble))
     }
 }
 
@@ -123,7 +194,7 @@ mod tests {
                 mailbox_depth: 1,
                 shard: Some(control::ShardOwner { shard: 9, node_id: 1, epoch: 3 }),
                 updated_at_ms: 1_763_632_800_000,
-                trouble: None,
+                ..control::Actor::default()
             })
         };
         let mut out = Vec::new();

@@ -1,10 +1,20 @@
 //! `callboard actors list [TYPE]`.
 
-use callboard_proto::control::v1::{ListActorTypesRequest, ListActorsRequest};
-use clap::Args;
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use callboard_proto::control::v1::{
+    ActorFilter, ActorOrder, ListActorTypesRequest, ListActorsRequest,
+};
+use clap::{Args, ValueEnum};
 
 use crate::{
-    args::Global, commands::actors::actor::Actor, connection::Connection, failure::Failure,
+    args::Global,
+    commands::{
+        actors::actor::Actor,
+        data::{check_tags, tag},
+    },
+    connection::Connection,
+    failure::Failure,
 };
 
 /// The largest page that the server gives.
@@ -21,9 +31,37 @@ pub(crate) struct ListArgs {
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     prefix: String,
 
-    /// How many actors to list at most; 0 for all
+    /// Only actors with this tag; if repeated, with all of them
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = tag)]
+    tags: Vec<(String, String)>,
+
+    /// Only actors that hold calls
+    #[arg(long, group = "only")]
+    busy: bool,
+
+    /// Only actors that hold calls and have ended none for five seconds
+    #[arg(long, group = "only")]
+    stuck: bool,
+
+    /// Only actors in memory whose last turn crashed or is tried again, or that find no host
+    #[arg(long, group = "only")]
+    failing: bool,
+
+    /// The largest first; for states, every stored actor is looked at
+    #[arg(long, value_enum, value_name = "WHAT")]
+    largest: Option<Largest>,
+
+    /// How many actors to list at most; 0 for all, which with --largest is 1000
     #[arg(long, default_value_t = 100, value_name = "N")]
     limit: usize,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Largest {
+    /// Calls that wait or run
+    Mailbox,
+    /// Bytes of state
+    State,
 }
 
 // === impl ListArgs ===
@@ -31,59 +69,75 @@ pub(crate) struct ListArgs {
 impl ListArgs {
     /// Lists actors, page by page, until the limit.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let asked = self.request(&global.system)?;
         let connection = global.connect().await?;
         let types = match &self.actor_type {
             Some(actor_type) => vec![actor_type.clone()],
             None => type_names(&connection, &global.system).await?,
         };
-        let mut actors = Vec::new();
-        let mut truncated = false;
-        for actor_type in types {
-            truncated = self.pages(&connection, &global.system, &actor_type, &mut actors).await?;
-            if truncated {
-                break;
+        let limit = match (self.limit, self.largest) {
+            (0 | 1_000.., Some(_)) => PAGE_SIZE_MAX as usize,
+            (0, None) => usize::MAX,
+            (limit, _) => limit,
+        };
+        let (mut actors, mut truncated, mut silent) = (Vec::new(), false, BTreeSet::new());
+        'types: for r#type in types {
+            let mut request = ListActorsRequest { r#type, ..asked.clone() };
+            loop {
+                // One more than fits tells whether there is more.
+                let room = if self.largest.is_some() { limit } else { limit - actors.len() };
+                let wanted = u32::try_from(room.saturating_add(1)).unwrap_or(PAGE_SIZE_MAX);
+                request.page_size = wanted.min(PAGE_SIZE_MAX);
+                let page =
+                    connection.answer(connection.actors().list_actors(request.clone())).await?;
+                silent.extend(page.silent_nodes);
+                actors.extend(page.actors.into_iter().map(Actor::from));
+                match self.largest {
+                    Some(Largest::Mailbox) => actors.sort_by_key(|it| Reverse(it.mailbox_depth)),
+                    Some(Largest::State) => actors.sort_by_key(|it| Reverse(it.state_bytes)),
+                    None => {}
+                }
+                truncated |= actors.len() > limit;
+                actors.truncate(limit);
+                if truncated && self.largest.is_none() {
+                    break 'types;
+                }
+                request.page_token = page.next_page_token;
+                if request.page_token.is_empty() {
+                    break;
+                }
             }
         }
+        global.talk().silent_nodes(&Vec::from_iter(silent));
         if truncated {
-            global.talk().note(&format!(
-                "only the first {} are shown: narrow with --prefix or raise --limit",
-                self.limit
-            ));
+            let text =
+                format!("only the first {limit} are shown: narrow with --prefix or raise --limit");
+            global.talk().note(&text);
         }
         Ok(global.printer().list(&actors, truncated)?)
     }
 
-    /// Reads one type's actors into `actors`. True if the limit left some out.
-    async fn pages(
-        &self,
-        connection: &Connection,
-        system: &str,
-        actor_type: &str,
-        actors: &mut Vec<Actor>,
-    ) -> Result<bool, Failure> {
-        let mut page_token = String::new();
-        loop {
-            let room = if self.limit == 0 { usize::MAX } else { self.limit - actors.len() };
-            // One more than fits tells whether there is more.
-            let wanted = u32::try_from(room.saturating_add(1)).unwrap_or(PAGE_SIZE_MAX);
-            let request = ListActorsRequest {
-                system: system.to_owned(),
-                r#type: actor_type.to_owned(),
-                key_prefix: self.prefix.clone(),
-                page_size: wanted.min(PAGE_SIZE_MAX),
-                page_token,
-            };
-            let page = connection.answer(connection.actors().list_actors(request)).await?;
-            let overflow = page.actors.len() > room;
-            actors.extend(page.actors.into_iter().take(room).map(Actor::from));
-            if overflow {
-                return Ok(true);
-            }
-            if page.next_page_token.is_empty() {
-                return Ok(false);
-            }
-            page_token = page.next_page_token;
-        }
+    fn request(&self, system: &str) -> Result<ListActorsRequest, Failure> {
+        let only = match self {
+            Self { busy: true, .. } => ActorFilter::Busy,
+            Self { stuck: true, .. } => ActorFilter::Stuck,
+            Self { failing: true, .. } => ActorFilter::Failing,
+            Self { .. } => ActorFilter::Unspecified,
+        };
+        let order = match self.largest {
+            Some(Largest::Mailbox) => ActorOrder::Mailbox,
+            Some(Largest::State) => ActorOrder::State,
+            None => ActorOrder::Unspecified,
+        };
+        check_tags(&self.tags)?;
+        Ok(ListActorsRequest {
+            system: system.to_owned(),
+            key_prefix: self.prefix.clone(),
+            tags: self.tags.iter().cloned().collect(),
+            only: only.into(),
+            order: order.into(),
+            ..ListActorsRequest::default()
+        })
     }
 }
 

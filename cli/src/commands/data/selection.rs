@@ -34,21 +34,25 @@ pub(super) struct Selection {
     pub(super) tags: Vec<(String, String)>,
 }
 
-fn tag(text: &str) -> Result<(String, String), &'static str> {
+pub(crate) fn tag(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("write it as NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
+pub(crate) fn check_tags(tags: &[(String, String)]) -> Result<(), Failure> {
+    let mut names = BTreeSet::new();
+    match tags.iter().find(|(name, _)| !names.insert(name)) {
+        Some((name, _)) => Err(Failure::usage(format!(
+            "--tag names {name:?} twice, and an actor has one value for it"
+        ))
+        .advice("give the command once for each value")),
+        None => Ok(()),
+    }
+}
+
 impl Selection {
     pub(super) fn check(&self) -> Result<(), Failure> {
-        let mut names = BTreeSet::new();
-        match self.tags.iter().find(|(name, _)| !names.insert(name)) {
-            Some((name, _)) => Err(Failure::usage(format!(
-                "--tag names {name:?} twice, and an actor has one value for it"
-            ))
-            .advice("give the command once for each value")),
-            None => Ok(()),
-        }
+        check_tags(&self.tags)
     }
 
     pub(super) fn has(&self, id: &ActorId, tags: &HashMap<String, String>) -> bool {

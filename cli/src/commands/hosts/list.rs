@@ -23,6 +23,7 @@ struct Host {
     connected_at_ms: i64,
     remote_address: String,
     version: String,
+    node_id: u64,
 }
 
 impl From<control::Host> for Host {
@@ -39,6 +40,7 @@ impl From<control::Host> for Host {
             connected_at_ms: host.connected_at_ms,
             remote_address: host.remote_address,
             version: host.version,
+            node_id: host.node_id,
         }
     }
 }
@@ -55,6 +57,7 @@ impl Noun for Host {
         "CONNECTED",
         "ADDRESS",
         "VERSION",
+        "NODE",
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -68,6 +71,7 @@ impl Noun for Host {
             output::time(self.connected_at_ms),
             self.remote_address.clone(),
             self.version.clone(),
+            self.node_id.to_string(),
         ]
     }
 
@@ -77,10 +81,11 @@ impl Noun for Host {
 }
 
 /// Lists the host sessions.
-pub(super) async fn run(global: &Global) -> Result<(), Failure> {
+pub(super) async fn run(global: &Global, all_nodes: bool) -> Result<(), Failure> {
     let connection = global.connect().await?;
-    let request = ListHostsRequest {};
+    let request = ListHostsRequest { all_nodes };
     let answer = connection.answer(connection.hosts().list_hosts(request)).await?;
+    global.talk().silent_nodes(&answer.silent_nodes);
     let hosts: Vec<Host> = answer.hosts.into_iter().map(Host::from).collect();
     if hosts.is_empty() {
         global.talk().note("no host is connected");
@@ -107,6 +112,7 @@ mod tests {
             connected_at_ms: 1_763_632_800_000,
             remote_address: "127.0.0.1:50123".into(),
             version: "v2".into(),
+            node_id: 1,
         });
         let mut out = Vec::new();
         Printer::new(format, &mut out).list(&[host], false).expect("a vector takes everything");
@@ -133,7 +139,8 @@ mod tests {
               "draining": false,
               "connectedAtMs": 1763632800000,
               "remoteAddress": "127.0.0.1:50123",
-              "version": "v2"
+              "version": "v2",
+              "nodeId": 1
             }
           ],
           "truncated": false
@@ -144,8 +151,8 @@ mod tests {
     #[test]
     fn hosts_are_listed_in_columns_for_people() {
         insta::assert_snapshot!(printed(Format::Table), @"
-        SESSION  SDK           RUNTIME       TYPES                IN FLIGHT  STATUS  CONNECTED             ADDRESS          VERSION
-        3        python/0.1.0  CPython 3.11  default/Incrementor  2/256      ready   2025-11-20T10:00:00Z  127.0.0.1:50123  v2
+        SESSION  SDK           RUNTIME       TYPES                IN FLIGHT  STATUS  CONNECTED             ADDRESS          VERSION  NODE
+        3        python/0.1.0  CPython 3.11  default/Incrementor  2/256      ready   2025-11-20T10:00:00Z  127.0.0.1:50123  v2       1
         ");
     }
 }

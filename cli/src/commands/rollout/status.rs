@@ -101,7 +101,7 @@ impl Noun for Rollout {
 }
 
 async fn hosts(connection: &Connection) -> Result<Vec<Host>, Failure> {
-    Ok(connection.answer(connection.hosts().list_hosts(ListHostsRequest {})).await?.hosts)
+    Ok(connection.answer(connection.hosts().list_hosts(ListHostsRequest::default())).await?.hosts)
 }
 
 /// Shows the rollout of one type.

@@ -53,6 +53,7 @@ fn the_protocol_layer_of_the_sdk_is_up_to_date() {
             "callboard/control/v1/control.proto",
             "callboard/control/v1/dead_letters.proto",
             "callboard/control/v1/evolution.proto",
+            "callboard/control/v1/insight.proto",
             "callboard/control/v1/quotas.proto",
             "callboard/control/v1/schedules.proto",
             "google/api/annotations.proto",

@@ -14,6 +14,7 @@ mod leave;
 mod operate;
 mod outputs;
 mod retries;
+mod sight;
 mod streams;
 mod time;
 mod timers;
@@ -37,6 +38,7 @@ use crate::{
 pub use admission::Admission;
 use admission::{refuse, unknown_action};
 pub use commit::CommitUnit;
+pub use sight::{Condition, Held};
 pub use streams::Passage;
 pub use time::Timer;
 pub(crate) use time::cancelled as cancelled_by_caller;
@@ -326,6 +328,7 @@ struct Settled {
     outputs: Vec<Output>,
     /// The place of the first output's row; 0 until the commit is made.
     first_sequence: u64,
+    at: Tick,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -346,7 +349,11 @@ struct Busy {
     /// Set if the run is one turn whose messages were asked for.
     window: Option<streams::Window>,
     /// When the first turn of the run began, as far as the node can tell.
+    head_began: Tick,
+    /// When its time limit began: then, or when its host last said that it is alive.
     head_since: Tick,
+    /// When a call ended last.
+    ended_at: Tick,
     /// When the outcomes of its calls are asked for next, so that they are not forgotten before the turn has ended.
     keep_at: Tick,
     /// The front of the mailbox is not handed out for the last time before this.
@@ -468,63 +475,6 @@ impl Activation {
             avoided: SessionId::default(),
             busy: None,
         }
-    }
-
-    /// True if the row must be read before anything runs.
-    #[must_use]
-    pub fn is_loading(&self) -> bool {
-        self.phase == Phase::Loading
-    }
-
-    /// Calls that wait or run.
-    #[must_use]
-    pub fn depth(&self) -> usize {
-        self.busy.as_ref().map_or(0, |busy| busy.mailbox.len() + busy.run.len())
-    }
-
-    /// Calls that the activation holds, settled ones included.
-    #[must_use]
-    pub fn held(&self) -> usize {
-        let busy = self.busy.as_ref();
-        busy.map_or(0, |busy| {
-            busy.mailbox.len() + busy.run.len() + busy.settled.len() + busy.waits.len()
-        })
-    }
-
-    /// True if calls wait, and all of them may still be refused: none was accepted.
-    #[must_use]
-    pub fn is_only_asked(&self) -> bool {
-        let mailbox = self.busy.as_ref().map(|busy| &busy.mailbox);
-        mailbox.is_some_and(|all| !all.is_empty() && all.iter().all(|item| !item.row_durable))
-    }
-
-    /// True if it holds calls or a save is under way.
-    #[must_use]
-    pub fn is_busy(&self) -> bool {
-        self.held() > 0 || self.saving
-    }
-
-    /// How many calls at the front of the mailbox name an action that a host is able to run.
-    #[must_use]
-    pub fn able_prefix(&self, able: impl Fn(&str) -> bool) -> usize {
-        let mailbox = self.busy.iter().flat_map(|busy| busy.mailbox.iter());
-        mailbox.take_while(|item| able(&item.call.action)).count()
-    }
-
-    /// The action at the front of the mailbox.
-    #[must_use]
-    pub fn next_action(&self) -> Option<&str> {
-        if self.init_due {
-            return None;
-        }
-        let busy = self.busy.as_ref()?;
-        busy.mailbox.front().map(|item| item.call.action.as_str())
-    }
-
-    /// The newest revision, committed or not.
-    #[must_use]
-    pub fn revision(&self) -> Revision {
-        self.revision
     }
 
     /// Ends every call that waits, runs or is settled; the activation is gone afterwards.

@@ -1,7 +1,9 @@
 //! `callboard.control.v1`, the services about single actors and host sessions.
 //!
-//! `GetActor` asks the actor's owner. `ListActors` reads the store, which all nodes share, and knows `active` and
-//! `mailbox_depth` of the actors of its own node only. `ListHosts` lists the sessions of the node that is asked.
+//! `GetActor` asks the actor's owner. `ListActors` reads the store, which all nodes share, and asks each what it has
+//! in memory.
+
+mod list;
 
 use std::sync::Arc;
 
@@ -10,27 +12,25 @@ use callboard_proto::{
         Actor, CancelCallRequest, CancelCallResponse, CheckpointActorRequest,
         CheckpointActorResponse, DeactivateActorRequest, DeactivateActorResponse,
         DeleteActorRequest, DeleteActorResponse, GetActorRequest, GetActorResponse,
-        GetRevisionRequest, GetRevisionResponse, Host, ListActorsRequest, ListActorsResponse,
+        GetRevisionRequest, GetRevisionResponse, ListActorsRequest, ListActorsResponse,
         ListHostsRequest, ListHostsResponse, ListRevisionsRequest, ListRevisionsResponse,
         RestoreActorRequest, RestoreActorResponse, ShardOwner,
         actors_service_server::ActorsService, hosts_service_server::HostsService,
     },
+    peer::v1::survey_request::About,
     types::v1 as pb,
 };
 use callboard_statestore::StateStore;
 use callboard_transport::{door::Visitor, status::to_status};
-use callboard_types::{CallError, ErrorKind, Target, actor_id::check_field, limits};
-use tokio::sync::oneshot;
+use callboard_types::{CallError, ErrorKind, Target};
 use tonic::{Request, Response, Status};
 
-use super::{convert, host::SessionEntry, host::Sessions};
+use super::{convert, survey::Surveyor};
 use crate::{
     activation::operate::Tool,
     call::Payload,
     look::Looker,
     router::{Asks, Route, Router},
-    store::not_read,
-    workers::{ActorStats, Message},
 };
 
 /// Actors of a page, if the caller does not say.
@@ -44,7 +44,7 @@ pub struct Actors {
     pub(super) router: Router,
     pub(super) store: Arc<dyn StateStore>,
     looker: Looker,
-    sessions: Sessions,
+    surveyor: Surveyor,
 }
 
 impl std::fmt::Debug for Actors {
@@ -54,27 +54,15 @@ impl std::fmt::Debug for Actors {
 }
 
 impl Actors {
-    /// The services over router and store, what `looker` sees of actors, and the sessions of this node.
+    /// The services over router and store, what `looker` sees of actors, and what `surveyor` sees of nodes.
     #[must_use]
     pub fn new(
         router: Router,
         store: Arc<dyn StateStore>,
         looker: Looker,
-        sessions: Sessions,
+        surveyor: Surveyor,
     ) -> Self {
-        Self { router, store, looker, sessions }
-    }
-
-    /// What this node's worker knows of an actor; nothing if the actor lives on another node.
-    async fn stats(&self, route: &Route) -> ActorStats {
-        if !route.here {
-            return ActorStats::default();
-        }
-        let (to, stats) = oneshot::channel();
-        let type_id = route.actor_type.view.id;
-        let question = Message::Inspect { type_id, key: route.key.clone(), to };
-        self.router.workers().send(route.worker, question).await;
-        stats.await.unwrap_or_default()
+        Self { router, store, looker, surveyor }
     }
 
     /// Checks that whoever makes the request may do that with the actor.
@@ -97,7 +85,12 @@ impl Actors {
                 format!("actor {} has no stored state and is not active", route.actor_id()),
             ));
         }
+        let Actor { condition, stuck, running, waiting, .. } = seen.doing.unwrap_or_default();
         Ok(Actor {
+            condition,
+            stuck,
+            running,
+            waiting,
             active: seen.active,
             revision: seen.revision,
             state_bytes: seen.state.map_or(0, |state| state.data.len() as u64),
@@ -106,36 +99,6 @@ impl Actors {
             trouble: seen.trouble,
             ..actor(&route)
         })
-    }
-
-    async fn list(&self, request: ListActorsRequest) -> Result<ListActorsResponse, CallError> {
-        let catalog = Arc::clone(&self.router.catalog());
-        let system = convert::system_or_default(&request.system);
-        catalog.require(system, &request.r#type)?;
-        check_field("key_prefix", &request.key_prefix, limits::KEY_BYTES_MAX)?;
-        check_field("page_token", &request.page_token, limits::KEY_BYTES_MAX)?;
-        let limit = page_size(request.page_size);
-        let rows = self
-            .store
-            .list(system, &request.r#type, &request.key_prefix, &request.page_token, limit)
-            .await
-            .map_err(|error| not_read(&error))?;
-        let full = rows.len() == limit;
-        let next = rows.last().filter(|_| full).map(|last| last.id.key.to_string());
-        let mut actors = Vec::with_capacity(rows.len());
-        for row in rows {
-            let route = self.router.route(&catalog, convert::actor_id_to_proto(&row.id))?;
-            let stats = self.stats(&route).await;
-            actors.push(Actor {
-                active: stats.active,
-                revision: row.revision.0,
-                state_bytes: row.state_bytes,
-                mailbox_depth: u32::try_from(stats.depth).unwrap_or(u32::MAX),
-                updated_at_ms: row.updated_at.0,
-                ..actor(&route)
-            });
-        }
-        Ok(ListActorsResponse { actors, next_page_token: next.unwrap_or_default() })
     }
 }
 
@@ -258,38 +221,24 @@ impl HostsService for Actors {
         &self,
         request: Request<ListHostsRequest>,
     ) -> Result<Response<ListHostsResponse>, Status> {
-        let visitor = Visitor::of(&request);
+        let (visitor, asked) = (Visitor::of(&request), request.into_inner());
+        let (all, silent_nodes) = match asked.all_nodes {
+            true => self.surveyor.everywhere(About::Hosts(asked)).await,
+            false => (self.surveyor.here(About::Hosts(asked)).await, Vec::new()),
+        };
         let access = Arc::clone(&self.router.catalog().view.access);
-        let sessions = self.sessions.all();
+        let sees = |offered: &String| {
+            let (system, name) = offered.split_once('/').unwrap_or_default();
+            visitor.sees(&access, &Target::of_type(system, name))
+        };
         // A host that offers types of several systems is shown to whoever may look at all of them, and one that offers none
         // to whoever may look at the cluster.
-        let seen = sessions.values().filter(|entry| {
-            let mut types = entry.types.iter();
-            types.all(|(system, name)| visitor.sees(&access, &Target::of_type(system, name)))
-                && (!entry.types.is_empty() || visitor.sees(&access, &Target::CLUSTER))
+        let mut hosts = all.hosts;
+        hosts.retain(|host| {
+            host.types.iter().all(sees)
+                && (!host.types.is_empty() || visitor.sees(&access, &Target::CLUSTER))
         });
-        let mut hosts: Vec<Host> = seen.map(host).collect();
-        hosts.sort_by_key(|host| host.session_id);
-        Ok(Response::new(ListHostsResponse { hosts }))
-    }
-}
-
-fn host(entry: &SessionEntry) -> Host {
-    let link = &entry.link;
-    let mut types: Vec<String> =
-        entry.types.iter().map(|(system, name)| format!("{system}/{name}")).collect();
-    types.sort();
-    Host {
-        session_id: link.id.0,
-        instance_id: link.info.instance_id.clone(),
-        sdk: link.info.sdk.clone(),
-        runtime: link.info.runtime.clone(),
-        types,
-        in_flight: link.in_flight(),
-        credits: link.credits(),
-        draining: link.is_draining(),
-        connected_at_ms: link.info.connected_at.0,
-        version: link.info.version.clone(),
-        remote_address: link.info.remote_address.clone(),
+        hosts.sort_by_key(|host| (host.node_id, host.session_id));
+        Ok(Response::new(ListHostsResponse { hosts, silent_nodes }))
     }
 }

@@ -58,6 +58,7 @@ pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
         tags: result.tags.map(|tags| tags_from_proto(tags.values)),
         workflow: result.workflow.and_then(|from| workflow::workflow(from, now)),
         metadata: (!result.reply_metadata.is_empty()).then(|| Box::new(result.reply_metadata)),
+        stack_trace: result.stack_trace,
     }
 }
 

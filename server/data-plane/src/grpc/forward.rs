@@ -16,21 +16,24 @@ use std::{
 
 use callboard_proto::peer::v1::{
     BroadcastRequest, BroadcastResponse, ForwardRequest, ForwardedCall, ReadStateRequest,
-    ReadStateResponse, ReadUsageRequest, ReadUsageResponse, forward_service_server::ForwardService,
+    ReadStateResponse, ReadUsageRequest, ReadUsageResponse, SurveyRequest, SurveyResponse,
+    TraceRequest, TraceResponse, forward_service_server::ForwardService,
     read_state_response::Outcome as Read,
 };
 use callboard_transport::{peer::PeerNode, status::to_status};
 use callboard_types::{CallError, ErrorKind, NodeId, Tick, limits};
+use futures::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::convert;
+use super::{convert, survey::Surveyor};
 use crate::{
     budget::Part,
     call::{Messages, Outlet, ReplyTo, StreamAnswer, StreamExtras, StreamSink, Yielded},
     catalog::{Catalog, CatalogReader},
     forward::wire,
     gateway::Channels,
+    insight::check_trace,
     look::{Looker, told_usage},
     router::{Asks, Router},
     workers::{Message, RoutedCall},
@@ -44,6 +47,7 @@ const VIEW_WAIT: Duration = Duration::from_millis(500);
 pub struct Forwarding {
     router: Router,
     looker: Looker,
+    surveyor: Surveyor,
     channels: Channels,
     /// Numbers the streams of this process.
     sinks: Arc<AtomicU64>,
@@ -87,8 +91,14 @@ impl Drop for OpenStream {
 impl Forwarding {
     /// A service over the router. `sinks` numbers streams, uniquely in the process.
     #[must_use]
-    pub fn new(router: Router, looker: Looker, channels: Channels, sinks: Arc<AtomicU64>) -> Self {
-        Self { router, looker, channels, sinks, streams: Streams::default() }
+    pub fn new(
+        router: Router,
+        looker: Looker,
+        surveyor: Surveyor,
+        channels: Channels,
+        sinks: Arc<AtomicU64>,
+    ) -> Self {
+        Self { router, looker, surveyor, channels, sinks, streams: Streams::default() }
     }
 
     /// What asks the others.
@@ -146,6 +156,28 @@ fn behind() -> CallError {
 #[tonic::async_trait]
 impl ForwardService for Forwarding {
     type ForwardStream = Ends;
+    type TraceStream = BoxStream<'static, Result<TraceResponse, Status>>;
+
+    async fn survey(
+        &self,
+        request: Request<SurveyRequest>,
+    ) -> Result<Response<SurveyResponse>, Status> {
+        sender(&request)?;
+        let about = request.into_inner().about;
+        let about = about.ok_or_else(|| Status::unimplemented("a later release asks that"))?;
+        Ok(Response::new(self.surveyor.here(about).await))
+    }
+
+    async fn trace(
+        &self,
+        request: Request<TraceRequest>,
+    ) -> Result<Response<Self::TraceStream>, Status> {
+        sender(&request)?;
+        let asked = request.into_inner().trace.unwrap_or_default();
+        let begun = async { self.surveyor.trace_here(check_trace(asked)?).await };
+        let turns = begun.await.map_err(|error| to_status(&error))?;
+        Ok(Response::new(turns.map(|turns| Ok(TraceResponse { turns: Some(turns) })).boxed()))
+    }
 
     async fn broadcast(
         &self,

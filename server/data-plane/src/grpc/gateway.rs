@@ -30,8 +30,9 @@ impl GatewayService for Gateway {
         request: Request<InvokeRequest>,
     ) -> Result<Response<InvokeResponse>, Status> {
         let (visitor, header) = (Visitor::of(&request), grpc_timeout(request.metadata()));
-        let mut request = request.into_inner();
+        let (headers, _, mut request) = request.into_parts();
         request.timeout_ms = shorter(request.timeout_ms, header);
+        join_trace(&headers, &mut request.metadata);
         answer(self.call(&visitor, request).await)
     }
 
@@ -51,7 +52,9 @@ impl GatewayService for Gateway {
         request: Request<StreamActionRequest>,
     ) -> Result<Response<Self::StreamActionStream>, Status> {
         let (visitor, header) = (Visitor::of(&request), grpc_timeout(request.metadata()));
-        let mut call = request.into_inner().call.unwrap_or_default();
+        let (headers, _, request) = request.into_parts();
+        let mut call = request.call.unwrap_or_default();
+        join_trace(&headers, &mut call.metadata);
         call.timeout_ms = shorter(call.timeout_ms, header);
         let items = self.stream(&visitor, call).await;
         answer(
@@ -77,8 +80,9 @@ impl GatewayService for Gateway {
         request: Request<PublishRequest>,
     ) -> Result<Response<PublishResponse>, Status> {
         let (visitor, header) = (Visitor::of(&request), grpc_timeout(request.metadata()));
-        let mut request = request.into_inner();
+        let (headers, _, mut request) = request.into_parts();
         request.timeout_ms = shorter(request.timeout_ms, header);
+        join_trace(&headers, &mut request.metadata);
         answer(self.channels().publish(&visitor, request).await)
     }
 
@@ -104,6 +108,24 @@ fn answer<T>(result: Result<T, CallError>) -> Result<Response<T>, Status> {
 
 fn messages<T>(items: impl Stream<Item = Result<T, CallError>> + Send + 'static) -> Messages<T> {
     Box::pin(items.map_err(|error| to_status(&error)))
+}
+
+/// Instrumented gRPC clients send trace context as headers. What the call says itself counts first, and a call that has
+/// no room for it is not refused for that.
+fn join_trace(headers: &tonic::metadata::MetadataMap, metadata: &mut crate::call::Metadata) {
+    use crate::insight::{TRACE_CONTEXT, TRACEPARENT};
+    if !headers.contains_key(TRACEPARENT) || metadata.contains_key(TRACEPARENT) {
+        return;
+    }
+    let mut joined = metadata.clone();
+    for name in TRACE_CONTEXT {
+        if let Some(value) = headers.get(name).and_then(|value| value.to_str().ok()) {
+            joined.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    if crate::convert::check_metadata(&joined).is_ok() {
+        *metadata = joined;
+    }
 }
 
 /// The caller's deadline as gRPC writes it: up to eight digits and a unit. Anything else counts as none.

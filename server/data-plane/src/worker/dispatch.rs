@@ -21,6 +21,7 @@ use crate::{
     activation::machine::{Answered, Env, TurnCall, TurnEnd, TurnView},
     call::{Call, Lineage, ReplyTo, sign_for, turn_call_id},
     convert,
+    insight::{TRACE_CONTEXT, TRACEPARENT},
     session::SessionLink,
     workers::{Offered, SessionCall, Slot},
 };
@@ -128,6 +129,11 @@ impl Worker {
         let limit_ms = env.turn_timeout_ms(&call.action);
         let left = turn.deadline.millis_after(self.now).min(limit_ms);
         let lineage = call.lineage.as_ref();
+        let mut metadata = call.metadata.clone();
+        if let Some(ids) = self.sights.spans_of(call, turn.attempt, [&env.definition.name, env.key])
+        {
+            metadata.insert(TRACEPARENT.to_owned(), ids.for_host());
+        }
         Turn {
             turn_id: turn.turn_id,
             action: call.action.clone(),
@@ -137,7 +143,7 @@ impl Worker {
             attempt: turn.attempt,
             timeout_ms: u32::try_from(left).unwrap_or(u32::MAX),
             caller: lineage.and_then(|l| l.caller.as_ref()).map(convert::actor_id_to_proto),
-            metadata: call.metadata.clone(),
+            metadata,
             chain: lineage
                 .map(|l| l.chain.iter().map(convert::actor_id_to_proto).collect())
                 .unwrap_or_default(),
@@ -201,6 +207,7 @@ impl Worker {
             let slot = self.slot_of_turn(turn_id);
             if let Some(slot) = slot {
                 self.complete_outputs(slot, &mut end);
+                self.see_end(slot, session, turn_id, &mut end);
             }
             let answered = slot.and_then(|slot| {
                 self.step(slot, |activation, env, fx| {
@@ -208,6 +215,9 @@ impl Worker {
                     (activation.on_result(env, session.id, turn_id, end, fx), micros)
                 })
             });
+            if let Some(slot) = slot {
+                self.tell_or_hold(slot);
+            }
             match answered {
                 Some((Answered::Taken, micros)) => self.metrics.host_answered(micros),
                 Some((Answered::Stale, _)) | None => self.metrics.stale_result(),
@@ -248,6 +258,8 @@ impl Worker {
     }
 
     pub(super) fn on_session_closed(&mut self, session: SessionId) {
+        let busy = self.busy_slots();
+        busy.iter().for_each(|slot| self.see_host_lost(*slot, session));
         for slot_type in self.types.iter_mut().flatten() {
             let before = slot_type.offers.len();
             slot_type.offers.retain(|offer| offer.link.id != session);
@@ -255,7 +267,7 @@ impl Worker {
                 slot_type.compare_offers();
             }
         }
-        for slot in self.busy_slots() {
+        for slot in busy {
             self.step(slot, |activation, env, fx| {
                 activation.on_run_lost(env, session, fx);
             });
@@ -288,6 +300,10 @@ impl Worker {
             let own = self.actor_id(slot)?;
             let entry = self.table.get(slot)?;
             let parent = entry.activation.running_call(session.id, turn_id)?;
+            let attempt = entry.activation.running()?.2.attempts;
+            if let Some(ids) = self.sights.spans_of(parent, attempt, [&own.actor_type, &own.key]) {
+                made.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
+            }
             let made = targets::complete(&self.catalog, &own, &mut made.target)
                 .and_then(|()| turn_call((self.now, self.wall), own, parent, made));
             Some((slot, made))
@@ -390,9 +406,6 @@ fn turn_call(
     };
     Ok(TurnCall { target: made.target, call })
 }
-
-/// Metadata that carries W3C trace context.
-const TRACE_CONTEXT: [&str; 2] = ["traceparent", "tracestate"];
 
 /// The version of a state, as its content type says; 0 if it says none.
 fn state_version(state: Option<&StateBlob>) -> u32 {

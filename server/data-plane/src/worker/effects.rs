@@ -200,6 +200,9 @@ impl Worker {
             }
             match verdict {
                 Some(Verdict::Committed) => {
+                    if let Written::Turns(up_to) = what {
+                        self.see_commit(slot, up_to);
+                    }
                     self.step(slot, |activation, env, fx| match what {
                         Written::Turns(up_to) => activation.on_committed(env, up_to, fx),
                         Written::Accepted(sequence) => activation.on_accepted(sequence, fx),
@@ -244,6 +247,7 @@ impl Worker {
             return;
         }
         tracing::warn!(actor = ?self.actor_id(slot), "commit discarded, the actor is loaded again");
+        self.sights.forget(slot);
         self.step(slot, |activation, env, fx| activation.restart(env, fx));
         self.load(slot);
     }

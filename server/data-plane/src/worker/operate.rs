@@ -1,5 +1,7 @@
 //! Actors that leave memory at an operator's word, or at their own.
 
+use callboard_types::limits;
+
 use super::Worker;
 use crate::{
     activation::operate::Tool,
@@ -54,6 +56,7 @@ impl Worker {
                 state: state.cloned(),
                 tags: tags.clone(),
                 trouble: entry.activation.trouble().cloned(),
+                doing: self.describe(entry, limits::WAITING_SHOWN_MAX),
             }
         })
     }

@@ -422,8 +422,7 @@ impl Stage {
             outcome: Some(Ok(reply)),
             state: Some(state),
             tags: None,
-            workflow: None,
-            metadata: None,
+            ..TurnEnd::default()
         };
         let session = Arc::clone(&self.session);
         self.session.release(1);

@@ -10,7 +10,7 @@ use callboard_types::{
     host_settings::HostSettings,
 };
 
-use super::backlog::Backlog;
+use super::{backlog::Backlog, counts::Counts};
 use crate::{activation::machine::Env, catalog::TypeRuntime, session::SessionLink, workers::Slot};
 
 /// What the clocks showed when the round began.
@@ -38,6 +38,7 @@ pub(super) struct TypeSlot {
     pub(super) waiting: VecDeque<Slot>,
     /// True if the waiting ones should be tried again at the end of the round.
     pub(super) retry: bool,
+    pub(super) counts: Counts,
 }
 
 /// A session that runs a type.
@@ -110,6 +111,7 @@ impl TypeSlot {
             offers: Vec::new(),
             waiting: VecDeque::new(),
             retry: false,
+            counts: Counts::default(),
         }
     }
 

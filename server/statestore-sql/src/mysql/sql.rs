@@ -40,6 +40,7 @@ pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, st
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
+        Statement::Size => SIZE,
         Statement::Spill(slot) => return spill(&spill_table(slot)).into(),
         Statement::Spilled(slot) => return spilled(&spill_table(slot)).into(),
         Statement::Empty(slot) => return empty(&spill_table(slot)).into(),
@@ -174,6 +175,9 @@ MODE";
 const SLOTS_EXTEND: &str = "\
 INSERT INTO spill_slot (slot, holds_until) VALUES @values ON DUPLICATE KEY UPDATE holds_until = greatest(holds_until, \
 VALUES(holds_until))";
+
+const SIZE: &str = "\
+SELECT CAST(COALESCE(SUM(data_length + index_length), 0) AS SIGNED) FROM information_schema.tables WHERE table_schema = DATABASE()";
 
 const CLUSTER_RECORD: &str = "\
 INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON DUPLICATE KEY UPDATE name = name";

@@ -41,6 +41,8 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
+        // The sizes of single tables would wait for their locks.
+        Statement::Size => "SELECT pg_database_size(current_database())",
         Statement::Spill(slot) => return spill(&spill_table(slot)).into(),
         Statement::Spilled(slot) => return spilled(&spill_table(slot)).into(),
         Statement::Empty(slot) => return empty(&spill_table(slot)).into(),

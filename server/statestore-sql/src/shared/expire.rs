@@ -52,7 +52,7 @@ impl Lane {
             return Ok(true);
         }
         self.link.rows(sql::SLOT_EMPTY, Parameters::default().and(first.number(0)?)).await?;
-        metrics::counter!("callboard_store_spill_tables_emptied_total").increment(1);
+        metrics::counter!(crate::measures::SPILL_TABLES_EMPTIED_TOTAL).increment(1);
         Ok(over.len() > 1)
     }
 

@@ -20,7 +20,6 @@ use super::{
     fences::lock,
     lane::Lane,
     rows::Parameters,
-    server::LOOKED_UP_TOTAL,
     sql::{self, Statement},
 };
 use crate::{columns::Columns, counter::signed, fences::shard_of};
@@ -66,7 +65,7 @@ impl Lane {
             pause = (pause * 2).min(PAUSE.1);
         };
         tracing::info!(%why, ?fate, "a commit whose answer was lost was looked up");
-        metrics::counter!(LOOKED_UP_TOTAL).increment(1);
+        metrics::counter!(crate::measures::LOOKED_UP_TOTAL).increment(1);
         match fate {
             Fate::Committed => Ok(verdicts),
             Fate::RolledBack => Err(why.repeatable()),

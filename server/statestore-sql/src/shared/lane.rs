@@ -57,9 +57,9 @@ impl Lane {
                 let started = Tick::now();
                 let items = batch.len();
                 let done = despite_conflicts!(self.commit(&batch));
-                metrics::histogram!("callboard_store_commit_seconds")
+                metrics::histogram!(crate::measures::COMMIT_SECONDS)
                     .record(Tick::now().micros_since(started) as f64 / 1e6);
-                metrics::counter!("callboard_store_commit_items_total").increment(items as u64);
+                metrics::counter!(crate::measures::COMMIT_ITEMS_TOTAL).increment(items as u64);
                 self.answer(reply, done);
             }
             Job::RaiseLowWater(claims, to, reply) => {

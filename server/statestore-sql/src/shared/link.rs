@@ -11,7 +11,7 @@ use tokio::time::{error::Elapsed, sleep, timeout};
 use super::{
     dialect::{Failure, Session, Uncommitted},
     rows::{Parameters, Row},
-    server::{CONFLICTS_TOTAL, Server, Stage},
+    server::{Server, Stage},
     sql::Statement,
 };
 
@@ -38,7 +38,7 @@ pub(super) use despite_conflicts;
 
 /// Pauses after a conflict, by chance, so that two who met do not meet again. False if there have been too many.
 pub(super) async fn back_off(conflicts: u32) -> bool {
-    metrics::counter!(CONFLICTS_TOTAL).increment(1);
+    metrics::counter!(crate::measures::CONFLICTS_TOTAL).increment(1);
     let longest = CONFLICT_PAUSE_MS_MAX.min(1 << conflicts);
     sleep(Duration::from_millis(rand::random_range(0..longest))).await;
     conflicts < CONFLICTS_MAX

@@ -77,6 +77,7 @@ impl Reader {
                 }
                 Question::DeadLetter(id, reply) => ask!(self, reply, self.dead_letter(&id)),
                 Question::Cluster(reply) => ask!(self, reply, self.cluster()),
+                Question::Size(reply) => ask!(self, reply, self.size()),
                 Question::Epochs(reply) => ask!(self, reply, self.epochs()),
                 Question::Orm(reply) => {
                     let pool = Box::pin(self.link.server.orm()).await;
@@ -165,6 +166,11 @@ impl Reader {
         let rows = self.link.rows(sql::CLUSTER, Parameters::default()).await?;
         let name = rows.first().map(|row| row.text(0).map(ToOwned::to_owned));
         Ok(name.transpose()?)
+    }
+
+    async fn size(&mut self) -> Result<u64, Failure> {
+        let rows = self.link.rows(Statement::Size, Parameters::default()).await?;
+        Ok(unsigned(rows.first().map_or(Ok(0), |row| row.number(0))?))
     }
 
     async fn epochs(&mut self) -> Result<Vec<(ShardId, Epoch)>, Failure> {

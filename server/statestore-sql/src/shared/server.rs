@@ -20,7 +20,7 @@ use super::{
     rows::Parameters,
     socket, sql,
 };
-use crate::{columns::Columns, jobs::foreign};
+use crate::{columns::Columns, jobs::foreign, measures};
 
 /// How long a host has to itself before the next one is tried beside it: a machine that is off answers nothing.
 const HEAD_START: Duration = Duration::from_millis(400);
@@ -28,10 +28,6 @@ const HEAD_START: Duration = Duration::from_millis(400);
 const OPENING_WAIT: Duration = Duration::from_secs(15);
 /// How long a host may take later, however short the lease: logging in takes a dozen round trips.
 const CONNECT_WAIT_MIN: Duration = Duration::from_secs(2);
-
-const HOST_CHANGES_TOTAL: &str = "callboard_store_host_changes_total";
-pub(super) const CONFLICTS_TOTAL: &str = "callboard_store_conflicts_total";
-pub(super) const LOOKED_UP_TOTAL: &str = "callboard_store_commits_looked_up_total";
 
 /// When in the life of a store a connection is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +69,9 @@ impl Server {
             std::fs::File::open(&file).map_err(unread)?;
         }
         // An alert on a rise misses the first event of a counter that was not there before.
-        for name in [HOST_CHANGES_TOTAL, CONFLICTS_TOTAL, LOOKED_UP_TOTAL] {
+        for name in
+            [measures::HOST_CHANGES_TOTAL, measures::CONFLICTS_TOTAL, measures::LOOKED_UP_TOTAL]
+        {
             metrics::counter!(name).increment(0);
         }
         Ok(Self {
@@ -137,7 +135,7 @@ impl Server {
         if self.host.swap(host, Ordering::Relaxed) != host && stage == Stage::Running {
             let host = &self.address.hosts[host];
             tracing::warn!(%host, "the store goes on at another host of the database");
-            metrics::counter!(HOST_CHANGES_TOTAL).increment(1);
+            metrics::counter!(measures::HOST_CHANGES_TOTAL).increment(1);
         }
     }
 

@@ -1,7 +1,8 @@
 //! Settings of the driver's TCP sockets.
 //!
 //! The driver offers no way to set keepalive or `TCP_USER_TIMEOUT`, without which an idle connection to a machine that is
-//! gone stays open for hours. Its socket is an open file of this process, though. See `server/decisions` for the other ways.
+//! gone stays open for hours. Its socket is an open file of this process, though.
+//! `server/decisions/sockets-of-the-database-driver.md` has the other ways.
 
 use std::{
     fs,

@@ -73,6 +73,8 @@ pub(crate) enum Statement {
     Empty(usize),
     /// Records the cluster unless one is recorded. Parameter: its name.
     ClusterRecord,
+    /// Answers with the size of the database in bytes.
+    Size,
 }
 
 /// Removes the fence rows of a type. Parameters: system, type.

@@ -87,7 +87,7 @@ impl Checkpointer {
         self.written.bytes.store(0, Ordering::Relaxed);
         self.lane.fixed("PRAGMA wal_checkpoint(PASSIVE)").await?;
         let size = std::fs::metadata(&self.log).map_or(0, |log| log.len());
-        metrics::gauge!("callboard_store_log_bytes").set(size as f64);
+        metrics::gauge!(crate::measures::LOG_BYTES).set(size as f64);
         if size <= self.wal_limit {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     columns::{self, Columns},
-    counter::signed,
+    counter::{signed, unsigned},
     health,
     jobs::{Listing, Question, Reply},
     ring::{self, Ring},
@@ -24,6 +24,7 @@ use crate::{
 
 mod workflow;
 
+const SIZE: &str = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
 /// Keys of one statement.
 const KEYS_MAX: usize = 256;
 /// Spill lookups of one statement: a compound of that many selects, of at most 500.
@@ -95,6 +96,12 @@ impl Reader {
                 Question::Cluster(reply) => {
                     let id = cluster_id(&mut self.lane).await;
                     self.answer(reply, id);
+                }
+                Question::Size(reply) => {
+                    let rows = self.lane.fixed(SIZE).await;
+                    let size =
+                        rows.and_then(|rows| rows.first().map_or(Ok(0), |row| row.number(0)));
+                    self.answer(reply, size.map(unsigned));
                 }
                 Question::Epochs(reply) => {
                     let fences = fences::read(&mut self.lane).await;

@@ -79,9 +79,9 @@ impl Writer {
                     let started = Tick::now();
                     let items = batch.len();
                     let done = self.commit(batch).await;
-                    metrics::histogram!("callboard_store_commit_seconds")
+                    metrics::histogram!(crate::measures::COMMIT_SECONDS)
                         .record(Tick::now().micros_since(started) as f64 / 1e6);
-                    metrics::counter!("callboard_store_commit_items_total").increment(items as u64);
+                    metrics::counter!(crate::measures::COMMIT_ITEMS_TOTAL).increment(items as u64);
                     if let Err(Error::Unavailable(_)) = &done {
                         // A full disk may be full of log.
                         self.count(START_BYTES);
@@ -177,7 +177,7 @@ impl Writer {
         if let Some(slot) = slot {
             self.slots[slot] = 0;
             self.ring.emptied(slot);
-            metrics::counter!("callboard_store_spill_tables_emptied_total").increment(1);
+            metrics::counter!(crate::measures::SPILL_TABLES_EMPTIED_TOTAL).increment(1);
         }
         Ok(more || old == EXPIRE_IDS_MAX)
     }

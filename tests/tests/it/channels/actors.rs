@@ -37,7 +37,7 @@ fn saying(turn_id: u64, amounts: &[&str]) -> host_frame::Frame {
             broadcasts: amounts.iter().map(said).collect(),
             ..Workflow::default()
         }),
-        reply_metadata: Default::default(),
+        ..TurnResult::default()
     })
 }
 

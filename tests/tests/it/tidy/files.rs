@@ -10,6 +10,9 @@ const FILE_LINES_MAX: usize = 600;
 /// Lines of a file of unit tests, which is read one story at a time.
 const TESTS_LINES_MAX: usize = 800;
 
+/// A file that is longer, and may not grow: SDKs export its messages under its name, so none can move to another.
+const PUBLISHED: (&str, usize) = ("proto/callboard/control/v1/control.proto", 684);
+
 /// Columns of a comment; rustfmt holds code at 100 and leaves comments alone.
 const COMMENT_COLUMNS_MAX: usize = 125;
 
@@ -23,6 +26,7 @@ fn no_file_is_longer_than_a_reader_can_hold() {
     });
     let limit = |source: &Source| match is_tests(&source.path) {
         true => TESTS_LINES_MAX,
+        false if source.path == PUBLISHED.0 => PUBLISHED.1,
         false => FILE_LINES_MAX,
     };
     let violations: Vec<_> = rust()

@@ -40,11 +40,13 @@ pub(super) async fn keys(
         let request = ListActorsRequest {
             system: system.to_owned(),
             r#type: actor_type.to_owned(),
-            key_prefix: String::new(),
             page_size: PAGE_SIZE_MAX,
             page_token,
+            ..ListActorsRequest::default()
         };
-        let page = connection.answer(connection.actors().list_actors(request)).await?;
+        let mut page = connection.answer(connection.actors().list_actors(request)).await?;
+        // The others are in memory only.
+        page.actors.retain(|actor| actor.updated_at_ms != 0);
         stored += page.actors.len();
         for key in page.actors.into_iter().filter_map(|actor| Some(actor.actor?.key)) {
             let mut hasher = DefaultHasher::new();

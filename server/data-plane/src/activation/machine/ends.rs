@@ -274,6 +274,7 @@ impl Activation {
             undurable,
             outputs,
             first_sequence,
+            at: env.now,
         });
     }
 
@@ -292,6 +293,9 @@ impl Activation {
         };
         if item.call.delivery && ended {
             self.remember(env, &item.call, &outcome, fx);
+        }
+        if let Some(busy) = self.busy.as_mut() {
+            busy.ended_at = env.now;
         }
         answer_all(item, outcome, fx);
     }

@@ -212,13 +212,7 @@ fn ok(reply: &str, state: Option<&str>) -> TurnEnd {
         data: reply.to_owned().into(),
         ..Payload::default()
     };
-    TurnEnd {
-        outcome: Some(Ok(payload)),
-        state: state.map(blob),
-        tags: None,
-        workflow: None,
-        metadata: None,
-    }
+    TurnEnd { outcome: Some(Ok(payload)), state: state.map(blob), tags: None, ..TurnEnd::default() }
 }
 
 fn refused(reason: &str) -> TurnEnd {
@@ -227,7 +221,6 @@ fn refused(reason: &str) -> TurnEnd {
         outcome: Some(Err(error)),
         state: Some(blob("must not count")),
         tags: None,
-        workflow: None,
-        metadata: None,
+        ..TurnEnd::default()
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 const KEEP_EVERY_MS: u64 = limits::OUTCOME_WINDOW_MS as u64 / 3;
 
 /// How a turn ended at its host.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TurnEnd {
     /// The reply, what the action's code returned instead, or `None` if the turn was cancelled.
     pub outcome: Option<Result<Payload, CallError>>,
@@ -30,13 +30,15 @@ pub struct TurnEnd {
     pub workflow: Option<Result<Box<Workflow>, CallError>>,
     /// What the action attached for its caller; `None` for nothing.
     pub metadata: Option<Box<Metadata>>,
+    /// Where the action failed, for operators; mostly empty.
+    pub stack_trace: String,
 }
 
 impl TurnEnd {
     /// A turn that failed.
     #[must_use]
     pub fn failed(error: CallError) -> Self {
-        Self { outcome: Some(Err(error)), state: None, tags: None, workflow: None, metadata: None }
+        Self { outcome: Some(Err(error)), ..Self::default() }
     }
 }
 
@@ -116,7 +118,7 @@ impl Activation {
         let init = if self.init_due { self.init_item(env) } else { None };
         let busy = self.busy.get_or_insert_with(Box::default);
         busy.session = session;
-        busy.head_since = env.now;
+        (busy.head_began, busy.head_since) = (env.now, env.now);
         busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
         if let Some(item) = init {
             let turn_id = turn_id();
@@ -201,7 +203,7 @@ impl Activation {
         }
         busy.close_window(&end);
         let running = busy.run.pop_front().expect("the position is 0");
-        busy.head_since = env.now;
+        (busy.head_began, busy.head_since) = (env.now, env.now);
         busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
         // What the turn asked for and nobody has seen yet ends with it.
         busy.parked.clear();

@@ -53,7 +53,7 @@ impl Stage {
 }
 
 fn no_change() -> TurnEnd {
-    TurnEnd { outcome: None, state: None, tags: None, workflow: None, metadata: None }
+    TurnEnd::default()
 }
 
 #[tokio::test]

@@ -74,7 +74,7 @@ impl Shrinker {
         let number = |at| rows.first().map_or(Ok(0), |row| row.number(at)).map(unsigned);
         let (free, pages, page_bytes, mode) = (number(0)?, number(1)?, number(2)?, number(3)?);
         let free_bytes = free * page_bytes;
-        metrics::gauge!("callboard_store_free_bytes").set(free_bytes as f64);
+        metrics::gauge!(crate::measures::FREE_BYTES).set(free_bytes as f64);
         let is_much = free_bytes >= FREE_BYTES_MIN && free >= pages / FREE_PARTS;
         if !is_much && !self.is_shrinking {
             return Ok(LOOK);

@@ -87,10 +87,7 @@ fn an_accepted_call_whose_turn_is_cancelled_is_run_again() {
     let mut stage = Stage::durable();
     let _waiter = stage.call_with("1", "add", asynchronous);
     let turn = stage.run()[0];
-    stage.result(
-        turn,
-        TurnEnd { outcome: None, state: None, tags: None, workflow: None, metadata: None },
-    );
+    stage.result(turn, TurnEnd::default());
     assert_eq!(stage.run().len(), 1);
 }
 

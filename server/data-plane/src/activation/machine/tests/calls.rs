@@ -264,13 +264,7 @@ fn a_cancelled_turn_changes_nothing_and_can_be_called_again() {
     let turn = stage.run()[0];
     stage.result(
         turn,
-        TurnEnd {
-            outcome: None,
-            state: Some(blob("no")),
-            tags: None,
-            workflow: None,
-            metadata: None,
-        },
+        TurnEnd { outcome: None, state: Some(blob("no")), tags: None, ..TurnEnd::default() },
     );
     assert!(stage.commit().is_none());
     assert_eq!(stage.state(), "");

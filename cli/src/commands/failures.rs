@@ -1,0 +1,53 @@
+//! `callboard failures [TYPE[/KEY]]`.
+
+use callboard_proto::control::v1::ListFailuresRequest;
+use callboard_types::limits;
+use clap::{Args, value_parser};
+
+use crate::{
+    actor_ref::ActorRef, args::Global, commands::turn::Turn, failure::Failure, output::Format,
+};
+
+/// Which failures to show.
+#[derive(Args)]
+pub(crate) struct FailuresArgs {
+    /// Only of this type, or of this actor; of the whole system if left out
+    #[arg(value_name = "TYPE[/KEY]")]
+    actor: Option<ActorRef>,
+
+    /// How many at most
+    #[arg(long, default_value_t = 10, value_name = "N", value_parser = value_parser!(u32).range(1..=i64::from(limits::FAILURES_LISTED_MAX)))]
+    limit: u32,
+}
+
+// === impl FailuresArgs ===
+
+impl FailuresArgs {
+    /// Shows the newest first.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let (r#type, key) =
+            self.actor.map(|actor| (actor.actor_type, actor.key)).unwrap_or_default();
+        // One more than is shown tells whether there is more.
+        let request = ListFailuresRequest {
+            system: global.system.clone(),
+            r#type,
+            key,
+            limit: self.limit + 1,
+        };
+        let answer = connection.answer(connection.insight().list_failures(request)).await?;
+        global.talk().silent_nodes(&answer.silent_nodes);
+        let truncated = answer.failures.len() > self.limit as usize;
+        let turns: Vec<Turn> =
+            answer.failures.into_iter().take(self.limit as usize).map(Turn::from).collect();
+        if turns.is_empty() {
+            global.talk().note("no turn has failed that the nodes remember");
+        }
+        let mut printer = global.printer();
+        match global.output {
+            Format::Table => turns.iter().try_for_each(|turn| printer.one(turn))?,
+            _ => printer.list(&turns, truncated)?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,31 @@
+//! `callboard manpages DIR`.
+
+use std::path::PathBuf;
+
+use clap::{Args, CommandFactory as _};
+
+use crate::{Cli, args::Global, failure::Failure, new_file};
+
+/// Where the pages go.
+#[derive(Args)]
+pub(crate) struct ManpagesArgs {
+    /// The folder; made if it is missing
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+}
+
+// === impl ManpagesArgs ===
+
+impl ManpagesArgs {
+    /// Writes a page for each command.
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let written = std::fs::create_dir_all(&self.folder)
+            .and_then(|()| clap_mangen::generate_to(Cli::command(), &self.folder));
+        written.map_err(|error| new_file::unwritable(&self.folder, &error))?;
+        global.talk().note(&format!(
+            "read them with `man -l {}`",
+            self.folder.join("callboard.1").display()
+        ));
+        Ok(())
+    }
+}

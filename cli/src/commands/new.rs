@@ -1,0 +1,113 @@
+//! `callboard new LANGUAGE NAME`: a project from `cli/templates`.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use clap::{Args, ValueEnum};
+use include_dir::{Dir, DirEntry, include_dir};
+
+use crate::{
+    args::Global,
+    failure::{Exit, Failure},
+    new_file,
+};
+
+/// The names of its files end in `.tmpl`, so that no tool takes them for a project.
+static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
+
+/// What to make.
+#[derive(Args)]
+pub(crate) struct NewArgs {
+    /// The language of its actors
+    #[arg(value_enum, ignore_case = true)]
+    language: Language,
+
+    /// Its folder, which is new or empty; the project is named after it
+    #[arg(value_name = "NAME")]
+    folder: PathBuf,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Language {
+    #[value(alias = "ts")]
+    Typescript,
+    #[value(alias = "py")]
+    Python,
+    Java,
+}
+
+// === impl NewArgs ===
+
+impl NewArgs {
+    /// Writes the project, and says what to type next.
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let folder = std::path::absolute(&self.folder)?;
+        let name = name_of(&folder.file_name().unwrap_or_default().to_string_lossy())?;
+        // A repository that was only just made holds nothing of anybody's.
+        let others = fs::read_dir(&folder).into_iter().flatten().flatten();
+        if others.into_iter().any(|entry| entry.file_name() != ".git") {
+            let text = format!("{} is not empty; nothing was written", self.folder.display());
+            return Err(Failure::new(Exit::Conflict, "FOLDER_NOT_EMPTY", text)
+                .advice("choose another name"));
+        }
+        let fill = |text: &str| {
+            let text =
+                text.replace("{{name}}", &name).replace("{{snake}}", &name.replace('-', "_"));
+            text.replace("{{version}}", env!("CARGO_PKG_VERSION"))
+        };
+        let language = self.language.to_possible_value().expect("none is hidden");
+        let templates =
+            TEMPLATES.get_dir(language.get_name()).expect("each language has templates");
+        copy(templates, &folder, &fill)
+            .map_err(|error| new_file::unwritable(&self.folder, &error))?;
+        let next =
+            TEMPLATES.get_file(templates.path().join("NEXT")).and_then(|file| file.contents_utf8());
+        let into = format!("cd {}", crate::shell::word(&self.folder.to_string_lossy()));
+        let next = fill(&next.unwrap_or_default().replace("cd {{name}}", &into));
+        global.talk().note(&format!("made {}\n\n{}", self.folder.display(), next.trim_end()));
+        Ok(())
+    }
+}
+
+/// A name that npm, pip, Maven and Compose all take.
+fn name_of(folder: &str) -> Result<String, Failure> {
+    let words = folder.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").to_lowercase();
+    if !name.starts_with(|first: char| first.is_ascii_alphabetic()) || name == "callboard" {
+        let text = format!(
+            "{folder:?} cannot name a project: it begins with a letter from a to z, and is not callboard"
+        );
+        return Err(Failure::usage(text));
+    }
+    Ok(name)
+}
+
+fn copy(from: &Dir<'_>, to: &Path, fill: &dyn Fn(&str) -> String) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in from.entries() {
+        let name = entry.path().file_name().unwrap_or_default().to_string_lossy();
+        match (entry, name.strip_suffix(".tmpl")) {
+            (DirEntry::Dir(folder), _) => copy(folder, &to.join(&*name), fill)?,
+            (DirEntry::File(file), Some(name)) => {
+                let name = if name == "gitignore" { ".gitignore" } else { name };
+                fs::write(to.join(name), fill(file.contents_utf8().unwrap_or_default()))?;
+            }
+            (DirEntry::File(_), None) => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::name_of;
+
+    #[test]
+    fn a_folder_names_its_project_as_package_managers_take_it() {
+        let name = |folder| name_of(folder).ok();
+        assert_eq!(name("My Shop_v2"), Some("my-shop-v2".to_owned()));
+        assert_eq!([name("42"), name("店"), name("Callboard")], [None, None, None]);
+    }
+}

@@ -1,0 +1,285 @@
+//! `callboard top [TYPE]`: what the cluster did between two looks at its counters.
+
+use std::{
+    collections::HashMap,
+    io::{self, IsTerminal as _, Write},
+    time::Duration,
+};
+
+use callboard_proto::control::v1::{
+    ActionActivity, GetActivityRequest, GetActivityResponse, Timing, TypeActivity,
+};
+use clap::{Args, value_parser};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::{
+    args::Global,
+    failure::Failure,
+    output::{self, Format, Noun},
+};
+
+/// Moves the cursor home, and wipes the screen.
+const WIPE: &str = "\x1b[H\x1b[2J";
+/// Rows of each table on a terminal, where more would scroll the first ones away.
+const ROWS_MAX: usize = 20;
+
+/// What to show, and how often.
+#[derive(Args)]
+#[command(
+    after_help = "WAIT is the time in the mailbox, HOST that in your code, COMMIT that of the store: each as\n\
+    p50/p99 of the last interval. TURNS and FAILED count since the nodes started."
+)]
+pub(crate) struct TopArgs {
+    /// Only this type; all types of the system if left out
+    #[arg(value_name = "TYPE")]
+    actor_type: Option<String>,
+
+    /// The interval
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = crate::duration::parse)]
+    every: Duration,
+
+    /// End after this many intervals [default: never on a terminal, else 1]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    count: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Activity {
+    at_ms: i64,
+    types: Vec<Type>,
+    actions: Vec<Action>,
+    #[serde(skip)]
+    rows_max: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Type {
+    r#type: String,
+    sessions: u32,
+    active: u64,
+    busy: u64,
+    stuck: u64,
+    mailbox_calls: u64,
+    stored_calls: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Action {
+    r#type: String,
+    action: String,
+    turns_per_second: f64,
+    failures_per_second: f64,
+    wait: Option<Percentiles>,
+    host: Option<Percentiles>,
+    commit: Option<Percentiles>,
+    turns: u64,
+    failures: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Percentiles {
+    p50_micros: u64,
+    p99_micros: u64,
+}
+
+// === impl TopArgs ===
+
+impl TopArgs {
+    /// Shows one interval after the other.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let request = GetActivityRequest {
+            system: global.system.clone(),
+            r#type: self.actor_type.unwrap_or_default(),
+        };
+        let look = async || {
+            let counters =
+                connection.answer(connection.insight().get_activity(request.clone())).await?;
+            Ok::<_, Failure>((counters, Instant::now()))
+        };
+        let is_screen = global.output == Format::Table && io::stdout().is_terminal();
+        let count = self.count.unwrap_or(if is_screen { u64::MAX } else { 1 });
+        let wipes = is_screen && count > 1;
+        let (mut printer, mut before) = (global.printer(), look().await?);
+        for _ in 0..count {
+            tokio::time::sleep(self.every).await;
+            let now = look().await?;
+            // What a node counted in its whole life would pass for the last interval when it answers again.
+            let comparable = before.0.silent_nodes == now.0.silent_nodes;
+            let then = if comparable { &before.0 } else { &now.0 };
+            let mut activity = Activity::between(then, &now.0, (now.1 - before.1).as_secs_f64());
+            if wipes {
+                activity.rows_max = ROWS_MAX;
+                printer.text(WIPE)?;
+            }
+            printer.one(&activity)?;
+            global.talk().silent_nodes(&now.0.silent_nodes);
+            before = now;
+        }
+        Ok(())
+    }
+}
+
+impl Activity {
+    /// Those that need somebody come first, then the busiest.
+    fn between(before: &GetActivityResponse, now: &GetActivityResponse, seconds: f64) -> Self {
+        let (earlier, none) =
+            (actions(before).collect::<HashMap<_, _>>(), ActionActivity::default());
+        let turns = |it: &ActionActivity| it.host.as_ref().map_or(0, |host| host.count);
+        let failures = |it: &ActionActivity| it.failures.values().sum::<u64>();
+        let action = |(name, action): ((&str, &str), &ActionActivity)| {
+            let then = earlier.get(&name).copied().unwrap_or(&none);
+            let rate = |of: &dyn Fn(&ActionActivity) -> u64| {
+                of(action).saturating_sub(of(then)) as f64 / seconds
+            };
+            let times = |then: &Option<Timing>, timing: &Option<Timing>| {
+                Percentiles::between(then.as_ref(), timing.as_ref()?, &now.bounds_micros)
+            };
+            Action {
+                r#type: name.0.to_owned(),
+                action: name.1.to_owned(),
+                turns_per_second: rate(&turns),
+                failures_per_second: rate(&failures),
+                wait: times(&then.wait, &action.wait),
+                host: times(&then.host, &action.host),
+                commit: times(&then.commit, &action.commit),
+                turns: turns(action),
+                failures: failures(action),
+            }
+        };
+        let mut actions: Vec<Action> = actions(now).map(action).collect();
+        actions.sort_by(|a, b| {
+            let by_failures = b.failures_per_second.total_cmp(&a.failures_per_second);
+            by_failures.then(b.turns_per_second.total_cmp(&a.turns_per_second))
+        });
+        let mut types: Vec<Type> = now.types.iter().map(Type::from).collect();
+        types.sort_by_key(|it| std::cmp::Reverse((it.stuck, it.mailbox_calls + it.stored_calls)));
+        Self { at_ms: now.at_ms, types, actions, rows_max: usize::MAX }
+    }
+}
+
+fn actions(all: &GetActivityResponse) -> impl Iterator<Item = ((&str, &str), &ActionActivity)> {
+    all.types
+        .iter()
+        .flat_map(|of| of.actions.iter().map(|it| ((of.r#type.as_str(), it.action.as_str()), it)))
+}
+
+impl From<&TypeActivity> for Type {
+    fn from(it: &TypeActivity) -> Self {
+        let TypeActivity { sessions, active, busy, stuck, mailbox_calls, stored_calls, .. } = *it;
+        Self {
+            r#type: it.r#type.clone(),
+            sessions,
+            active,
+            busy,
+            stuck,
+            mailbox_calls,
+            stored_calls,
+        }
+    }
+}
+
+impl Percentiles {
+    /// Of what came between two looks at a histogram, as if spread evenly in each bucket. `None` if nothing did.
+    fn between(before: Option<&Timing>, now: &Timing, bounds: &[u64]) -> Option<Self> {
+        let earlier =
+            before.iter().flat_map(|it| it.buckets.iter().copied()).chain(std::iter::repeat(0));
+        let counts: Vec<u64> =
+            now.buckets.iter().zip(earlier).map(|(now, then)| now.saturating_sub(then)).collect();
+        let at = |share: f64| {
+            let (mut rank, mut lower) = (share * counts.iter().sum::<u64>() as f64, 0);
+            for (index, count) in counts.iter().map(|count| *count as f64).enumerate() {
+                let upper = bounds.get(index).copied().unwrap_or(lower);
+                if count > 0.0 && rank <= count {
+                    return Some(
+                        lower + (upper.saturating_sub(lower) as f64 * rank / count).round() as u64,
+                    );
+                }
+                (rank, lower) = (rank - count, upper);
+            }
+            None
+        };
+        Some(Self { p50_micros: at(0.5)?, p99_micros: at(0.99)? })
+    }
+}
+
+impl Noun for Activity {
+    const KIND: &'static str = "Activity";
+    const COLUMNS: &'static [&'static str] = &["TIME"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name()]
+    }
+
+    fn name(&self) -> String {
+        output::time(self.at_ms)
+    }
+
+    fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
+        let types = self.types.iter().take(self.rows_max).map(|it| {
+            let numbers = [
+                it.sessions.into(),
+                it.active,
+                it.busy,
+                it.stuck,
+                it.mailbox_calls,
+                it.stored_calls,
+            ];
+            std::iter::once(it.r#type.clone()).chain(numbers.map(|it| it.to_string())).collect()
+        });
+        output::columns(
+            out,
+            &["TYPE", "SESSIONS", "ACTIVE", "BUSY", "STUCK", "MAILBOX", "STORED CALLS"],
+            types,
+        )?;
+        writeln!(out)?;
+        let times = |it: Option<Percentiles>| {
+            it.map_or("-".into(), |it| {
+                format!("{}/{}", output::micros(it.p50_micros), output::micros(it.p99_micros))
+            })
+        };
+        let actions = self.actions.iter().take(self.rows_max).map(|it| {
+            vec![
+                it.r#type.clone(),
+                it.action.clone(),
+                format!("{:.1}", it.turns_per_second),
+                format!("{:.1}", it.failures_per_second),
+                times(it.wait),
+                times(it.host),
+                times(it.commit),
+                it.turns.to_string(),
+                it.failures.to_string(),
+            ]
+        });
+        let headings =
+            ["TYPE", "ACTION", "TURNS/S", "FAILED/S", "WAIT", "HOST", "COMMIT", "TURNS", "FAILED"];
+        output::columns(out, &headings, actions)?;
+        if self.types.len().max(self.actions.len()) > self.rows_max {
+            writeln!(out, "\n(there are more: name a type, or say --count 1)")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_are_of_the_interval_alone() {
+        let timing = |buckets: &[u64]| Timing { buckets: buckets.to_vec(), ..Timing::default() };
+        let between = |before: &[u64], now: &[u64]| {
+            let found = Percentiles::between(Some(&timing(before)), &timing(now), &[100, 200]);
+            found.map(|it| (it.p50_micros, it.p99_micros))
+        };
+        assert_eq!(between(&[], &[100, 0, 0]), Some((50, 99)));
+        assert_eq!(between(&[100, 0, 0], &[100, 10, 0]), Some((150, 199)));
+        assert_eq!(between(&[], &[0, 0, 1]), Some((200, 200)));
+        assert_eq!(between(&[5, 5, 0], &[1, 5, 0]), None, "a node began anew");
+    }
+}

@@ -1,0 +1,154 @@
+//! `callboard trace TYPE[/KEY]`: turns as they end.
+
+mod play;
+
+use std::{
+    fs::{File, OpenOptions},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use callboard_proto::control::v1::TraceTurnsRequest;
+use callboard_types::limits;
+use clap::{Args, Subcommand, value_parser};
+
+use crate::{
+    actor_ref::ActorRef,
+    args::Global,
+    commands::turn::Turn,
+    failure::Failure,
+    new_file,
+    output::{Format, Printer},
+};
+
+/// The largest value of a recording, unless somebody says: a turn with one that is cut cannot be played.
+const RECORDED_BYTES_DEFAULT: u32 = 64 * 1_024;
+
+/// Which turns to show, and for how long.
+#[derive(Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = "Examples:\n  \
+    callboard trace Counter --errors\n  \
+    callboard trace Counter/u1 --slower-than 50ms --values\n  \
+    callboard trace Counter --record turns.jsonl\n  \
+    callboard trace play turns.jsonl"
+)]
+pub(crate) struct TraceArgs {
+    #[command(subcommand)]
+    command: Option<TraceCommand>,
+
+    /// The actors of a type, or one of them
+    #[arg(value_name = "TYPE[/KEY]", required = true)]
+    actor: Option<ActorRef>,
+
+    /// Only turns of this action
+    #[arg(long, value_name = "NAME")]
+    action: Option<String>,
+
+    /// Only turns that failed
+    #[arg(long)]
+    errors: bool,
+
+    /// Only turns whose wait, host and commit times add up to this, for example 50ms
+    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse)]
+    slower_than: Option<Duration>,
+
+    /// Show arguments, replies and states
+    #[arg(long)]
+    values: bool,
+
+    /// End after this many turns
+    #[arg(long, value_name = "N", default_value_t = limits::TRACE_TURNS_DEFAULT, value_parser = value_parser!(u32).range(1..))]
+    count: u32,
+
+    /// Leave out what comes faster than this many turns a second at a node
+    #[arg(long, value_name = "N", default_value_t = limits::TRACE_RATE_DEFAULT, value_parser = value_parser!(u32).range(1..))]
+    rate: u32,
+
+    /// End after this time, an hour at most
+    #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = crate::duration::parse)]
+    lasts: Duration,
+
+    /// Leave out values that are larger [default: 4096, with --record 65536]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    value_bytes: Option<u32>,
+
+    /// Write the turns with their values into a new file too, for `trace play`
+    #[arg(long, value_name = "FILE")]
+    record: Option<PathBuf>,
+}
+
+#[derive(Subcommand)]
+enum TraceCommand {
+    /// Run the turns of a recording on a development node, and show where replies or states differ
+    Play(play::PlayArgs),
+}
+
+// === impl TraceArgs ===
+
+impl TraceArgs {
+    /// Shows turns until a limit is reached.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        if let Some(TraceCommand::Play(args)) = self.command {
+            return args.run(global).await;
+        }
+        self.record.as_deref().map(new_file::check_free).transpose()?;
+        let (connection, talk) = (global.connect().await?, global.talk());
+        let request = self.request(&global.system);
+        let (actor_type, count) = (request.r#type.clone(), request.count);
+        let mut messages = connection.answer(connection.insight().trace_turns(request)).await?;
+        let mut recording = self.record.as_deref().map(recording).transpose()?;
+        let lasts = humantime::format_duration(self.lasts);
+        talk.note(&format!("tracing {actor_type} for {lasts} or {count} turns; Ctrl-C ends it"));
+        let (mut printer, mut shown) = (global.printer(), 0);
+        while let Some(message) = messages.message().await? {
+            talk.silent_nodes(&message.silent_nodes);
+            if message.dropped > 0 {
+                talk.note(&format!(
+                    "({} left out: over --rate {}, or not read in time)",
+                    message.dropped, self.rate
+                ));
+            }
+            for mut turn in message.turns.into_iter().map(Turn::from) {
+                recording.as_mut().map(|file| file.one(&turn)).transpose()?;
+                if !self.values {
+                    turn.drop_values();
+                }
+                printer.one(&turn)?;
+                shown += 1;
+            }
+        }
+        talk.note(&format!("the trace has ended; turns: {shown}"));
+        Ok(())
+    }
+
+    fn request(&self, system: &str) -> TraceTurnsRequest {
+        let actor = self.actor.clone().map(|actor| (actor.actor_type, actor.key));
+        let (r#type, key) = actor.unwrap_or_default();
+        let number = |time: u128| u64::try_from(time).unwrap_or(u64::MAX);
+        let recorded = self.record.as_ref().map(|_| RECORDED_BYTES_DEFAULT);
+        TraceTurnsRequest {
+            system: system.to_owned(),
+            r#type,
+            key,
+            action: self.action.clone().unwrap_or_default(),
+            errors: self.errors,
+            slower_than_micros: number(self.slower_than.unwrap_or_default().as_micros()),
+            values: self.values || self.record.is_some(),
+            count: self.count,
+            rate: self.rate,
+            lasts_ms: number(self.lasts.as_millis()).max(1),
+            value_bytes: self.value_bytes.or(recorded).unwrap_or_default(),
+        }
+    }
+}
+
+/// A file that only its owner reads: it holds states. Each turn is in it before it is shown.
+fn recording(path: &Path) -> Result<Printer<std::io::BufWriter<File>>, Failure> {
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let file = file.map_err(|error| new_file::unwritable(path, &error))?;
+    Ok(Printer::new(Format::Jsonl, std::io::BufWriter::new(file)))
+}

@@ -1,0 +1,331 @@
+//! `callboard trace play FILE`: each recorded turn runs on the state that it began with, so one difference causes no others.
+
+use std::{
+    collections::{BTreeMap, HashSet, btree_map::Entry},
+    io::{self, Write},
+    path::PathBuf,
+};
+
+use callboard_proto::{
+    control::v1::{ActorData, DeleteActorRequest, GetActorTypeRequest, ImportActorsRequest},
+    gateway::v1::{
+        GetStateRequest, InvokeRequest, invoke_request::Argument, invoke_response::Reply,
+    },
+    json::Json,
+    types::v1::{ActorId, Durability, Kind, Payload},
+};
+use callboard_types::text;
+use clap::Args;
+use serde::Serialize;
+
+use crate::{
+    actor_ref::name_of,
+    args::Global,
+    commands::turn::{Turn, Value},
+    connection::Connection,
+    failure::{Exit, Failure},
+    output::{Format, Noun, visible},
+    payload,
+};
+
+/// Reasons with which a turn ended that its action had no part in.
+const NOT_THE_ACTIONS: [&str; 3] = ["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"];
+/// Differences that are named for one value.
+const DIFFERENCES_MAX: usize = 20;
+
+/// What to play.
+#[derive(Args)]
+#[command(
+    after_help = "The actions really run, with all that they do to other actors and outside Callboard.\n\
+    It exits with 1 if a turn differs."
+)]
+pub(crate) struct PlayArgs {
+    /// What `callboard trace --record` wrote
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    /// Play even if actors of the recording have a state at the node; it is lost
+    #[arg(long)]
+    overwrite: bool,
+}
+
+/// What is needed of a type.
+struct Type {
+    kind: Kind,
+    stores: bool,
+    descriptor_set: Vec<u8>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Difference {
+    line: usize,
+    actor: String,
+    action: String,
+    /// `outcome`, `reply` or `state`, and the way to the member.
+    at: String,
+    recorded: Option<Json>,
+    played: Option<Json>,
+}
+
+// === impl PlayArgs ===
+
+impl PlayArgs {
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let (turns, connection) = (self.read()?, global.connect().await?);
+        let all = turns.len();
+        let turns: Vec<_> = turns.into_iter().filter(|(_, turn)| can_be_played(turn)).collect();
+        let types = self.prepare(&connection, &turns).await?;
+        let (mut differences, mut differ) = (Vec::new(), 0);
+        for (line, turn) in &turns {
+            let of = &types[&(turn.system.clone(), turn.r#type.clone())];
+            let found =
+                play(&connection, turn, of).await.map_err(|it| it.at(&self.place(*line)))?;
+            differ += usize::from(!found.is_empty());
+            differences.extend(found.into_iter().map(|(at, recorded, played)| Difference {
+                line: *line,
+                actor: turn.name(),
+                action: turn.action.clone(),
+                at,
+                recorded,
+                played,
+            }));
+        }
+        let mut printer = global.printer();
+        match global.output {
+            Format::Table => differences.iter().try_for_each(|it| printer.one(it))?,
+            _ => printer.list(&differences, false)?,
+        }
+        let mut summary = format!("turns played: {}; that differ: {differ}", turns.len());
+        if all > turns.len() {
+            summary += &format!(
+                "; skipped: {} (a value was cut, it was an init, or it never ended)",
+                all - turns.len()
+            );
+        }
+        if differ > 0 {
+            return Err(Failure::new(Exit::Other, "TURNS_DIFFER", summary));
+        }
+        global.talk().note(&summary);
+        Ok(())
+    }
+
+    fn place(&self, line: usize) -> String {
+        format!("{}, line {line}", self.file.display())
+    }
+
+    /// The turns with their lines. Nothing is played of a file with a fault.
+    fn read(&self) -> Result<Vec<(usize, Turn)>, Failure> {
+        let bytes = std::fs::read(&self.file).map_err(|error| error.to_string());
+        let text = bytes.and_then(text::decode);
+        let text = text.map_err(|why| {
+            Failure::usage(format!("{} cannot be read: {why}", self.file.display()))
+        })?;
+        let turn = |line: &str| {
+            let turn: Turn = serde_json::from_str(line).map_err(|error| match error.is_eof() {
+                true => "the line is cut off".to_owned(),
+                false => format!("it is no turn of a recording: {error}"),
+            })?;
+            if turn.r#type.is_empty() || turn.action.is_empty() {
+                return Err(
+                    "it is no turn of a recording: it names no type or no action".to_owned()
+                );
+            }
+            turn.values().try_for_each(|(_, value)| value.payload().map(drop))?;
+            Ok(turn)
+        };
+        let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
+        let turns = lines.map(|(number, line)| match turn(line) {
+            Ok(turn) => Ok((number, turn)),
+            Err(why) => Err(Failure::usage(why).at(&self.place(number))),
+        });
+        turns.collect()
+    }
+
+    /// Learns the types, and makes sure that this is not the cluster that the recording came from.
+    async fn prepare(
+        &self,
+        connection: &Connection,
+        turns: &[(usize, Turn)],
+    ) -> Result<BTreeMap<(String, String), Type>, Failure> {
+        let (mut types, mut seen) = (BTreeMap::new(), HashSet::new());
+        for (_, turn) in turns {
+            let of = match types.entry((turn.system.clone(), turn.r#type.clone())) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(type_of(connection, turn).await?),
+            };
+            let id = id_of(turn, of);
+            if !self.overwrite
+                && seen.insert(id.clone())
+                && state_of(connection, &id, of).await?.is_some()
+            {
+                let text = format!(
+                    "{} has a state at {}; nothing was played",
+                    visible(&name_of(&id)),
+                    connection.address()
+                );
+                return Err(Failure::new(Exit::Conflict, "ACTOR_EXISTS", text)
+                    .advice("play against `callboard dev --ephemeral`, or say --overwrite if the state may be lost"));
+            }
+        }
+        Ok(types)
+    }
+}
+
+fn can_be_played(turn: &Turn) -> bool {
+    let is_init = turn.request_id.starts_with("init-")
+        && ["init", "setup"].contains(&&*turn.action.to_lowercase());
+    let ended = turn.error.as_ref().is_none_or(|error| !NOT_THE_ACTIONS.contains(&&*error.reason));
+    !is_init && ended && turn.values().all(|(_, value)| value.data.is_some())
+}
+
+async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> {
+    let request = GetActorTypeRequest { system: turn.system.clone(), r#type: turn.r#type.clone() };
+    let answer = connection.answer(connection.types().get_actor_type(request)).await?;
+    let definition = answer.r#type.and_then(|it| it.definition).unwrap_or_default();
+    let stores = definition.durability() != Durability::Volatile;
+    Ok(Type { kind: definition.kind(), stores, descriptor_set: answer.descriptor_set.into() })
+}
+
+fn id_of(turn: &Turn, of: &Type) -> ActorId {
+    let key = if of.kind == Kind::Pooled { String::new() } else { turn.key.clone() };
+    ActorId { system: turn.system.clone(), r#type: turn.r#type.clone(), key }
+}
+
+async fn state_of(
+    connection: &Connection,
+    id: &ActorId,
+    of: &Type,
+) -> Result<Option<Payload>, Failure> {
+    if of.kind == Kind::Pooled {
+        return Ok(None);
+    }
+    let request = GetStateRequest { actor: Some(id.clone()), ..GetStateRequest::default() };
+    Ok(connection.answer(connection.gateway().get_state(request)).await?.state)
+}
+
+type Found = Vec<(String, Option<Json>, Option<Json>)>;
+
+async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, Failure> {
+    let id = id_of(turn, of);
+    let bytes = |value: &Option<Value>| value.as_ref().and_then(|value| value.payload().ok());
+    // Nobody but its turns can give a volatile actor a state.
+    match bytes(&turn.state_before) {
+        _ if !of.stores => {}
+        None => {
+            let request = DeleteActorRequest { actor: Some(id.clone()) };
+            connection.answer(connection.actors().delete_actor(request)).await?;
+        }
+        state => {
+            let actors = vec![ActorData { actor: Some(id.clone()), state, ..ActorData::default() }];
+            let request = ImportActorsRequest { actors, replace: true, validate_only: false };
+            connection.answer(connection.data().import_actors(request)).await?;
+        }
+    }
+    let request = InvokeRequest {
+        actor: Some(id.clone()),
+        action: turn.action.clone(),
+        argument: bytes(&turn.argument).map(Argument::Payload),
+        ..InvokeRequest::default()
+    };
+    let (outcome, reply) = match connection.answer(connection.gateway().invoke(request)).await {
+        Ok(answer) => ("ok".to_owned(), answer.reply),
+        Err(failure)
+            if matches!(failure.exit(), Exit::Unavailable | Exit::Deadline | Exit::Denied) =>
+        {
+            return Err(failure);
+        }
+        Err(failure) => (failure.reason().to_owned(), None),
+    };
+    let json =
+        |it: Option<Payload>| Some(payload::readable(&it.unwrap_or_default(), &of.descriptor_set));
+    let (mut found, recorded) =
+        (Found::new(), turn.error.as_ref().map_or("ok", |error| &error.reason));
+    if outcome != recorded {
+        found.push((
+            "outcome".into(),
+            Some(Json::String(recorded.into())),
+            Some(Json::String(outcome)),
+        ));
+    } else {
+        let reply = reply
+            .and_then(|it| if let Reply::Payload(payload) = it { Some(payload) } else { None });
+        compare("reply", json(bytes(&turn.reply)), json(reply), &mut found);
+    }
+    let state = state_of(connection, &id, of).await?;
+    compare("state", json(bytes(&turn.state_after)), json(state), &mut found);
+    Ok(found)
+}
+
+/// Names the members that differ. Their order does not count, nor how a language writes a number.
+fn compare(at: &str, recorded: Option<Json>, played: Option<Json>, found: &mut Found) {
+    match (recorded, played) {
+        _ if found.len() >= DIFFERENCES_MAX => {}
+        (Some(Json::Object(recorded)), Some(Json::Object(mut played))) => {
+            for (name, value) in recorded {
+                compare(&format!("{at}.{name}"), Some(value), played.remove(&name), found);
+            }
+            for (name, value) in played {
+                compare(&format!("{at}.{name}"), None, Some(value), found);
+            }
+        }
+        (Some(Json::Array(recorded)), Some(Json::Array(played))) => {
+            let count = recorded.len().max(played.len());
+            let (mut recorded, mut played) = (recorded.into_iter(), played.into_iter());
+            (0..count).for_each(|index| {
+                compare(&format!("{at}[{index}]"), recorded.next(), played.next(), found);
+            });
+        }
+        (Some(recorded), Some(played)) if is_same(&recorded.to_string(), &played.to_string()) => {}
+        (recorded, played) => found.push((at.to_owned(), recorded, played)),
+    }
+}
+
+fn is_same(a: &str, b: &str) -> bool {
+    // Whole numbers may be too large for a float to tell apart.
+    let has_fraction = a.contains(['.', 'e', 'E']) || b.contains(['.', 'e', 'E']);
+    a == b || (has_fraction && a.parse::<f64>().is_ok_and(|a| b.parse() == Ok(a)))
+}
+
+impl Noun for Difference {
+    const KIND: &'static str = "Difference";
+    const COLUMNS: &'static [&'static str] = &["ACTOR", "ACTION", "AT"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.actor.clone(), self.action.clone(), self.at.clone()]
+    }
+
+    fn name(&self) -> String {
+        self.actor.clone()
+    }
+
+    fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
+        let text =
+            |value: &Option<Json>| value.as_ref().map_or_else(|| "nothing".into(), Json::to_string);
+        let Self { line, actor, action, at, recorded, played } = self;
+        let said = format!(
+            "line {line}, {actor} {action}: {at} was {}, is {}",
+            text(recorded),
+            text(played)
+        );
+        writeln!(out, "{}", visible(&said))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn differences_are_named_by_their_way_and_spelling_is_none() {
+        let ways = |recorded: &str, played: &str| {
+            let mut found = Found::new();
+            compare("state", Json::parse(recorded).ok(), Json::parse(played).ok(), &mut found);
+            found.into_iter().map(|(at, ..)| at).collect::<Vec<_>>()
+        };
+        assert_eq!(ways(r#"{"a": 2.0, "b": [1e2]}"#, r#"{"b": [100], "a": 2}"#), [""; 0]);
+        assert_eq!(ways("9007199254740993", "9007199254740992"), ["state"]);
+        let found = ways(r#"{"a": {"b": [1, 2]}, "c": null}"#, r#"{"a": {"b": [1]}, "d": "2"}"#);
+        assert_eq!(found, ["state.a.b[1]", "state.c", "state.d"]);
+    }
+}

@@ -1,0 +1,148 @@
+//! A page of actors: what the store has, and what the nodes have in memory, put together by key.
+
+use std::{cmp::Reverse, collections::HashMap, time::Duration};
+
+use callboard_proto::{
+    control::v1::{Actor, ActorFilter, ActorOrder, ListActorsRequest, ListActorsResponse},
+    peer::v1::{ActorSearch, survey_request::About},
+};
+use callboard_statestore::{ActorSummary, Error};
+use callboard_types::{CallError, ErrorKind, actor_id::check_field, limits};
+use futures::{StreamExt as _, stream};
+
+use super::{Actors, PAGE_MAX, actor, page_size};
+use crate::{
+    convert,
+    insight::{keep_first, key_of},
+    store::not_read,
+};
+
+/// How long a list of busy actors waits for their rows. It is needed most when the store is what they wait for.
+const ROWS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Rows that are asked for at a time.
+const ROWS_AT_ONCE: usize = 8;
+
+/// Rows of the store, and the last key that was looked at if more follow.
+type Stored = (Vec<ActorSummary>, Option<String>);
+
+impl Actors {
+    pub(super) async fn list(
+        &self,
+        mut asked: ListActorsRequest,
+    ) -> Result<ListActorsResponse, CallError> {
+        let catalog = self.router.catalog_reader().load_full();
+        asked.system = convert::system_or_default(&asked.system).to_owned();
+        catalog.require(&asked.system, &asked.r#type)?;
+        check(&asked)?;
+        let (limit, order) = (page_size(asked.page_size), asked.order());
+        asked.page_size = u32::try_from(limit).expect("a page is small");
+        let in_memory = asked.only() != ActorFilter::Unspecified || order == ActorOrder::Mailbox;
+        let (mut rows, until) = match in_memory {
+            true => Stored::default(),
+            false => self.stored(&asked).await.map_err(|error| not_read(&error))?,
+        };
+        let search = ActorSearch {
+            list: Some(asked),
+            keys: rows.iter().map(|row| row.id.key.to_string()).collect(),
+            until_key: until.clone().unwrap_or_default(),
+        };
+        let (found, silent_nodes) = self.surveyor.everywhere(About::Actors(search)).await;
+        let mut actors = found.actors;
+        keep_first(&mut actors, order, limit);
+        if in_memory {
+            rows = self.rows_of(&actors).await;
+        }
+        let mut by_key: HashMap<String, Actor> =
+            actors.into_iter().map(|actor| (key_of(&actor).to_owned(), actor)).collect();
+        for row in rows {
+            let route = self.router.route(&catalog, convert::actor_id_to_proto(&row.id))?;
+            let listed = by_key.entry(route.key.clone()).or_insert_with(|| actor(&route));
+            listed.revision = row.revision.0;
+            listed.state_bytes = row.state_bytes;
+            listed.updated_at_ms = row.updated_at.0;
+        }
+        let mut actors: Vec<Actor> = by_key.into_values().collect();
+        keep_first(&mut actors, order, limit);
+        let is_full = order == ActorOrder::Unspecified && actors.len() == limit;
+        let next = actors.last().filter(|_| is_full).map(|last| key_of(last).to_owned()).or(until);
+        Ok(ListActorsResponse { actors, next_page_token: next.unwrap_or_default(), silent_nodes })
+    }
+
+    /// The stored actors of a page.
+    async fn stored(&self, asked: &ListActorsRequest) -> Result<Stored, Error> {
+        let limit = asked.page_size as usize;
+        let by_size = asked.order() == ActorOrder::State;
+        let batch = if by_size || !asked.tags.is_empty() { PAGE_MAX } else { limit };
+        let batches =
+            if by_size && asked.tags.is_empty() { limits::STATES_COMPARED_MAX / batch } else { 1 };
+        let (mut rows, mut until) = (Vec::new(), Some(asked.page_token.clone()));
+        for _ in 0..batches {
+            let Some(after) = &until else { break };
+            let ListActorsRequest { system, r#type, key_prefix, .. } = asked;
+            let mut listed = self.store.list(system, r#type, key_prefix, after, batch).await?;
+            let mut goes_on = listed.len() == batch;
+            if !asked.tags.is_empty() {
+                goes_on |= cut_to_a_page_of_bytes(&mut listed);
+            }
+            until = listed.last().filter(|_| goes_on).map(|last| last.id.key.to_string());
+            rows.extend(self.with_tags(listed, &asked.tags).await?);
+            if by_size {
+                rows.sort_by_key(|row: &ActorSummary| Reverse(row.state_bytes));
+            }
+            rows.truncate(limit);
+        }
+        Ok((rows, until))
+    }
+
+    async fn with_tags(
+        &self,
+        rows: Vec<ActorSummary>,
+        wanted: &HashMap<String, String>,
+    ) -> Result<Vec<ActorSummary>, Error> {
+        if wanted.is_empty() || rows.is_empty() {
+            return Ok(rows);
+        }
+        let ids: Vec<_> = rows.iter().map(|row| row.id.clone()).collect();
+        let loaded = rows.into_iter().zip(self.store.load(&ids).await?);
+        let tagged = loaded.filter_map(|(row, record)| {
+            let tags = convert::tags_to_proto(&record?.tags);
+            wanted.iter().all(|(name, value)| tags.get(name) == Some(value)).then_some(row)
+        });
+        Ok(tagged.collect())
+    }
+
+    /// The rows of actors in memory, as many as the store gives in time.
+    async fn rows_of(&self, actors: &[Actor]) -> Vec<ActorSummary> {
+        let ids: Vec<_> = actors.iter().filter_map(|actor| actor.actor.clone()).collect();
+        let rows = stream::iter(ids).map(|id| async move {
+            let first = self.store.list(&id.system, &id.r#type, &id.key, "", 1).await;
+            first.ok()?.pop().filter(|row| *row.id.key == *id.key)
+        });
+        let rows = rows.buffer_unordered(ROWS_AT_ONCE).take_until(tokio::time::sleep(ROWS_TIMEOUT));
+        rows.filter_map(std::future::ready).collect().await
+    }
+}
+
+fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
+    check_field("key_prefix", &asked.key_prefix, limits::KEY_BYTES_MAX)?;
+    check_field("page_token", &asked.page_token, limits::KEY_BYTES_MAX)?;
+    let refused = |text: &str| Err(CallError::new(ErrorKind::InvalidArgument, text));
+    if ActorFilter::try_from(asked.only).is_err() || ActorOrder::try_from(asked.order).is_err() {
+        return refused("the filter or the order is not known to this server; update it");
+    }
+    if crate::call::size_of_metadata(&asked.tags) > limits::TAGS_BYTES_MAX {
+        return refused("the tags are larger than those of any actor");
+    }
+    Ok(())
+}
+
+/// Tags are read with their states. True if rows were left for the next page.
+fn cut_to_a_page_of_bytes(rows: &mut Vec<ActorSummary>) -> bool {
+    let (all, mut bytes) = (rows.len(), 0);
+    rows.retain(|row| {
+        let has_room = bytes < limits::PAGE_BYTES as u64;
+        bytes += row.state_bytes;
+        has_room
+    });
+    rows.len() < all
+}

@@ -1,0 +1,103 @@
+//! `InsightService` of `callboard.control.v1`: counters, failures and live traces, as far as the caller may see them.
+
+mod trace;
+
+use std::{cmp::Reverse, sync::Arc};
+
+use callboard_proto::{
+    control::v1::{
+        EndedTurn, GetActivityRequest, GetActivityResponse, ListFailuresRequest,
+        ListFailuresResponse, TraceTurnsRequest, TraceTurnsResponse,
+        insight_service_server::InsightService,
+    },
+    peer::v1::survey_request::About,
+};
+use callboard_transport::{door::Visitor, status::to_status};
+use callboard_types::{CallError, Target, actor_id::check_field, limits};
+use futures::{StreamExt as _, stream::BoxStream};
+use tonic::{Request, Response, Status};
+
+use super::{convert, survey::Surveyor};
+use crate::insight::{self, BOUNDS_MICROS};
+
+/// Failures of an answer, if the caller does not say.
+const FAILURES_DEFAULT: u32 = 20;
+
+/// When the host's answer came, in Unix microseconds.
+pub(super) fn ended_at(turn: &EndedTurn) -> i64 {
+    turn.arrived_at_micros.saturating_add_unsigned(turn.wait_micros + turn.host_micros)
+}
+
+impl Surveyor {
+    /// Checks a request about a system, a type of it, or one actor. What is not named in full is filtered afterwards.
+    fn admit(&self, visitor: &Visitor, [system, name, key]: [&str; 3]) -> Result<(), CallError> {
+        let catalog = self.router.catalog();
+        match (name, key) {
+            ("", "") => return visitor.check_within(&catalog.view.access, system),
+            (_, "") => self.router.admit(visitor, &Target::of_type(system, name))?,
+            _ => self.router.admit(visitor, &Target::actor(system, name, key))?,
+        }
+        check_field("key", key, limits::KEY_BYTES_MAX)?;
+        catalog.require(system, name).map(drop).map_err(|it| self.router.unless_behind(it))
+    }
+
+    /// True if somebody may see a turn, by the rules as they are now.
+    fn shows(&self, visitor: &Visitor, turn: &EndedTurn) -> bool {
+        let access = &self.router.catalog().view.access;
+        turn.actor.as_ref().is_some_and(|actor| visitor.sees(access, &convert::target_of(actor)))
+    }
+}
+
+#[tonic::async_trait]
+impl InsightService for Surveyor {
+    type TraceTurnsStream = BoxStream<'static, Result<TraceTurnsResponse, Status>>;
+
+    async fn get_activity(
+        &self,
+        request: Request<GetActivityRequest>,
+    ) -> Result<Response<GetActivityResponse>, Status> {
+        let (visitor, asked) = (Visitor::of(&request), request.into_inner());
+        if !asked.system.is_empty() {
+            let named = [asked.system.as_str(), &asked.r#type, ""];
+            self.admit(&visitor, named).map_err(|error| to_status(&error))?;
+        }
+        let (all, silent_nodes) = self.everywhere(About::Activity(asked)).await;
+        let access = Arc::clone(&self.router.catalog().view.access);
+        let mut types = insight::add_up(all.types);
+        types.retain(|it| visitor.sees(&access, &Target::of_type(&it.system, &it.r#type)));
+        let (bounds_micros, at_ms) = (BOUNDS_MICROS.to_vec(), self.router.clock().now().0);
+        Ok(Response::new(GetActivityResponse { types, bounds_micros, at_ms, silent_nodes }))
+    }
+
+    async fn list_failures(
+        &self,
+        request: Request<ListFailuresRequest>,
+    ) -> Result<Response<ListFailuresResponse>, Status> {
+        let (visitor, mut asked) = (Visitor::of(&request), request.into_inner());
+        asked.system = convert::system_or_default(&asked.system).to_owned();
+        let named = [asked.system.as_str(), &asked.r#type, &asked.key];
+        self.admit(&visitor, named).map_err(|error| to_status(&error))?;
+        let limit = if asked.limit == 0 { FAILURES_DEFAULT } else { asked.limit };
+        let (all, silent_nodes) = self.everywhere(About::Failures(asked)).await;
+        let mut failures = all.failures;
+        failures.retain(|turn| self.shows(&visitor, turn));
+        failures.sort_by_key(|turn| Reverse(ended_at(turn)));
+        failures.truncate(limit.min(limits::FAILURES_LISTED_MAX) as usize);
+        Ok(Response::new(ListFailuresResponse { failures, silent_nodes }))
+    }
+
+    async fn trace_turns(
+        &self,
+        request: Request<TraceTurnsRequest>,
+    ) -> Result<Response<Self::TraceTurnsStream>, Status> {
+        let (visitor, asked) = (Visitor::of(&request), request.into_inner());
+        let begun = async {
+            let system = convert::system_or_default(&asked.system);
+            self.admit(&visitor, [system, &asked.r#type, &asked.key])?;
+            self.router.catalog().require(system, &asked.r#type)?;
+            self.trace_everywhere(visitor, insight::check_trace(asked)?).await
+        };
+        let turns = begun.await.map_err(|error| to_status(&error))?;
+        Ok(Response::new(turns.map(Ok).boxed()))
+    }
+}

@@ -1,0 +1,138 @@
+//! A live trace: each node watches its own actors, and the one that was asked puts their turns together.
+
+use std::{sync::Arc, time::Duration};
+
+use callboard_proto::{
+    control::v1::{EndedTurn, TraceTurnsRequest, TraceTurnsResponse},
+    peer::v1::TraceRequest,
+};
+use callboard_transport::door::Visitor;
+use callboard_types::{CallError, ErrorKind, NodeId, Tick, limits};
+use futures::{
+    StreamExt as _,
+    future::{join_all, ready},
+    stream::{self, BoxStream},
+};
+use prost::Message as _;
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    convert,
+    forward::Client,
+    grpc::survey::{ANSWER_TIMEOUT, Surveyor},
+    insight::Watch,
+    transcode,
+    workers::Message,
+};
+
+/// A message takes no further turn once it has so many bytes.
+const MESSAGE_SOFT_BYTES: usize = 128 * 1_024;
+/// How soon dropped turns are told of if no other comes.
+const DROPPED_EVERY: Duration = Duration::from_secs(1);
+
+type Turns = BoxStream<'static, TraceTurnsResponse>;
+
+impl Surveyor {
+    /// The turns of this node's actors. Every worker knows of the trace before any call that is made after this returns.
+    pub(in crate::grpc) async fn trace_here(
+        &self,
+        asked: TraceTurnsRequest,
+    ) -> Result<Turns, CallError> {
+        let permit = Arc::clone(&self.traces).try_acquire_owned().map_err(|_| {
+            let text = "as many traces run at the node as may; end one, or wait until one has";
+            let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(1_000);
+            error.with("limit", limits::TRACES_MAX)
+        })?;
+        let ends = Instant::now() + Duration::from_millis(asked.lasts_ms);
+        let (watch, watched) = Watch::begin(asked, Tick::now());
+        self.router.workers().send_all(|| Message::Watch(Arc::clone(&watch))).await;
+        // A reader that never reads keeps its stream, and not its place among the traces.
+        let over = CancellationToken::new();
+        let reader = over.clone().drop_guard();
+        tokio::spawn(async move {
+            over.run_until_cancelled(sleep_until(ends)).await;
+            drop(permit);
+        });
+        let turns = stream::unfold((watched, reader), |(mut watched, reader)| async move {
+            let (mut message, mut bytes) = (TraceTurnsResponse::default(), 0);
+            while message.turns.is_empty() && message.dropped == 0 {
+                let first = timeout(DROPPED_EVERY, watched.turns.recv()).await;
+                message.dropped = watched.take_dropped();
+                match first {
+                    Ok(None) if message.dropped == 0 => return None,
+                    first => message.turns.extend(first.ok().flatten()),
+                }
+            }
+            while bytes < MESSAGE_SOFT_BYTES
+                && message.turns.first().is_some_and(|it| it.encoded_len() < MESSAGE_SOFT_BYTES)
+                && let Ok(turn) = watched.turns.try_recv()
+            {
+                bytes += turn.encoded_len();
+                message.turns.push(turn);
+            }
+            Some((message, (watched, reader)))
+        });
+        Ok(turns.take_until(self.router.readers_cut_off().cancelled_owned()).boxed())
+    }
+
+    /// The turns of all nodes that somebody may see, behind a first message without any.
+    pub(super) async fn trace_everywhere(
+        &self,
+        visitor: Visitor,
+        asked: TraceTurnsRequest,
+    ) -> Result<Turns, CallError> {
+        let mut all = vec![self.trace_here(asked.clone()).await?];
+        let others = self.others().into_iter().map(|(node, client)| trace_at(node, client, &asked));
+        let mut first = TraceTurnsResponse::default();
+        for begun in join_all(others).await {
+            match begun {
+                Ok(turns) => all.push(turns),
+                Err(node) => first.silent_nodes.push(node.0),
+            }
+        }
+        let json_max = 2 * asked.value_bytes.max(limits::TRACE_VALUE_BYTES_DEFAULT) as usize;
+        let state = (stream::select_all(all), asked.count as usize, self.clone(), visitor);
+        let turns = stream::unfold(state, move |(mut all, left, surveyor, visitor)| async move {
+            if left == 0 {
+                return None;
+            }
+            let mut message = all.next().await?;
+            message.turns.retain(|turn| surveyor.shows(&visitor, turn));
+            message.turns.truncate(left);
+            message.turns.iter_mut().for_each(|turn| surveyor.add_json(turn, json_max));
+            let left = left - message.turns.len();
+            Some((message, (all, left, surveyor, visitor)))
+        });
+        // A node that freezes does not end its part.
+        let over = tokio::time::sleep(Duration::from_millis(asked.lasts_ms) + ANSWER_TIMEOUT);
+        let stops = self.router.readers_cut_off().cancelled_owned();
+        Ok(stream::once(ready(first)).chain(turns).take_until(over).take_until(stops).boxed())
+    }
+
+    fn add_json(&self, turn: &mut EndedTurn, bytes_max: usize) {
+        let catalog = self.router.catalog();
+        let of = turn.actor.as_ref().and_then(|id| catalog.type_of(&id.system, &id.r#type));
+        let Some(actor_type) = of else { return };
+        let values =
+            [&mut turn.argument, &mut turn.reply, &mut turn.state_before, &mut turn.state_after];
+        for value in values.into_iter().flatten().filter(|value| !value.cut) {
+            let payload = convert::payload_from_proto(value.payload.clone());
+            let text = transcode::text(actor_type, &payload).ok().flatten();
+            value.json = text.filter(|text| text.len() <= bytes_max).unwrap_or_default();
+        }
+    }
+}
+
+/// The turns of another node, and its number if they break off.
+async fn trace_at(
+    node: NodeId,
+    client: Option<Client>,
+    asked: &TraceTurnsRequest,
+) -> Result<Turns, NodeId> {
+    let request = TraceRequest { trace: Some(asked.clone()) };
+    let begun = timeout(ANSWER_TIMEOUT, client.ok_or(node)?.trace(request)).await;
+    let turns = begun.ok().and_then(Result::ok).ok_or(node)?.into_inner();
+    let silent = move |_| TraceTurnsResponse { silent_nodes: vec![node.0], ..Default::default() };
+    Ok(turns.map(move |said| said.map_or_else(silent, |it| it.turns.unwrap_or_default())).boxed())
+}

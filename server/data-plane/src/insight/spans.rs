@@ -1,0 +1,217 @@
+//! W3C trace context, and the spans of a turn in it.
+//!
+//! The ids of a turn's spans follow from its call, so nothing is kept between handing a turn out and its end.
+
+use callboard_proto::control::v1::EndedTurn;
+use callboard_types::limits;
+use tokio::sync::mpsc;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
+
+use crate::{
+    call::{Call, Metadata, size_of_metadata},
+    metrics,
+};
+
+/// The entry of a call's metadata that names its trace and the span that made it.
+pub const TRACEPARENT: &str = "traceparent";
+/// All entries that carry trace context.
+pub const TRACE_CONTEXT: [&str; 2] = [TRACEPARENT, "tracestate"];
+
+/// What a `traceparent` says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Context {
+    trace: u128,
+    span: u64,
+    sampled: bool,
+}
+
+impl Context {
+    fn of(metadata: &Metadata) -> Option<Self> {
+        let mut parts = metadata.get(TRACEPARENT)?.trim().split('-');
+        let mut hex = |digits: usize| {
+            let is_hex = |part: &&str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let part = parts.next().filter(|part| part.len() == digits).filter(is_hex)?;
+            u128::from_str_radix(part, 16).ok()
+        };
+        let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+        let span = u64::try_from(span).ok()?;
+        let is_valid = version != 0xff && trace != 0 && span != 0;
+        is_valid.then_some(Self { trace, span, sampled: flags & 1 == 1 })
+    }
+}
+
+fn sampled(trace: u128, span: u64) -> String {
+    format!("00-{trace:032x}-{span:016x}-01")
+}
+
+/// The span with which a trace begins that a node began.
+fn root_of(trace: u128) -> u64 {
+    xxh3_64(&trace.to_be_bytes()) | 1
+}
+
+/// The id of a call's trace; empty if it is in none.
+#[must_use]
+pub fn trace_id_of(call: &Call) -> String {
+    Context::of(&call.metadata).map(|it| format!("{:032x}", it.trace)).unwrap_or_default()
+}
+
+/// The parts of a turn, each a span of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// In the mailbox.
+    Wait,
+    /// At the host.
+    Host,
+    /// Until it is durable.
+    Commit,
+}
+
+/// Where a turn stands in its trace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpanIds {
+    /// The trace.
+    pub trace: u128,
+    /// The span that made the call; `None` if the trace begins here.
+    pub parent: Option<u64>,
+    /// The span of the whole turn.
+    pub turn: u64,
+}
+
+impl SpanIds {
+    /// Of an attempt at a call to the actor of a type and key; `None` unless its trace is sampled.
+    #[must_use]
+    pub fn of(call: &Call, attempt: u32, actor: [&str; 2]) -> Option<Self> {
+        let Context { trace, span, .. } = Context::of(&call.metadata).filter(|it| it.sampled)?;
+        // A call that is passed on takes its metadata along.
+        if span == root_of(trace) && attempt <= 1 && call.hops.is_none() {
+            return Some(Self { trace, parent: None, turn: span });
+        }
+        let mut hash = Xxh3::with_seed(span ^ u64::from(attempt));
+        for text in actor.into_iter().chain([call.request_id.as_str()]) {
+            hash.update(text.as_bytes());
+            hash.update(&[0]);
+        }
+        Some(Self { trace, parent: Some(span), turn: hash.digest() | 1 })
+    }
+
+    /// The span of a part.
+    #[must_use]
+    pub fn part(&self, part: Part) -> u64 {
+        xxh3_64_with_seed(&[part as u8], self.turn) | 1
+    }
+
+    /// The `traceparent` of whatever the host does in the turn.
+    #[must_use]
+    pub fn for_host(&self) -> String {
+        sampled(self.trace, self.part(Part::Host))
+    }
+}
+
+/// A turn of a sampled trace.
+#[derive(Debug)]
+pub struct SampledTurn {
+    /// Its spans.
+    pub ids: SpanIds,
+    /// False for effects, messages and accepted calls.
+    pub awaited: bool,
+    /// What happened.
+    pub turn: EndedTurn,
+}
+
+/// A worker's way to the exporter of spans.
+#[derive(Debug)]
+pub struct Sampler {
+    /// A draw below it begins a trace.
+    threshold: u64,
+    seed: u64,
+    draws: u64,
+    to: mpsc::Sender<SampledTurn>,
+}
+
+impl Sampler {
+    /// Begins traces for a share, from 0 to 1, of the calls that are in none.
+    #[must_use]
+    pub fn new(share: f64, to: mpsc::Sender<SampledTurn>) -> Self {
+        let seed = xxh3_64(uuid::Uuid::now_v7().as_bytes());
+        Self { threshold: (share * u64::MAX as f64) as u64, seed, draws: 0, to }
+    }
+
+    fn draw(&mut self) -> u64 {
+        self.draws += 1;
+        xxh3_64_with_seed(&self.draws.to_le_bytes(), self.seed)
+    }
+
+    /// Lets a call begin a trace, if it is its turn. One that a turn waits for does not: it would be a trace of a part.
+    pub fn consider(&mut self, call: &mut Call) {
+        if self.draw() >= self.threshold
+            || call.lineage.as_ref().is_some_and(|lineage| !lineage.chain.is_empty())
+            || call.hops.is_some()
+            || Context::of(&call.metadata).is_some()
+        {
+            return;
+        }
+        let trace = u128::from(self.draw() | 1) << 64 | u128::from(self.draw());
+        let context = sampled(trace, root_of(trace));
+        let bytes = size_of_metadata(&call.metadata) + TRACEPARENT.len() + context.len();
+        if call.metadata.len() < limits::METADATA_ENTRIES_MAX && bytes <= limits::METADATA_BYTES_MAX
+        {
+            call.metadata.insert(TRACEPARENT.to_owned(), context);
+        }
+    }
+
+    /// Hands a turn to the exporter. Nobody waits for a slow collector.
+    pub fn send(&self, turn: SampledTurn) {
+        if self.to.try_send(turn).is_err() {
+            metrics::otlp_dropped("traces", 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
+
+    fn call(traceparent: &str) -> Call {
+        let metadata = [(TRACEPARENT.to_owned(), traceparent.to_owned())].into();
+        Call { metadata, ..Call::of("add") }
+    }
+
+    #[test]
+    fn only_a_sound_and_sampled_context_has_spans() {
+        let ids = |text: &str| SpanIds::of(&call(text), 1, ["Counter", "u1"]);
+        let sound = ids(&format!("00-{TRACE}-00000000000000aa-01")).expect("it is sampled");
+        assert_eq!(sound.parent, Some(0xaa));
+        assert!(sound.for_host().starts_with(&format!("00-{TRACE}-")));
+        for wrong in [
+            format!("00-{TRACE}-00000000000000aa-00"),
+            format!("ff-{TRACE}-00000000000000aa-01"),
+            format!("00-{TRACE}-0000000000000000-01"),
+            format!("00-{TRACE}-+0000000000000aa-01"),
+            format!("00-{TRACE}-01"),
+            "ü".repeat(55),
+        ] {
+            assert_eq!(ids(&wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_share_of_calls_begins_traces_and_a_second_attempt_hangs_under_the_first() {
+        let begun = |share: f64| {
+            let mut sampler = Sampler::new(share, mpsc::channel(1).0);
+            let calls = (0..10_000).map(|_| {
+                let mut call = Call::of("add");
+                sampler.consider(&mut call);
+                call
+            });
+            calls.filter(|call| !call.metadata.is_empty()).collect::<Vec<_>>()
+        };
+        assert_eq!((begun(0.0).len(), begun(1.0).len()), (0, 10_000));
+        let some = begun(0.1);
+        assert!((700..1_300).contains(&some.len()), "{}", some.len());
+        let [first, second] = [1, 2].map(|attempt| SpanIds::of(&some[0], attempt, ["C", "k"]));
+        let (first, second) = (first.expect("sampled"), second.expect("sampled"));
+        assert_eq!((first.parent, second.parent), (None, Some(first.turn)));
+    }
+}

@@ -1,0 +1,113 @@
+//! Histograms of times that one thread counts in, and that add up over workers and nodes.
+
+use std::collections::BTreeMap;
+
+use callboard_proto::control::v1::{ActionActivity, Timing, TypeActivity};
+
+/// Upper bounds of the buckets: from a call on loopback to a long job. Nodes of different releases add theirs up, so they
+/// never change.
+pub const BOUNDS_MICROS: [u64; 17] = [
+    100,
+    250,
+    500,
+    1_000,
+    2_500,
+    5_000,
+    10_000,
+    25_000,
+    50_000,
+    100_000,
+    250_000,
+    500_000,
+    1_000_000,
+    2_500_000,
+    10_000_000,
+    60_000_000,
+    600_000_000,
+];
+
+/// How many times fell into each bucket.
+#[derive(Clone, Debug, Default)]
+pub struct Histogram {
+    buckets: [u64; BOUNDS_MICROS.len() + 1],
+    sum_micros: u64,
+}
+
+impl Histogram {
+    /// Counts a time.
+    pub fn record(&mut self, micros: u64) {
+        self.buckets[BOUNDS_MICROS.partition_point(|bound| *bound < micros)] += 1;
+        self.sum_micros = self.sum_micros.saturating_add(micros);
+    }
+
+    /// For the wire.
+    #[must_use]
+    pub fn to_proto(&self) -> Timing {
+        let count = self.buckets.iter().sum();
+        let buckets = if count == 0 { Vec::new() } else { self.buckets.to_vec() };
+        Timing { count, sum_micros: self.sum_micros, buckets }
+    }
+}
+
+/// One entry for each type, by system and name, from the shares of workers and nodes.
+#[must_use]
+pub fn add_up(shares: impl IntoIterator<Item = TypeActivity>) -> Vec<TypeActivity> {
+    let mut types = BTreeMap::<_, (TypeActivity, BTreeMap<String, ActionActivity>)>::new();
+    for share in shares {
+        let (all, actions) = types.entry((share.system, share.r#type)).or_default();
+        all.active += share.active;
+        all.busy += share.busy;
+        all.stuck += share.stuck;
+        all.mailbox_calls += share.mailbox_calls;
+        all.stored_calls += share.stored_calls;
+        all.sessions += share.sessions;
+        for ActionActivity { action, wait, host, commit, failures } in share.actions {
+            let all = actions.entry(action).or_default();
+            add(&mut all.wait, wait);
+            add(&mut all.host, host);
+            add(&mut all.commit, commit);
+            for (reason, count) in failures {
+                *all.failures.entry(reason).or_default() += count;
+            }
+        }
+    }
+    let named = types.into_iter().map(|((system, r#type), (all, actions))| {
+        let actions = actions.into_iter().map(|(action, all)| ActionActivity { action, ..all });
+        TypeActivity { system, r#type, actions: actions.collect(), ..all }
+    });
+    named.collect()
+}
+
+fn add(all: &mut Option<Timing>, share: Option<Timing>) {
+    let (all, share) = (all.get_or_insert_default(), share.unwrap_or_default());
+    all.count += share.count;
+    all.sum_micros = all.sum_micros.saturating_add(share.sum_micros);
+    all.buckets.resize(all.buckets.len().max(share.buckets.len()), 0);
+    all.buckets.iter_mut().zip(share.buckets).for_each(|(all, share)| *all += share);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shares_add_up_bucket_by_bucket_and_a_bound_belongs_to_its_bucket() {
+        let share = |times: &[u64]| {
+            let mut host = Histogram::default();
+            times.iter().for_each(|micros| host.record(*micros));
+            let action = ActionActivity {
+                action: "add".into(),
+                host: Some(host.to_proto()),
+                failures: [("NO".to_owned(), 1)].into(),
+                ..ActionActivity::default()
+            };
+            TypeActivity { active: 2, actions: vec![action], ..TypeActivity::default() }
+        };
+        let all = add_up([share(&[]), share(&[100, 101]), share(&[0, 700_000_000])]);
+        let action = &all[0].actions[0];
+        let host = action.host.as_ref().expect("it is filled in");
+        assert_eq!((all.len(), all[0].active, action.failures["NO"]), (1, 6, 3));
+        assert_eq!((host.count, host.sum_micros), (4, 700_000_201));
+        assert_eq!((host.buckets[0], host.buckets[1], host.buckets[17]), (2, 1, 1));
+    }
+}

@@ -1,0 +1,56 @@
+//! A trace is recorded at one node and played at another, whose code may have changed.
+
+use std::{
+    io::{BufRead as _, BufReader},
+    os::unix::fs::PermissionsExt as _,
+    process::Stdio,
+};
+
+use callboard_tests::local::host::counter;
+use serde_json::{Value, json};
+
+use super::counters;
+use crate::shell::Shell;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it_came_from() {
+    let (folder, live) = (tempfile::tempdir().expect("a folder"), Shell::start());
+    let path = folder.path().join("turns.jsonl");
+    let file = path.to_str().expect("text");
+    live.host(counters()).await.answer_all(counter);
+    live.json(&["invoke", "Counter/old", "add", "-d", "40"]);
+    let mut trace =
+        live.command(&["trace", "Counter", "--count", "3", "--for", "5m", "--record", file]);
+    let mut trace = trace.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
+    let mut said = BufReader::new(trace.stderr.take().expect("a pipe")).lines();
+    assert!(said.next().expect("a line").expect("text").starts_with("tracing Counter"));
+    for (actor, amount) in [("Counter/old", "2"), ("Counter/new", "7"), ("Counter/old", "1")] {
+        live.json(&["invoke", actor, "add", "-d", amount]);
+    }
+    let shown = trace.wait_with_output().expect("it ends");
+    let lines = String::from_utf8_lossy(&shown.stdout).lines().count();
+    assert_eq!((shown.status.code(), lines), (Some(0), 3), "values go into the file only");
+    assert_eq!(path.metadata().expect("it is there").permissions().mode() & 0o077, 0);
+    assert_eq!(live.fails(&["trace", "Counter", "--record", file]).0, Some(2), "it is kept");
+    assert_eq!(live.fails(&["trace", "play", file]), (Some(6), "ACTOR_EXISTS".to_owned()));
+    assert_eq!(live.json(&["state", "get", "Counter/old"])["state"], 43);
+
+    let recorded = std::fs::read_to_string(&path).expect("text");
+    std::fs::write(&path, format!("\u{feff}{}\r\n", recorded.replace('\n', "\r\n")))
+        .expect("saved");
+    let dev = Shell::start();
+    dev.host(counters()).await.answer_all(|turn, state| match counter(turn, state) {
+        (reply, _) if reply == "42" => (reply, Some("-42".to_owned())),
+        same => same,
+    });
+    let (exit, found, _) = dev.run(&["-o", "json", "trace", "play", file]);
+    let found: Value = serde_json::from_str(&found).expect("JSON");
+    let only = json!([{"line": 1, "actor": "Counter/old", "action": "add", "at": "state", "recorded": 42, "played": -42}]);
+    assert_eq!((exit, &found["items"]), (Some(1), &only));
+    let same = live.says(&["trace", "play", file, "--overwrite"]);
+    assert!(same.contains("played: 3; that differ: 0"), "{same}");
+
+    std::fs::write(&path, &recorded[..recorded.len() - 20]).expect("saved");
+    let (exit, _, said) = dev.run(&["trace", "play", file, "--overwrite"]);
+    assert!(exit == Some(2) && said.contains("line 3: the line is cut off"), "{said}");
+}
