@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The demonstration: hosts in three languages add to the same durable actors, everything is killed with SIGKILL in the
-# middle of it, and after a restart nothing is lost and nothing was applied twice. Leaves nothing running.
+# middle of it, and after a restart nothing is lost and nothing was applied twice. At a terminal it then waits, so that the
+# console can be looked at. Leaves nothing running.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -182,6 +183,16 @@ check alpha 4
 check beta 3
 check gamma "$CALLS"
 callboard state get Incrementor/gamma
+
+if [ -t 0 ] && [ -t 1 ] && [ -z "${CI:-}" ]; then
+  say "The console: http://$CALLBOARD_SERVER/console/"
+  echo "For the command line: export CALLBOARD_SERVER=$CALLBOARD_SERVER"
+  echo "The node and the hosts run until you press Enter or Ctrl-C."
+  # Ctrl-C ends the subshell alone: the node and the hosts are in process groups of their own.
+  trap : INT
+  (read -r _) || true
+  trap - INT
+fi
 
 say "All stop in good order"
 stop() {
