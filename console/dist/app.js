@@ -727,7 +727,7 @@ JsonFormat.parser().merge(${e.argument?r:`"{}"`}, builder);
 var argument = builder.build();`:`var action = Action.json(${c9(e.action)}, ${e.argument?`JsonNode`:`Void`}.class, JsonNode.class);
 ${e.argument?`var argument = new ObjectMapper().readTree(${r});`:`Void argument = null;`}`,s=n?`try (var messages = client.stream(actor, action, argument)) {
     messages.forEach(System.out::println);
-  }`:`System.out.println(client.call(actor, action, argument));`;return`import ${t?`com.google.protobuf.util.JsonFormat`:`com.fasterxml.jackson.databind.*`};
+  }`:`System.out.println(client.call(actor, action, argument));`;return`import ${t?`com.google.protobuf.util.JsonFormat; // of protobuf-java-util`:`com.fasterxml.jackson.databind.*;`}
 import io.callboard.sdk.*;
 
 var actor = new ActorId(${c9(e.system)}, ${c9(e.type)}, ${c9(e.key)});

@@ -160,7 +160,7 @@ ${call.argument ? `var argument = new ObjectMapper().readTree(${json});` : "Void
   const used = streaming
     ? "try (var messages = client.stream(actor, action, argument)) {\n    messages.forEach(System.out::println);\n  }"
     : "System.out.println(client.call(actor, action, argument));";
-  return `import ${proto ? "com.google.protobuf.util.JsonFormat" : "com.fasterxml.jackson.databind.*"};
+  return `import ${proto ? "com.google.protobuf.util.JsonFormat; // of protobuf-java-util" : "com.fasterxml.jackson.databind.*;"}
 import io.callboard.sdk.*;
 
 var actor = new ActorId(${quoted(call.system)}, ${quoted(call.type)}, ${quoted(call.key)});

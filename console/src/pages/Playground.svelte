@@ -35,7 +35,7 @@
   const input = $derived(protos.data?.getMessage(declared?.inputType ?? ""));
   const output = $derived(protos.data?.getMessage(declared?.outputType ?? ""));
   const service = $derived(protos.data?.getService(registered?.definition?.service ?? ""));
-  // Only a proto says for sure that an action streams.
+  // Whoever may not list types says by hand that an action streams.
   const streams = $derived(declared?.streaming || service?.methods.find(({ name }) => name === action)?.methodKind === "server_streaming");
   const streaming = $derived(streams || route.get("reply") === "stream");
 
