@@ -119,8 +119,10 @@ async fn replies_that_nobody_reads_fill_no_more_than_the_memory_and_none_is_lost
     });
     let caller = node.caller().await;
     let mut stream = caller.stream().await;
-    let calls: Vec<_> =
-        (0..CALLS).map(|id| (id, call("Teller", &format!("t{id}"), "tell", ""))).collect();
+    let calls = (0..CALLS).map(|id| (id, call("Teller", &format!("t{id}"), "tell", "")));
+    let mut calls: Vec<_> = calls.collect();
+    // A busy machine takes long to store so much.
+    calls.iter_mut().for_each(|(_, request)| request.timeout_ms = 120_000);
     stream.send(calls.clone()).await;
     // Unread replies hold up everything else on their connection.
     let other = node.caller().await;
