@@ -1,0 +1,156 @@
+// A node under a few calls, scraped by Prometheus: the dashboard shows them, and faults raise alerts.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+
+import { defineActor } from "@callboard/sdk";
+
+import { startPrometheus } from "./prometheus.js";
+import { commandsOf, dashboard, found, queries, rules, seriesOf } from "./shipped.js";
+import { Counter, type Environment, eventually, host, run, startNode } from "./stage.js";
+
+/** What a healthy node that is alone, without TLS and without a collector, need not have. */
+const ELSEWHERE = new Set([
+  "callboard_calls_given_up_total",
+  "callboard_commit_failures_total",
+  "callboard_otlp_dropped_total",
+  "callboard_peer_certificate_expires_timestamp_seconds",
+  "callboard_tls_certificate_expires_timestamp_seconds",
+]);
+
+const node = await startNode();
+const counters = await host(node, [Counter]);
+const prometheus = await startPrometheus(node.adminAddress);
+after(async () => {
+  await prometheus.stop();
+  await counters.stop({ permanent: true });
+  await node.stop();
+});
+
+const callboard = (words: readonly string[]): Promise<string> =>
+  run("callboard", [...words, "--timeout", "3m"], { CALLBOARD_SERVER: node.address });
+
+async function someCalls(): Promise<void> {
+  await node.call("Counter/a/add", 1);
+  assert.equal((await node.send("Counter/a/crash", null)).status, 500);
+  assert.equal((await node.send("Counter/a/refuse", null)).status, 400);
+}
+
+/** A query as Grafana sends it for all systems and types. */
+const filled = (query: string): string =>
+  query.replaceAll("$job", "callboard").replaceAll(/\$(system|type)/g, ".*").replaceAll("$__rate_interval", "10m");
+
+/** Alerts that are pending or firing, of a name and with these labels. */
+async function raised(alertname: string, labels: Environment): Promise<{ annotations: Environment }[]> {
+  const { alerts } = await prometheus.ask<{ alerts: { labels: Environment; annotations: Environment }[] }>("alerts");
+  return alerts.filter((alert) => Object.entries({ alertname, ...labels }).every(([name, value]) => alert.labels[name] === value));
+}
+
+/** Waits for an alert, and types the first command that it advises; what that prints. */
+function followAdvice(alertname: string, labels: Environment): Promise<string> {
+  return eventually(async () => {
+    const [alert] = await raised(alertname, labels);
+    assert.ok(alert, `${alertname} is raised`);
+    return callboard(commandsOf(alert.annotations.action ?? "")[0] ?? []);
+  });
+}
+
+await someCalls();
+await callboard("schedule create tick Counter/b add -d 1 --every 2s".split(" "));
+
+test("Prometheus loads and evaluates every rule", async () => {
+  await eventually(async () => {
+    const { groups } = await prometheus.ask<{ groups: { rules: { name: string; health: string }[] }[] }>("rules");
+    const healthy = groups.flatMap((group) => group.rules).filter(({ health }) => health === "ok");
+    assert.deepEqual(new Set(healthy.map(({ name }) => name)), new Set(rules.map(({ alert }) => alert)));
+  });
+});
+
+test("every metric that the dashboard or a rule names is scraped, or else is one that the server can make", async () => {
+  const named = new Set([...queries, ...rules].flatMap(({ expr }) => seriesOf(expr)));
+  await eventually(async () => {
+    const scraped = await prometheus.ask<string[]>("label/__name__/values");
+    assert.deepEqual([...named].filter((name) => !scraped.includes(name) && !ELSEWHERE.has(name)), []);
+  });
+  const files = readdirSync("../../server", { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".rs"));
+  const source = files.map((path) => readFileSync(join("../../server", path), "utf8")).join();
+  assert.deepEqual([...ELSEWHERE].filter((name) => !source.includes(`"${name.replace(/_bucket$/, "")}"`)), []);
+});
+
+test("promtool finds nothing wrong with the metrics of turns, types, lease and store", async () => {
+  const ours = /callboard_(turn_|type_|lease_held|store_up|store_size|control_replication|otlp_)/;
+  const input = await eventually(async () => {
+    const text = await node.metrics();
+    assert.match(text, /^callboard_turn_failures_total{/m);
+    return text;
+  });
+  const { status, stderr } = spawnSync("promtool", ["check", "metrics"], { input, encoding: "utf8" });
+  // 3 is for remarks on style, 1 for text that cannot be read.
+  assert.ok(status === 0 || status === 3, stderr);
+  assert.deepEqual(stderr.split("\n").filter((line) => ours.test(line)), []);
+});
+
+test("every query of the dashboard is accepted, and has numbers and the labels of its legend", async () => {
+  for (const { expr } of queries) {
+    await prometheus.query(filled(expr));
+  }
+  const shown = queries.filter(({ expr }) => !seriesOf(expr).some((name) => ELSEWHERE.has(name)) && !expr.includes('end="dead"'));
+  for (const { title, expr, legendFormat } of shown) {
+    await eventually(async () => {
+      // A rate needs calls between two scrapes.
+      await someCalls();
+      const samples = (await prometheus.query(filled(expr))).filter(({ value }) => Number.isFinite(Number(value[1])));
+      assert.notDeepEqual(samples, [], `${title}: ${expr}`);
+      for (const label of found(legendFormat, /{{(\w+)}}/g)) {
+        assert.ok(samples.every(({ metric }) => metric[label]), `${title} has the label ${label}`);
+      }
+    });
+  }
+});
+
+test("the dashboard offers the cluster, the system and the type to choose from", async () => {
+  const expected: Environment = { job: "callboard", system: "default", type: "Counter" };
+  const variables = dashboard.templating.list.filter(({ type }) => type === "query");
+  assert.deepEqual(variables.map(({ name }) => name), Object.keys(expected));
+  for (const { name, query } of variables) {
+    const [, series = "", label] = /^label_values\((.*), (\w+)\)$/.exec(filled(query)) ?? [];
+    const values = () => prometheus.ask(`label/${label}/values`, { "match[]": series });
+    await eventually(async () => assert.deepEqual(await values(), [expected[name]]));
+  }
+});
+
+test("a bug in an action raises an alert whose advice shows the exception; a declared error raises none", async () => {
+  await eventually(async () => {
+    await someCalls();
+    assert.notDeepEqual(await raised("CallboardTurnsFail", { action: "crash" }), []);
+  });
+  assert.match(await followAdvice("CallboardTurnsFail", { type: "Counter", action: "crash" }), /a bug/);
+  assert.deepEqual(await raised("CallboardTurnsFail", { action: "refuse" }), []);
+});
+
+test("an action that hangs raises an alert whose advice names the actor, and so does a host that leaves", async () => {
+  let open = (): void => {};
+  const opened = new Promise<void>((resolve) => (open = resolve));
+  const Gate = defineActor({
+    type: "Gate",
+    initial: () => ({}),
+    actions: { pass: () => opened },
+    perAction: { pass: { turnTimeout: "10m" } },
+  });
+  const gates = await host(node, [Gate]);
+  try {
+    assert.equal((await node.send("Gate/north/pass", null, { prefer: "respond-async" })).status, 202);
+    assert.match(await followAdvice("CallboardActorsStuck", { type: "Gate" }), /north/);
+    open();
+    await eventually(async () => assert.deepEqual(await raised("CallboardActorsStuck", { type: "Gate" }), []));
+  } finally {
+    open();
+    await gates.stop({ permanent: true });
+  }
+  await eventually(async () => {
+    assert.doesNotMatch(await followAdvice("CallboardTypeWithoutHost", { type: "Gate" }), /Gate/);
+    assert.deepEqual(await raised("CallboardTypeWithoutHost", { type: "Counter" }), []);
+  });
+});

@@ -1,0 +1,106 @@
+// A node of its own for a test, programs beside it, and waiting for what they tell by and by.
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { setTimeout } from "node:timers/promises";
+import { promisify } from "node:util";
+
+import { ActorError, Code, defineActor, serve, silentLogger } from "@callboard/sdk";
+
+export type Environment = Readonly<Record<string, string>>;
+
+const PATIENCE_MS = 180_000;
+const POLL_MS = 250;
+
+/** Without what would point a program at the collector or the cluster of whoever runs the tests. */
+export const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(OTEL|CALLBOARD)_/.test(name)));
+
+/** Runs a program; what it printed. */
+export async function run(program: string, words: readonly string[], env: Environment = {}): Promise<string> {
+  return (await promisify(execFile)(program, words, { env: { ...inherited, ...env } })).stdout;
+}
+
+/** Words for `setpriv`: the program behind them ends with this process, however that ends. */
+export const TIED = ["--pdeathsig", "KILL"];
+
+/** Asks until `check` throws no more: scrapes and exports come at their own pace and announce nothing. */
+export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
+  const end = performance.now() + PATIENCE_MS;
+  for (;;) {
+    try {
+      return await check();
+    } catch (error) {
+      if (performance.now() > end) {
+        throw error;
+      }
+    }
+    await setTimeout(POLL_MS);
+  }
+}
+
+export interface Node {
+  /** The gateway, as host:port. */
+  readonly address: string;
+  /** Health and metrics, as host:port. */
+  readonly adminAddress: string;
+  /** Calls "Type/key/action" over HTTP. */
+  send(path: string, argument: unknown, headers?: Environment): Promise<Response>;
+  /** The same for a call that has to succeed; its reply. */
+  call(path: string, argument: unknown, headers?: Environment): Promise<unknown>;
+  /** The text of /metrics. */
+  metrics(): Promise<string>;
+  stop(): Promise<void>;
+}
+
+export async function startNode(settings: Environment = {}): Promise<Node> {
+  // The node ends with `cat`, and that with this process.
+  const words = "-q -o jsonl dev --ephemeral --port 0 --admin-port 0 -- cat".split(" ");
+  const node = spawn("callboard", words, { env: { ...inherited, ...settings }, stdio: ["pipe", "pipe", "inherit"] });
+  const exit = once(node, "exit");
+  const first = await createInterface(node.stdout)[Symbol.asyncIterator]().next();
+  assert.ok(!first.done, "the node starts");
+  const { address, adminAddress } = JSON.parse(first.value) as { address: string; adminAddress: string };
+  const send: Node["send"] = (path, argument, headers = {}) =>
+    fetch(`http://${address}/v1/default/${path}`, {
+      method: "POST",
+      body: JSON.stringify(argument),
+      // No connection is kept: one that the node closes for idleness just then would fail a call.
+      headers: { "callboard-timeout": "3m", connection: "close", ...headers },
+    });
+  return {
+    address,
+    adminAddress,
+    send,
+    async call(...request) {
+      const response = await send(...request);
+      const said = await response.text();
+      assert.ok(response.ok, `${request[0]}: ${said}`);
+      return JSON.parse(said);
+    },
+    metrics: async () => (await fetch(`http://${adminAddress}/metrics`, { headers: { connection: "close" } })).text(),
+    async stop() {
+      node.stdin.end();
+      assert.deepEqual(await exit, [0, null], "the node has lived to the end");
+    },
+  };
+}
+
+export const Counter = defineActor({
+  type: "Counter",
+  initial: () => ({ total: 0 }),
+  actions: {
+    add: (ctx, amount: number): number => (ctx.state.total += amount),
+    crash(): void {
+      throw new TypeError("a bug");
+    },
+    refuse(): void {
+      throw new ActorError(Code.FAILED_PRECONDITION, "SOLD_OUT", "There is none left.");
+    },
+  },
+});
+
+/** A host in this process. */
+export function host(node: Node, actors: Parameters<typeof serve>[0]["actors"]): ReturnType<typeof serve> {
+  return serve({ server: node.address, handleSignals: false, logger: silentLogger, actors });
+}

@@ -1,0 +1,75 @@
+#!/usr/bin/env bash
+# The alert rules and the dashboard of monitoring/ in Prometheus, and what nodes and hosts send by OTLP (tests/monitoring).
+#
+#   tests/scripts/monitoring.sh [NAME...]    all files of tests, or some of: rules prometheus otlp story
+set -euo pipefail
+
+root=$(cd "$(dirname "$0")/../.." && pwd)
+cd "$root"
+target=${CARGO_TARGET_DIR:-$root/target}
+tests=$root/tests/monitoring
+PATH=$target/debug:$root/tests/scripts/path:$PATH
+
+# Debian's package would start a server that listens on all addresses, now and at every boot.
+install_prometheus() (
+  policy=/usr/sbin/policy-rc.d
+  as_root=(env)
+  [ "$(id -u)" -eq 0 ] || as_root=(sudo -n)
+  if [ ! -e $policy ]; then
+    printf '#!/bin/sh\n[ "${*#*prometheus}" = "$*" ] || exit 101\n' | "${as_root[@]}" install -m 755 /dev/stdin $policy
+    trap '"${as_root[@]}" rm -f $policy' EXIT
+  fi
+  tests/scripts/tools.sh debian prometheus
+  "${as_root[@]}" /usr/sbin/update-rc.d prometheus disable
+  # A policy that was there before may have let it start.
+  [ ! -d /run/systemd/system ] || "${as_root[@]}" systemctl stop prometheus
+)
+
+build_python() {
+  local tools
+  tools=$(tests/scripts/tools.sh venv python sdks/python)
+  MONITORING_PYTHON=$(tests/scripts/tools.sh venv monitoring "$tests/hosts/python/requirements.txt")/bin/python
+  "$tools/bin/ruff" check --quiet --no-cache --isolated "$tests/hosts/python"
+  MYPYPATH=$PYTHONPATH "$tools/bin/mypy" --strict --follow-imports=silent --no-error-summary \
+    --python-executable "$MONITORING_PYTHON" --cache-dir "$target/monitoring/mypy" "$tests/hosts/python"
+  "$MONITORING_PYTHON" "$tests/hosts/python/descriptors.py" >"$tests/build/otlp.binpb"
+}
+
+build_java() {
+  local sdk=$root/sdks/java/sdk own=$target/monitoring/java
+  local built=$sdk/target/dependency
+  # Maven takes its time even if nothing has changed.
+  if [ ! -d "$built" ] || [ -n "$(find "$sdk/pom.xml" "$sdk/src/main" "$sdk/gen" proto -newer "$built" -print -quit)" ]; then
+    mvn --quiet --batch-mode -f sdks/java/pom.xml -pl sdk -am -Dmaven.test.skip=true package dependency:copy-dependencies
+    touch "$built"
+  fi
+  if [ ! "$own/otel" -nt "$tests/hosts/java/pom.xml" ]; then
+    rm -rf "$own/otel"
+    mvn --quiet --batch-mode -f "$tests/hosts/java/pom.xml" dependency:copy-dependencies -DoutputDirectory="$own/otel"
+  fi
+  # Other tiers build the SDK too: the host runs on copies, made under Maven's lock.
+  rm -rf "$own/sdk"
+  mkdir -p "$own/sdk"
+  flock ~/.m2/.callboard-tests.lock find "$sdk/target" "$built" -maxdepth 1 -name '*.jar' \
+    ! -name 'opentelemetry-*' ! -name '*-sources.jar' ! -name '*-javadoc.jar' -exec cp -t "$own/sdk" {} +
+  MONITORING_CLASSPATH=$own/classes:$own/otel/*:$own/sdk/*
+  javac -J-XX:TieredStopAtLevel=1 -Xlint:all,-path,-classfile -Werror -d "$own/classes" -cp "$MONITORING_CLASSPATH" \
+    "$tests/hosts/java/Ledger.java"
+}
+
+names=("$@")
+[ $# -gt 0 ] || names=(rules prometheus otlp story)
+export PYTHONPATH=$root/sdks/python/src MONITORING_PYTHON MONITORING_CLASSPATH
+
+cargo build --quiet --locked --bin callboard
+command -v prometheus >/dev/null && command -v promtool >/dev/null || install_prometheus
+tests/scripts/tools.sh node "$tests"
+[[ " ${names[*]} " != *" otlp "* && " ${names[*]} " != *" story "* ]] || build_python
+if [[ " ${names[*]} " == *" story "* ]]; then
+  command -v chromium >/dev/null || tests/scripts/tools.sh debian chromium
+  build_java
+fi
+
+cd "$tests"
+files=("${names[@]/#/build/}")
+exec node --test --test-timeout=1200000 "${files[@]/%/.test.js}"
