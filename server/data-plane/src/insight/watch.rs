@@ -151,7 +151,9 @@ mod tests {
         assert!(!watch.is_over(Tick(59_999_999)) && watch.is_over(Tick(60_000_000)));
         (0..3).for_each(|_| watch.send(EndedTurn::default()));
         assert!(watch.is_over(Tick(0)) && watched.turns.len() == 2);
-        assert!(begin(TraceTurnsRequest::default()).0.is_over(Tick(0)));
+        let (watch, watched) = begin(TraceTurnsRequest::default());
+        drop(watched);
+        assert!(watch.is_over(Tick(0)));
     }
 
     #[test]

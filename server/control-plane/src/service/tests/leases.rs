@@ -1,4 +1,4 @@
-//! Who may serve, and who takes over. Times are those of design.md, with room for a busy machine where a figure is only
+//! Who may serve, and who takes over. Times are the defaults, with room for a busy machine where a figure is only
 //! measured.
 
 use std::sync::Arc;
