@@ -26,14 +26,14 @@ test_tiers=(
   rust
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together web mysql
+  examples_typescript examples_python examples_together web console monitoring packages mysql
   crash deploys sim chaos failover full_database demo docker
 )
 # Most of these keep one processor busy, and the others wait a lot: side by side they need two thirds of the time.
 test_beside=(
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together web mysql
+  examples_typescript examples_python examples_together web console monitoring packages mysql
   demo docker
 )
 
@@ -96,6 +96,16 @@ tier_examples_together() { tests/scripts/order-saga.sh test; }
 
 # Users' own services over gRPC, Connect and HTTP/JSON, and in Chromium.
 tier_web() { tests/scripts/web.sh; }
+
+# The console as the binary embeds it, in Chromium against a cluster.
+tier_console() { tests/scripts/console.sh; }
+
+# Alert rules and dashboard in Prometheus, and OTLP through three languages. In the lane of `docker`: both keep a package from
+# starting its service by the same file.
+tier_monitoring() { tests/scripts/monitoring.sh; }
+
+# Every package, installed in a clean folder and run.
+tier_packages() { tests/scripts/packages.sh; }
 
 # What the tier `rust` asks of MariaDB, of MySQL 8. Tests with a server of their own take a minute each there:
 # CALLBOARD_MYSQL_TESTS=mysql asks for all.
