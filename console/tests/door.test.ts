@@ -6,7 +6,7 @@ import type { Page } from "playwright-core";
 
 import { Cart, Mailer } from "./actors.js";
 import { button, open, panel, picture, rows, sees, story } from "./browser.js";
-import { folder, Node, proxy } from "./stage.js";
+import { folder, Node, proxy, until } from "./stage.js";
 
 const ADMIN = "the-key-of-the-admin-of-the-console-tests";
 const settings = { "access.required": "true", "access.admin_key": ADMIN };
@@ -92,7 +92,7 @@ story("a hidden tab asks nothing for a day and holds no trace open, and goes on 
   await live.waitFor();
   await hide(true);
   await live.waitFor({ state: "detached" });
-  await page.waitForFunction(() => requests.every(({ aborted }) => aborted));
+  await until("all requests have ended", () => page.evaluate(() => requests.every(({ aborted }) => aborted)));
   const made = await page.evaluate(() => requests.length);
   await page.clock.fastForward(24 * 3_600_000);
   await page.clock.runFor(60_000);
