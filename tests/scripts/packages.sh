@@ -278,7 +278,7 @@ for check in "${checks[@]}"; do
   code=$?
   if [ $code -eq 0 ]; then
     passed=$((passed + 1)) result=ok
-    [ "$check" != build ] || sed -n '/^[a-z]*: [0-9]* s$/p; / KB  /p' "$scratch/build.log"
+    [ "$check" != build ] || sed -n '/[a-z]: [0-9]* s$/p; / KB  /p' "$scratch/build.log"
   else
     failed=$((failed + 1)) result=FAILED
     # Indented: what the projects' own tests count is not this tier's.
