@@ -21,6 +21,9 @@ generate_java() { sdks/java/gen.sh "$@"; }
 
 generate_reference() { python3 -B tests/scripts/reference.py "$@"; }
 
+# The tier `console` compares these files with their source.
+generate_console() { tests/scripts/console.sh build; }
+
 # manual/links.py
 check_links() { (cd tests/scripts && python3 -B -m manual.links); }
 
@@ -36,7 +39,7 @@ check_manual() {
 }
 
 steps=(generate_typescript generate_python generate_java generate_reference)
-[ "${1:-}" != --check ] || steps+=(check_links check_manual)
+if [ "${1:-}" = --check ]; then steps+=(check_links check_manual); else steps+=(generate_console); fi
 
 passed=0
 failed=0
