@@ -75,12 +75,12 @@ function edited(text: string | Buffer): string {
 test("the code that was recorded does the same again, and the kit's own actor stays as it is", async () => {
   const kit = TestKit.of(till, "mine");
   await kit.sell(9);
-  assert.deepEqual(await kit.play(file), { played: 4, skipped: 1, differences: [], cutLine: undefined });
+  assert.deepEqual(await kit.playRecording(file), { played: 4, skipped: 1, differences: [], cutLine: undefined });
   assert.deepEqual([kit.state.lines, kit.revision], [[{ price: 9 }], 1n]);
 });
 
 test("changed code is told by line and place", async () => {
-  const { differences } = await TestKit.of(tillOf(true)).play(file);
+  const { differences } = await TestKit.of(tillOf(true)).playRecording(file);
   const at = (action: string) => ({ line: lines.findIndex((line) => line.includes(`"action":"${action}"`)) + 1, key: "t/1", action });
   const expected = [
     { ...at("sell"), what: "state", path: ".lines[0].price", recorded: "5", played: "6" },
@@ -96,26 +96,26 @@ test("protobuf messages are compared by their fields", async () => {
   class Changed extends Page {
     override render = () => ({ contentType: "text/html" });
   }
-  assert.deepEqual((await TestKit.of(Page).play(recorded)).differences, []);
-  const [one] = (await TestKit.of(Changed).play(recorded)).differences;
+  assert.deepEqual((await TestKit.of(Page).playRecording(recorded)).differences, []);
+  const [one] = (await TestKit.of(Changed).playRecording(recorded)).differences;
   assert.deepEqual([one?.path, one?.recorded, one?.played], [".contentType", '"text/plain"', '"text/html"']);
 });
 
 test("what editors do to a file changes nothing, and a last line that is cut is named", async () => {
   const cut = Buffer.from('{"key":"é').subarray(0, -1);
   const path = edited(Buffer.concat([Buffer.from(`\ufeff${lines.join("\r\n\r\n")}\r\n`), cut]));
-  assert.deepEqual(await TestKit.of(till).play(path), { played: 4, skipped: 1, differences: [], cutLine: 10 });
+  assert.deepEqual(await TestKit.of(till).playRecording(path), { played: 4, skipped: 1, differences: [], cutLine: 10 });
 });
 
 test("a turn whose host was lost is not played", async () => {
-  const { played, skipped, differences } = await TestKit.of(till).play(edited(lines.join("\n").replace('"CLOSED"', '"HOST_LOST"')));
+  const { played, skipped, differences } = await TestKit.of(till).playRecording(edited(lines.join("\n").replace('"CLOSED"', '"HOST_LOST"')));
   assert.deepEqual([played, skipped, differences], [3, 2, []]);
 });
 
 test("what is no recording of the type is refused, and no test passes on it", async () => {
   const kit = TestKit.of(till);
-  await assert.rejects(kit.play(edited([lines[0], "{", lines[1]].join("\n"))), /Line 2 of .*edited.jsonl is no turn/);
-  await assert.rejects(kit.play(edited(`${lines[0]}\n{"kind":"Actor"}`)), /Line 2 of .* no "Turn"/);
-  await assert.rejects(kit.play(edited("")), /has no turn of "Till"/);
-  await assert.rejects(TestKit.of(Page).play(file), /has no turn of "Page"/);
+  await assert.rejects(kit.playRecording(edited([lines[0], "{", lines[1]].join("\n"))), /Line 2 of .*edited.jsonl is no turn/);
+  await assert.rejects(kit.playRecording(edited(`${lines[0]}\n{"kind":"Actor"}`)), /Line 2 of .* no "Turn"/);
+  await assert.rejects(kit.playRecording(edited("")), /has no turn of "Till"/);
+  await assert.rejects(TestKit.of(Page).playRecording(file), /has no turn of "Page"/);
 });

@@ -208,7 +208,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
    *
    * @throws Error if the file is no recording, or has no turn of the kit's type.
    */
-  play(file: string | URL): Promise<Played> {
+  playRecording(file: string | URL): Promise<Played> {
     return play(file, this.#binding, (turn) => this.#node.alone(turn));
   }
 
