@@ -41,14 +41,18 @@ test_beside=(
 # Examples of the documentation are the tier `docs`.
 tier_rust() { cargo test --workspace --locked --no-fail-fast --tests; }
 
+# Names the node that the SDKs' tests start: a test must not wait for cargo within its time limit.
+name_the_node() { cargo build --quiet --locked --bin callboard && export CALLBOARD=$target/debug/callboard; }
+
 # Others use the SDK meanwhile: what is installed and compiled stays.
-tier_sdk_typescript() { (cd sdks/typescript && npm run --silent bootstrap && npm test); }
+tier_sdk_typescript() { (name_the_node && cd sdks/typescript && npm run --silent bootstrap && npm test); }
 
 tier_sdk_python() {
   local venv
   venv=$(tests/scripts/tools.sh venv python sdks/python) || return
   (
-    cd sdks/python &&
+    name_the_node &&
+      cd sdks/python &&
       "$venv/bin/ruff" check . &&
       "$venv/bin/mypy" &&
       "$venv/bin/pytest"
@@ -56,7 +60,7 @@ tier_sdk_python() {
 }
 
 # The SDK, and the Java examples, which are modules of its build.
-tier_sdk_java() { mvn -B --no-transfer-progress -Dstyle.color=never -f sdks/java/pom.xml verify; }
+tier_sdk_java() { (name_the_node && mvn -B --no-transfer-progress -Dstyle.color=never -f sdks/java/pom.xml verify); }
 
 # One suite for all SDKs (tests/conformance.md), and a line of its own in the summary for each.
 tier_conformance_typescript() { tests/scripts/conformance.sh typescript; }
