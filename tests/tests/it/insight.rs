@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use callboard_proto::{
     control::v1::{
-        CreateApiKeyRequest, GetActivityRequest, ListFailuresRequest, Role, Rule,
-        TraceTurnsRequest, access_service_client::AccessServiceClient,
+        ActorFilter, CreateApiKeyRequest, GetActivityRequest, ListActorsRequest,
+        ListFailuresRequest, Role, Rule, TraceTurnsRequest,
+        access_service_client::AccessServiceClient, actors_service_client::ActorsServiceClient,
         insight_service_client::InsightServiceClient,
     },
     gateway::v1::{InvokeRequest, gateway_service_client::GatewayServiceClient},
@@ -109,6 +110,15 @@ async fn an_error_in_a_host_is_found_with_its_stack_trace_which_no_caller_sees()
     let failing = shell.json(&["actors", "list", "--failing"]);
     assert_eq!(failing["items"][0]["trouble"]["message"], "no money", "{failing}");
     assert_eq!(shell.json(&["failures", "Counter/other"])["items"], serde_json::json!([]));
+    assert_eq!(shell.fails(&["failures", "--system", "Default"]).1, "UNKNOWN_SYSTEM");
+    let (exit, _, said) = shell.run(&["trace", "Counter", "--action", "ad", "--for", "1ms"]);
+    assert!(exit == Some(0) && said.contains("it has add, total"), "{said}");
+    let mut invoke = shell.command(&["invoke", "Counter/a", "add"]);
+    let invoke = invoke.stderr(std::process::Stdio::piped()).spawn().expect("it runs");
+    let turn = host.turn().await;
+    crash(&host, &turn, "\u{1b}]0;title\u{7}\rno", "").await;
+    let said = String::from_utf8(invoke.wait_with_output().expect("it ends").stderr).expect("text");
+    assert!(said.contains("title") && !said.contains(['\u{1b}', '\u{7}', '\r']), "{said:?}");
     assert_eq!(shell.fails(&["failures", "Countr"]), (Some(3), "UNKNOWN_TYPE".to_owned()));
 }
 
@@ -118,7 +128,7 @@ async fn a_turn_that_times_out_and_one_that_loses_its_host_are_failures_too() {
     let mut slow =
         node.host(Definition { name: "Slow".into(), turn_timeout_ms: 100, ..counters() }).await;
     let mut leaving = node.host(Definition { turn_timeout_ms: 300_000, ..counters() }).await;
-    let stream = node.caller().await.stream().await;
+    let mut stream = node.caller().await.stream().await;
     let patient = InvokeRequest { timeout_ms: 300_000, ..call("Slow", "s", "add", "1") };
     stream.send(vec![(1, patient), (2, add("c", "1"))]).await;
     slow.turn().await;
@@ -140,6 +150,15 @@ async fn a_turn_that_times_out_and_one_that_loses_its_host_are_failures_too() {
         assert_eq!((oldest.error.expect("it failed").reason.as_str(), oldest.attempt), (reason, 1));
         assert!(oldest.host.is_some());
     }
+    assert_eq!(stream.reply().await.1.expect_err("given up").reason(), "TURN_CRASHED_HOST");
+    let only = ActorFilter::Failing.into();
+    let request = ListActorsRequest { r#type: "Slow".into(), only, ..ListActorsRequest::default() };
+    let failing = ActorsServiceClient::new(node.channel().await).list_actors(request).await;
+    assert_eq!(failing.expect("listed").into_inner().actors.len(), 1);
+    let request = ListFailuresRequest { r#type: "Slow".into(), ..ListFailuresRequest::default() };
+    let attempts = insight.list_failures(request).await.expect("listed").into_inner().failures;
+    let pause = attempts[0].arrived_at_micros - attempts[1].arrived_at_micros;
+    assert!(pause > 2_000_000, "the pause before the last attempt is no wait: {attempts:?}");
 }
 
 #[tokio::test]

@@ -232,6 +232,8 @@ struct Queued {
     /// True if an operator cancelled it while a host ran it.
     stopped: bool,
     arrived: Tick,
+    /// Since when it waits for its next attempt: earlier attempts and the pauses after them are no time in the mailbox.
+    due: Tick,
 }
 
 impl Queued {
@@ -256,6 +258,7 @@ impl Queued {
             passed_on: false,
             stopped: false,
             arrived: now,
+            due: now,
         }
     }
 

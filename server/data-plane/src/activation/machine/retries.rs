@@ -100,6 +100,7 @@ impl Activation {
         item.failures += 1;
         item.attempts = 0;
         item.not_before = env.now.plus_millis(pause_ms);
+        item.due = item.not_before;
         self.arm(item.not_before, fx);
         let busy = self.busy_mut();
         busy.postponed = true;

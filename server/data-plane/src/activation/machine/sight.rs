@@ -31,7 +31,7 @@ pub enum Condition {
 pub struct Held<'a> {
     /// The call.
     pub call: &'a Call,
-    /// When it came to the actor.
+    /// When it came to the actor, or was due again after an attempt.
     pub arrived: Tick,
     /// When its turn began; when it came, if it waits.
     pub since: Tick,
@@ -41,12 +41,7 @@ pub struct Held<'a> {
 
 impl Queued {
     fn held(&self) -> Held<'_> {
-        Held {
-            call: &self.call,
-            arrived: self.arrived,
-            since: self.arrived,
-            attempts: self.tried(),
-        }
+        Held { call: &self.call, arrived: self.due, since: self.arrived, attempts: self.tried() }
     }
 }
 

@@ -245,11 +245,13 @@ impl Activation {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else {
             return;
         };
-        let Some(head) = busy.run.front() else { return };
+        let Some(head) = busy.run.front_mut() else { return };
         let stops = head.item.stopped;
         let spent = stops || head.item.attempts >= limits::TURN_ATTEMPTS_MAX;
         let paused = !spent && is_last_attempt(head.item.attempts);
         let is_init = head.item.work == Work::Init;
+        let pause = if paused { limits::TURN_LAST_ATTEMPT_PAUSE_MS } else { 0 };
+        head.item.due = env.now.plus_millis(pause);
         // Only the first turn was running; the others get the attempt back.
         busy.run.iter_mut().skip(1).for_each(|running| running.item.attempts -= 1);
         if spent {
@@ -257,12 +259,15 @@ impl Activation {
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             self.abandon_run(fx);
             let why = if stops { stopped() } else { crashed_host(env) };
-            self.end_turn(env, running.item, TurnEnd::failed(why), fx);
+            self.end_turn(env, running.item, TurnEnd::failed(why.clone()), fx);
+            if !stops {
+                self.trouble = Some(Box::new(why));
+            }
         } else {
             self.abandon_run(fx);
         }
         if paused {
-            let at = env.now.plus_millis(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
+            let at = env.now.plus_millis(pause);
             match is_init {
                 true => self.init_not_before = at,
                 false => self.busy_mut().last_attempt_at = at,
