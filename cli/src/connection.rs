@@ -6,7 +6,7 @@ use std::{future::Future, io, time::Duration};
 
 use callboard_proto::{
     control::v1::{
-        access_service_client::AccessServiceClient,
+        ListActorTypesRequest, access_service_client::AccessServiceClient,
         actor_types_service_client::ActorTypesServiceClient,
         actors_service_client::ActorsServiceClient, backup_service_client::BackupServiceClient,
         cluster_service_client::ClusterServiceClient, data_service_client::DataServiceClient,
@@ -224,6 +224,12 @@ impl Connection {
             .retry(Retry::SameId)
             .advice("allow more time with --timeout")),
         }
+    }
+
+    /// Fails if there is no such system: nothing to show of a misspelt one would look like all being well.
+    pub(crate) async fn check_system(&self, system: &str) -> Result<(), Failure> {
+        let request = ListActorTypesRequest { system: system.to_owned() };
+        self.answer(self.types().list_actor_types(request)).await.map(drop)
     }
 
     /// Makes a call that can be repeated without harm, again while the node is away or busy, for the chosen timeout.

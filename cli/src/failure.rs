@@ -158,11 +158,16 @@ impl Failure {
 
     fn text(&self, color: bool) -> String {
         let label = if color { "\u{1b}[1;31merror:\u{1b}[0m" } else { "error:" };
-        let mut text = format!("{label} {}", self.message);
+        // An action's error may hold whatever its caller sent.
+        let lines = self.message.lines().map(|line| output::visible(&line.replace('\t', "    ")));
+        let mut text = format!("{label} {}", lines.collect::<Vec<_>>().join("\n"));
         if !self.reason.is_empty() && self.exit != Exit::Usage {
             // "UNKNOWN" is what a failure on this side of the wire has for want of a code.
             let code = if self.code == "UNKNOWN" { "" } else { &self.code };
-            text.push_str(&format!(" [{}]", format!("{code} {}", self.reason).trim()));
+            text.push_str(&format!(
+                " [{}]",
+                output::visible(format!("{code} {}", self.reason).trim())
+            ));
         }
         match self.retry {
             Retry::Never => {}

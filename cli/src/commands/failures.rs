@@ -41,6 +41,7 @@ impl FailuresArgs {
         let turns: Vec<Turn> =
             answer.failures.into_iter().take(self.limit as usize).map(Turn::from).collect();
         if turns.is_empty() {
+            connection.check_system(&global.system).await?;
             global.talk().note("no turn has failed that the nodes remember");
         }
         let mut printer = global.printer();

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 use crate::{
     args::Global,
-    failure::Failure,
+    commands::trace::node_gone,
+    failure::{Exit, Failure},
     output::{self, Format, Noun},
 };
 
@@ -106,9 +107,15 @@ impl TopArgs {
         let count = self.count.unwrap_or(if is_screen { u64::MAX } else { 1 });
         let wipes = is_screen && count > 1;
         let (mut printer, mut before) = (global.printer(), look().await?);
+        if before.0.types.is_empty() {
+            connection.check_system(&global.system).await?;
+        }
         for _ in 0..count {
             tokio::time::sleep(self.every).await;
-            let now = look().await?;
+            let now = look().await.map_err(|failure| match failure.exit() {
+                Exit::Unavailable => node_gone(&connection),
+                _ => failure,
+            })?;
             // What a node counted in its whole life would pass for the last interval when it answers again.
             let comparable = before.0.silent_nodes == now.0.silent_nodes;
             let then = if comparable { &before.0 } else { &now.0 };
@@ -256,8 +263,17 @@ impl Noun for Activity {
                 it.failures.to_string(),
             ]
         });
-        let headings =
-            ["TYPE", "ACTION", "TURNS/S", "FAILED/S", "WAIT", "HOST", "COMMIT", "TURNS", "FAILED"];
+        let headings = [
+            "TYPE",
+            "ACTION",
+            "TURNS/S",
+            "FAILED/S",
+            "WAIT P50/P99",
+            "HOST",
+            "COMMIT",
+            "TURNS",
+            "FAILED",
+        ];
         output::columns(out, &headings, actions)?;
         if self.types.len().max(self.actions.len()) > self.rows_max {
             writeln!(out, "\n(there are more: name a type, or say --count 1)")?;

@@ -9,15 +9,16 @@ use std::{
     time::Duration,
 };
 
-use callboard_proto::control::v1::TraceTurnsRequest;
-use callboard_types::limits;
-use clap::{Args, Subcommand, value_parser};
+use callboard_proto::control::v1::{GetActorTypeRequest, TraceTurnsRequest};
+use callboard_types::{Tick, limits};
+use clap::{Args, Subcommand, builder::RangedI64ValueParser, value_parser};
 
 use crate::{
     actor_ref::ActorRef,
     args::Global,
     commands::turn::Turn,
-    failure::Failure,
+    connection::Connection,
+    failure::{Exit, Failure},
     new_file,
     output::{Format, Printer},
 };
@@ -25,10 +26,12 @@ use crate::{
 /// The largest value of a recording, unless somebody says: a turn with one that is cut cannot be played.
 const RECORDED_BYTES_DEFAULT: u32 = 64 * 1_024;
 
+/// By how much a node's clock may be faster over a whole trace.
+const CLOCKS_DIFFER_MS: u64 = 2_000;
+
 /// Which turns to show, and for how long.
 #[derive(Args)]
 #[command(
-    args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
     after_help = "Examples:\n  \
     callboard trace Counter --errors\n  \
@@ -61,11 +64,11 @@ pub(crate) struct TraceArgs {
     values: bool,
 
     /// End after this many turns
-    #[arg(long, value_name = "N", default_value_t = limits::TRACE_TURNS_DEFAULT, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = limits::TRACE_TURNS_DEFAULT, value_parser = up_to(limits::TRACE_TURNS_MAX))]
     count: u32,
 
     /// Leave out what comes faster than this many turns a second at a node
-    #[arg(long, value_name = "N", default_value_t = limits::TRACE_RATE_DEFAULT, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = limits::TRACE_RATE_DEFAULT, value_parser = up_to(limits::TRACE_RATE_MAX))]
     rate: u32,
 
     /// End after this time, an hour at most
@@ -73,7 +76,7 @@ pub(crate) struct TraceArgs {
     lasts: Duration,
 
     /// Leave out values that are larger [default: 4096, with --record 65536]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", value_parser = up_to(limits::TRACE_VALUE_BYTES_MAX))]
     value_bytes: Option<u32>,
 
     /// Write the turns with their values into a new file too, for `trace play`
@@ -87,26 +90,41 @@ enum TraceCommand {
     Play(play::PlayArgs),
 }
 
+fn up_to(most: u32) -> RangedI64ValueParser<u32> {
+    value_parser!(u32).range(1..=i64::from(most))
+}
+
 // === impl TraceArgs ===
 
 impl TraceArgs {
     /// Shows turns until a limit is reached.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         if let Some(TraceCommand::Play(args)) = self.command {
+            if self.actor.is_some() {
+                return Err(Failure::usage("`trace play` takes a file, and no actor"));
+            }
             return args.run(global).await;
+        }
+        if self.lasts > Duration::from_millis(limits::TRACE_MAX_MS) {
+            return Err(Failure::usage("--for is an hour at most"));
         }
         self.record.as_deref().map(new_file::check_free).transpose()?;
         let (connection, talk) = (global.connect().await?, global.talk());
         let request = self.request(&global.system);
         let (actor_type, count) = (request.r#type.clone(), request.count);
+        if let Some(known) = other_actions(&connection, &request).await {
+            talk.warn(&format!("{actor_type} has no action {:?}; it has {known}", request.action));
+        }
+        let ends = Tick::now().plus_millis(request.lasts_ms);
         let mut messages = connection.answer(connection.insight().trace_turns(request)).await?;
         let mut recording = self.record.as_deref().map(recording).transpose()?;
         let lasts = humantime::format_duration(self.lasts);
         talk.note(&format!("tracing {actor_type} for {lasts} or {count} turns; Ctrl-C ends it"));
-        let (mut printer, mut shown) = (global.printer(), 0);
+        let (mut printer, mut shown, mut dropped) = (global.printer(), 0, 0);
         while let Some(message) = messages.message().await? {
             talk.silent_nodes(&message.silent_nodes);
             if message.dropped > 0 {
+                dropped += message.dropped;
                 talk.note(&format!(
                     "({} left out: over --rate {}, or not read in time)",
                     message.dropped, self.rate
@@ -121,7 +139,10 @@ impl TraceArgs {
                 shown += 1;
             }
         }
-        talk.note(&format!("the trace has ended; turns: {shown}"));
+        if shown < count && Tick::now().plus_millis(CLOCKS_DIFFER_MS) < ends {
+            return Err(node_gone(&connection));
+        }
+        talk.note(&format!("the trace has ended; turns: {shown}; left out: {dropped}"));
         Ok(())
     }
 
@@ -151,4 +172,26 @@ fn recording(path: &Path) -> Result<Printer<std::io::BufWriter<File>>, Failure> 
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     let file = file.map_err(|error| new_file::unwritable(path, &error))?;
     Ok(Printer::new(Format::Jsonl, std::io::BufWriter::new(file)))
+}
+
+/// The actions of the type, if the one that is asked for is none of them. A host of another version may still have it.
+async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Option<String> {
+    if asked.action.is_empty() {
+        return None;
+    }
+    let request =
+        GetActorTypeRequest { system: asked.system.clone(), r#type: asked.r#type.clone() };
+    let found = connection.answer(connection.types().get_actor_type(request)).await.ok()?;
+    let names: Vec<String> =
+        found.r#type?.definition?.actions.into_iter().map(|it| it.name).collect();
+    (!names.contains(&asked.action)).then(|| names.join(", "))
+}
+
+/// The node that was being watched has gone.
+pub(super) fn node_gone(connection: &Connection) -> Failure {
+    let text = format!(
+        "the node at {} has stopped, or cannot be reached any longer",
+        connection.address()
+    );
+    Failure::new(Exit::Unavailable, "WATCH_ENDED", text).advice("watch another node, with --server")
 }

@@ -43,7 +43,7 @@ pub(crate) struct ListArgs {
     #[arg(long, group = "only")]
     stuck: bool,
 
-    /// Only actors in memory whose last turn crashed or is tried again, or that find no host
+    /// Only actors in memory whose last turn crashed, timed out for good or was not understood, or that find no host
     #[arg(long, group = "only")]
     failing: bool,
 

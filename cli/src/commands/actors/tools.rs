@@ -92,8 +92,14 @@ impl CancelArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let actor = Some(self.actor.in_system(&global.system));
+        let is_named = !self.request_id.is_empty();
         let request = CancelCallRequest { actor, request_id: self.request_id };
         let answer = connection.answer(connection.actors().cancel_call(request)).await?;
+        if !answer.cancelled && !is_named {
+            let advice = "name one that waits with --request-id; `callboard actors get` lists them";
+            let text = format!("no call runs at {} now", self.actor);
+            return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text).advice(advice));
+        }
         if !answer.cancelled {
             let text =
                 format!("no such call waits for {} or runs there; it may have ended", self.actor);

@@ -44,7 +44,7 @@ pub(crate) struct PlayArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Play even if actors of the recording have a state at the node; it is lost
+    /// Play even if actors of the recording have a state at the node; a stored one is lost
     #[arg(long)]
     overwrite: bool,
 }
@@ -75,7 +75,18 @@ impl PlayArgs {
         let (turns, connection) = (self.read()?, global.connect().await?);
         let all = turns.len();
         let turns: Vec<_> = turns.into_iter().filter(|(_, turn)| can_be_played(turn)).collect();
+        if turns.iter().all(|(_, turn)| turn.values().next().is_none()) {
+            let text = format!("none of the {all} turns of {} can be played", self.file.display());
+            let advice =
+                "make it with `callboard trace --record`; raise --value-bytes if values are large";
+            return Err(Failure::usage(text).advice(advice));
+        }
         let types = self.prepare(&connection, &turns).await?;
+        for ((_, name), _) in types.iter().filter(|(_, of)| !of.stores && of.kind != Kind::Pooled) {
+            global.talk().warn(&format!(
+                "{name} is volatile, so its actors cannot be given their recorded states; turns may differ for that"
+            ));
+        }
         let (mut differences, mut differ) = (Vec::new(), 0);
         for (line, turn) in &turns {
             let of = &types[&(turn.system.clone(), turn.r#type.clone())];
@@ -182,7 +193,16 @@ fn can_be_played(turn: &Turn) -> bool {
 async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> {
     let request = GetActorTypeRequest { system: turn.system.clone(), r#type: turn.r#type.clone() };
     let answer = connection.answer(connection.types().get_actor_type(request)).await?;
-    let definition = answer.r#type.and_then(|it| it.definition).unwrap_or_default();
+    let found = answer.r#type.unwrap_or_default();
+    if found.hosts == 0 {
+        let text = format!(
+            "no host of {} is connected to {}; nothing was played",
+            turn.r#type,
+            connection.address()
+        );
+        return Err(Failure::new(Exit::Unavailable, "NO_HOST", text).advice("start one there"));
+    }
+    let definition = found.definition.unwrap_or_default();
     let stores = definition.durability() != Durability::Volatile;
     Ok(Type { kind: definition.kind(), stores, descriptor_set: answer.descriptor_set.into() })
 }

@@ -47,9 +47,11 @@ async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it
     let found: Value = serde_json::from_str(&found).expect("JSON");
     let only = json!([{"line": 1, "actor": "Counter/old", "action": "add", "at": "state", "recorded": 42, "played": -42}]);
     assert_eq!((exit, &found["items"]), (Some(1), &only));
-    let same = live.says(&["trace", "play", file, "--overwrite"]);
+    let same = live.says(&["trace", "--timeout", "1m", "play", file, "--overwrite"]);
     assert!(same.contains("played: 3; that differ: 0"), "{same}");
 
+    std::fs::write(&path, "").expect("saved");
+    assert_eq!(dev.run(&["trace", "play", file]).0, Some(2), "nothing played is no success");
     std::fs::write(&path, &recorded[..recorded.len() - 20]).expect("saved");
     let (exit, _, said) = dev.run(&["trace", "play", file, "--overwrite"]);
     assert!(exit == Some(2) && said.contains("line 3: the line is cut off"), "{said}");
