@@ -109,7 +109,8 @@ test("a call without a key, or with an empty id, is told where that goes", async
 });
 
 test("what is not there is a 404 in JSON, also for a browser", async () => {
-  await refused(404, /openapi\.json/, "GET /", undefined, { accept: "text/html" });
+  await refused(404, /openapi\.json/, "GET /");
+  await refused(404, /openapi\.json/, "GET /nothing", undefined, { accept: "text/html" });
   await refused(404, /type "Countr"/, "POST /v1/default/Countr/a/add");
   await refused(404, /sub/, "POST /v1/default/Counter/a/sub");
   await refused(404, /Burn/, "POST /library.v1.Shelf/Burn", {});
