@@ -26,14 +26,14 @@ test_tiers=(
   rust
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together web console monitoring packages mysql
-  crash deploys sim chaos failover full_database demo docker
+  examples_typescript examples_python examples_together web console monitoring mysql
+  crash deploys sim chaos failover full_database packages demo docker
 )
 # Most of these keep one processor busy, and the others wait a lot: side by side they need two thirds of the time.
 test_beside=(
   sdk_typescript sdk_python sdk_java
   conformance_typescript conformance_python conformance_java
-  examples_typescript examples_python examples_together web console monitoring packages mysql
+  examples_typescript examples_python examples_together web console monitoring mysql
   demo docker
 )
 
