@@ -63,7 +63,9 @@ postgresql:
 YAML
   # In a new PID namespace the old number is somebody else's.
   rm -f "$data/postmaster.pid"
-  exec patroni patroni.yml
+  # Not by exec: as process 1 Patroni logs in its handler of SIGCHLD, and hangs for good if that interrupts a line of its log.
+  patroni patroni.yml
+  exit
 }
 
 # The socket is named from the data folder, because its path may have 107 bytes only. A host whose connections break often would
