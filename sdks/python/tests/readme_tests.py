@@ -9,6 +9,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -54,6 +55,16 @@ def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
+def meet(place: Path) -> int:
+    """A job that ends only when a second process has begun it too. Answers who ran it."""
+    (place / str(os.getpid())).touch()
+    deadline = time.monotonic() + 120
+    while len(list(place.iterdir())) < 2:
+        assert time.monotonic() < deadline, "the pool has no second worker"
+        time.sleep(0.01)
+    return os.getpid()
+
+
 async def the_actors_of_the_readme_do_what_it_says(
     programs: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -71,9 +82,12 @@ async def the_actors_of_the_readme_do_what_it_says(
     reports = TestKit(importlib.import_module("reports").Reports, stored=old, stored_version=1)
     assert await reports.call("print", 3) == 3
     await reports.call("build", 1)
-    for worker in importlib.import_module("reports").Reports.workers._processes:
-        os.kill(worker, signal.SIGINT)  # as Ctrl-C does
-    await asyncio.wait_for(reports.call("build", 2), 60)
+    with importlib.import_module("reports").Reports.workers as workers:
+        # A worker ignores SIGINT only from its initializer on, which it runs before its first job.
+        (programs / "met").mkdir()
+        for worker in list(workers.map(meet, [programs / "met"] * 2)):
+            os.kill(worker, signal.SIGINT)  # as Ctrl-C does
+        await reports.call("build", 2)
     assert (reports.state.text, reports.stored_version) == ("page\npage\n", 2)
     await reports.call("shred")
     assert reports.stored is None
