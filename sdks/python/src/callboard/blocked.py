@@ -42,7 +42,8 @@ class Watch:
                 self._loop.call_soon_threadsafe(heard.set)
             except RuntimeError:
                 return  # the loop was closed
-            if heard.wait(self._limit):
+            # A loop that nobody runs any more, after its host, blocks nobody.
+            if heard.wait(self._limit) or self._stopped.is_set():
                 continue
             LOG.warning(
                 "the event loop is blocked, at %s; no actor of this host gets on, and the node "

@@ -187,6 +187,11 @@ class Outbox(Generic[B]):
         self._bytes += size
         return batch
 
+    @property
+    def closed(self) -> bool:
+        """True once `close` was called."""
+        return self._closed
+
     def close(self) -> None:
         """Lets `pump` end once everything is sent."""
         self._closed = True

@@ -250,8 +250,11 @@ class _Stream:
                 if response is None:  # what grpc answers for bytes that it cannot decode
                     reason = connection_lost("the node sent bytes that are no message")
                     break
+                self._reached = True  # gRPC may tell of a write later than of its answer
                 for reply in response.replies:
                     self._answer(reply)
+            if self.outbox.closed:  # and of the last write later than of the end
+                await asyncio.wait({pump}, timeout=CLOSE_SECONDS)
         except grpc.aio.AioRpcError as error:
             reason = call_error(error)
             if reason.code not in (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED):
