@@ -23,6 +23,7 @@ from callboard.protocol.callboard.type.v1.type_pb2 import NodeAddress
 from cart import Cart
 from certificates import Certificates
 from fake_node import NOBODY, FakeNode, json_payload
+from loop import time_out_in_the_first_pause
 
 SECRET = "cb_s3cret"
 
@@ -82,7 +83,10 @@ async def the_credentials_of_grpc_win_over_files_and_a_token_goes_with_them(
             assert await client.call("T", "k", "a", 7) == 7
 
 
-async def a_call_that_fails_for_want_of_tls_says_what_to_change(made: Certificates) -> None:
+async def a_call_that_fails_for_want_of_tls_says_what_to_change(
+    made: Certificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    time_out_in_the_first_pause(monkeypatch)
     async with FakeNode(made.node()) as node, FakeNode() as plain:
         for server, ca, said in (
             (f"https://{node.address}", "shop.pem", "CERTIFICATE_VERIFY_FAILED"),
@@ -91,7 +95,7 @@ async def a_call_that_fails_for_want_of_tls_says_what_to_change(made: Certificat
         ):
             async with Client(server, ca=ca and made.path(ca)) as client:
                 with pytest.raises(CallError, match=said):
-                    await client.call("T", "k", "a", timeout=1)
+                    await client.call("T", "k", "a")
 
 
 @pytest.mark.parametrize("transport", ["stream", "unary"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from dataclasses import dataclass, field
 
 from callboard import ActorError, ActorId, Code, Context, JsonActor, ReadContext, action
@@ -43,16 +42,6 @@ class Cart(JsonActor[CartState]):
             raise ActorError(Code.OUT_OF_RANGE, "TOO_MANY", f"too many {item.name}")
         ctx.tags["last"] = item.name
         return ctx.state.items
-
-    @action()
-    def put_slowly(self, ctx: Context[CartState], item: Item) -> int:
-        """Adds an item from a thread; stops when nobody waits any more."""
-        ctx.state.items[item.name] = item.count
-        for _ in range(150):
-            if ctx.cancelled:
-                raise ActorError(Code.CANCELLED, "STOPPED", "nobody waits")
-            time.sleep(0.01)
-        return item.count
 
     @action(read_only=True)
     async def items(self, ctx: ReadContext[CartState]) -> dict[str, int]:

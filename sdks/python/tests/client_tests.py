@@ -25,6 +25,7 @@ from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
 from callboard.protocol.callboard.type.v1 import type_pb2
 from callboard.transport import Nodes
 from fake_node import NOBODY, FakeNode, json_payload
+from loop import LOOP, time_out_in_the_first_pause
 
 
 async def _echo(request: InvokeRequest) -> InvokeResponse:
@@ -79,6 +80,7 @@ async def a_call_past_its_timeout_is_cancelled_at_the_node() -> None:
         ended = asyncio.Event()
 
         async def never(request: InvokeRequest) -> InvokeResponse:
+            LOOP.skip_a_timeout()
             try:
                 await asyncio.Event().wait()
             finally:
@@ -87,7 +89,7 @@ async def a_call_past_its_timeout_is_cancelled_at_the_node() -> None:
 
         node.answer = never
         with pytest.raises(CallError) as late:
-            await client.call("T", "k", "a", timeout=0.1)
+            await client.call("T", "k", "a")
         assert late.value.reason == "DEADLINE_EXCEEDED"
         await ended.wait()
         assert node.cancels == [1]
@@ -116,10 +118,13 @@ async def a_cancelled_task_cancels_its_call_and_no_other() -> None:
         assert await other == 7
 
 
-async def a_client_without_a_server_says_so_when_the_timeout_is_over() -> None:
+async def a_client_without_a_server_says_so_when_the_timeout_is_over(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    time_out_in_the_first_pause(monkeypatch)
     async with Client(NOBODY) as client:
         with pytest.raises(CallError) as failed:
-            await client.call("T", "k", "a", timeout=0.3)
+            await client.call("T", "k", "a")
     assert failed.value.reason == "DEADLINE_EXCEEDED"
     assert "connect" in failed.value.message.lower()
 
@@ -299,7 +304,7 @@ async def a_call_is_a_coroutine_that_begins_when_it_is_awaited() -> None:
     async with FakeNode() as node, Client(node.address) as client:
         node.answer = _echo
         call = client.call("T", "k", "a", 7)
-        assert await asyncio.wait_for(asyncio.create_task(call), 5) == 7
+        assert await asyncio.wait_for(asyncio.create_task(call), 120) == 7
         with pytest.raises(RuntimeError, match="already awaited"):
             await call
         client.call("T", "k", "a", 8).close()

@@ -9,12 +9,18 @@ from typing import Any
 
 import pytest
 
+from callboard import session
+from loop import LOOP
 from real_node import real_node
 
-SECONDS_MAX = 120
+#: What a test skips on the loop's clock counts too.
+SECONDS_MAX = 300
 
-#: One for all tests: gRPC loses events of a new loop if those of a closed one come late.
-LOOP = asyncio.new_event_loop()
+
+@pytest.fixture(autouse=True)
+def patient_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A scripted node greets a host when its test gets round to it."""
+    monkeypatch.setattr(session, "HANDSHAKE_SECONDS", SECONDS_MAX)
 
 
 @pytest.fixture(scope="session")

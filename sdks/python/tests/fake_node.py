@@ -25,6 +25,7 @@ from callboard.protocol.callboard.host.v1.host_pb2 import (
     ConnectResponse,
     HostFrame,
     NodeFrame,
+    Ping,
     Register,
     Registered,
     Turn,
@@ -41,6 +42,11 @@ _HELD.bind(("127.0.0.1", 0))
 #: An address that refuses connections: this process holds its port, and does not listen.
 NOBODY = f"127.0.0.1:{_HELD.getsockname()[1]}"
 
+#: With SO_REUSEPORT, gRPC's default, a kernel may give port 0 one that another server has.
+OWN_PORT = [("grpc.so_reuseport", 0)]
+#: Frames that may come between any others: a host says `alive` when a turn had to wait.
+_ASIDE = ("credit", "alive")
+
 
 class FakeSession:
     """One host session, from the node's side."""
@@ -54,13 +60,27 @@ class FakeSession:
         self._batch: list[NodeFrame] = []
 
     async def next(self, kind: str) -> HostFrame:
-        """The next frame, which must be of this kind. Credit may come between any others."""
-        frame = await self.frames.get()
-        while frame is not None and frame.HasField("credit") and kind != "credit":
-            frame = await self.frames.get()
+        """The next frame, which must be of this kind."""
+        frame = await self._frame(kind)
         assert frame is not None, f"the host closed the stream instead of sending {kind}"
         assert frame.WhichOneof("frame") == kind, frame
         return frame
+
+    async def closed(self) -> None:
+        """Returns when the host closes its side, which must be what it does next."""
+        assert await self._frame("") is None
+
+    async def _frame(self, wanted: str) -> HostFrame | None:
+        while (frame := await self.frames.get()) is not None:
+            kind = frame.WhichOneof("frame")
+            if kind == wanted or kind not in _ASIDE:
+                break
+        return frame
+
+    async def heard(self) -> None:
+        """Returns when the host has read what `send` was given so far."""
+        self.send(NodeFrame(ping=Ping(nonce=5)))
+        assert (await self.next("pong")).pong.nonce == 5
 
     def send(self, *frames: NodeFrame) -> None:
         """One message with these frames."""
@@ -147,7 +167,7 @@ class FakeNode:
         #: The resume tokens of the subscriptions so far.
         self.resumed: list[str] = []
         self.port = 0
-        self._server = grpc.aio.server()
+        self._server = grpc.aio.server(options=OWN_PORT)
 
     @property
     def address(self) -> str:
@@ -263,6 +283,9 @@ class FakeNode:
     async def _invoke_stream(
         self, requests: AsyncIterator[InvokeStreamRequest], context: Any
     ) -> None:
+        # A client whose write meets the end of the stream may get gRPC's INTERNAL for the refusal.
+        messages = aiter(requests)
+        first = await anext(messages, None)
         token = await self._admit(context)
         tasks: dict[int, asyncio.Task[None]] = {}
         writing = asyncio.Lock()
@@ -283,7 +306,8 @@ class FakeNode:
                 await context.write(response)
 
         async def read() -> None:
-            async for message in requests:
+            message = first
+            while message is not None:
                 self.stream_messages.append(len(message.calls))
                 self.cancels += message.cancels
                 for stream_id in message.cancels:
@@ -291,6 +315,7 @@ class FakeNode:
                         tasks[stream_id].cancel()
                 for call in message.calls:
                     tasks[call.stream_id] = asyncio.create_task(one(call.stream_id, call.call))
+                message = await anext(messages, None)
 
         reading, ending = asyncio.create_task(read()), asyncio.create_task(self.expired.wait())
         try:
@@ -299,8 +324,9 @@ class FakeNode:
                 self.expired.clear()
                 await context.abort(grpc.StatusCode.UNAUTHENTICATED, "it has expired")
         finally:
-            reading.cancel()
-            ending.cancel()
+            # Those that were left waiting would be logged in whatever test collects them.
+            for task in (reading, ending, *tasks.values()):
+                task.cancel()
 
 
 _STATUS = {code.value[0]: code for code in grpc.StatusCode}

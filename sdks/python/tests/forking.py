@@ -9,7 +9,17 @@ from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from typing import Any
 
-from callboard import BlockingClient, CallError, Client, Context, JsonActor, action, run, serve
+from callboard import (
+    BlockingClient,
+    CallError,
+    Client,
+    Context,
+    JsonActor,
+    action,
+    run,
+    serve,
+    transport,
+)
 
 
 def preloaded() -> None:
@@ -47,7 +57,7 @@ def use_open() -> str:
     """What a worker hears that calls through its parent's client."""
 
     async def call() -> object:
-        return await OPEN[0].call("T", "k", "a", "worker", timeout=5)
+        return await OPEN[0].call("T", "k", "a", "worker")
 
     try:
         return str(asyncio.run(call()))
@@ -59,7 +69,7 @@ def connect() -> str:
     """What a worker hears that wants to call."""
     try:
         with BlockingClient() as client:
-            return str(client.call("T", "k", "a", "worker", timeout=5))
+            return str(client.call("T", "k", "a", "worker"))
     except RuntimeError as error:
         return str(error)
 
@@ -93,6 +103,8 @@ def loops() -> None:
 
 
 if __name__ == "__main__":
+    # A client cuts off a node that is slow to end the stream, and gRPC may complain of that later.
+    transport.CLOSE_SECONDS = 120
     {
         "pool": lambda: asyncio.run(pool()),
         "preloaded": preloaded,

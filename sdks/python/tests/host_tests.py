@@ -7,20 +7,30 @@ import json
 import os
 import signal
 import sys
-import time
+import threading
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from callboard import Client, Context, Host, HostError, JsonActor, action
+from callboard import (
+    ActorError,
+    Client,
+    Code,
+    Context,
+    Host,
+    HostError,
+    JsonActor,
+    ReadContext,
+    action,
+)
 from callboard.protocol.callboard.host.v1.host_pb2 import (
     CancelTurn,
     Drained,
     Draining,
     Limits,
     NodeFrame,
-    Ping,
     Registered,
     Topology,
     Welcome,
@@ -28,6 +38,51 @@ from callboard.protocol.callboard.host.v1.host_pb2 import (
 from callboard.protocol.callboard.type.v1.type_pb2 import CallError, NodeAddress
 from cart import Cart, Stock
 from fake_node import FakeNode, json_payload
+from loop import LOOP
+from real_node import POLL
+
+
+class Gate:
+    """Holds actions in their threads until the test opens it."""
+
+    def __init__(self) -> None:
+        self.open = opened = threading.Event()
+        #: The contexts of those that have come to it.
+        self.reached: asyncio.Queue[Context[list[str]]] = asyncio.Queue()
+        reached = self.reached
+
+        def arrive(ctx: Context[list[str]]) -> None:
+            ctx.state.append("begun")
+            LOOP.call_soon_threadsafe(reached.put_nowait, ctx)
+
+        class Slow(JsonActor[list[str]]):
+            @action
+            def work(self, ctx: Context[list[str]]) -> int:
+                arrive(ctx)
+                opened.wait()
+                return 1
+
+            @action
+            def watch(self, ctx: Context[list[str]], raises: bool) -> None:
+                arrive(ctx)
+                while not ctx.cancelled and not opened.wait(POLL):
+                    pass
+                if raises:
+                    raise ActorError(Code.CANCELLED, "STOPPED", "nobody waits")
+
+            @action(read_only=True)
+            async def show(self, ctx: ReadContext[list[str]]) -> list[str]:
+                return ctx.state
+
+        self.actor = Slow
+
+
+@pytest.fixture
+def gate() -> Iterator[Gate]:
+    """Opened in the end: a thread that is left would keep the process from ending."""
+    made = Gate()
+    yield made
+    made.open.set()
 
 
 async def a_type_is_registered_with_its_actions_and_read_only_marks() -> None:
@@ -69,47 +124,41 @@ async def all_results_of_one_loop_cycle_share_a_message() -> None:
         session.end()
 
 
-async def a_cancelled_thread_sees_it_and_the_turn_is_answered_once() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
+async def a_cancelled_thread_sees_it_and_the_turn_is_answered_once(gate: Gate) -> None:
+    async with FakeNode() as node, Host(gate.actor, server=node.address):
         session = await node.sessions.get()
         await session.welcome()
-        [turn] = session.run("Cart", "c", ("put_slowly", b'{"name":"pen"}'))
-        session.send(NodeFrame(ping=Ping(nonce=5)))
-        assert (await session.next("pong")).pong.nonce == 5
+        [turn] = session.run("Slow", "s", ("watch", b"true"))
+        await gate.reached.get()
+        await session.heard()
         session.send(NodeFrame(cancel=CancelTurn(turn_id=turn)))
         assert (await session.result()).error.reason == "STOPPED"
+        await session.heard()
         session.end()
 
 
-async def a_thread_that_stops_early_because_nobody_waits_changes_nothing() -> None:
-    class Counter(JsonActor[dict[str, Any]]):
-        @action
-        def count(self, ctx: Context[dict[str, Any]]) -> None:
-            ctx.state["begun"] = True
-            while not ctx.cancelled:
-                time.sleep(0.001)
-
-    async with FakeNode() as node, Host(Counter, server=node.address):
+async def a_thread_that_stops_early_because_nobody_waits_changes_nothing(gate: Gate) -> None:
+    async with FakeNode() as node, Host(gate.actor, server=node.address):
         session = await node.sessions.get()
         await session.welcome()
-        [turn] = session.run("Counter", "c", ("count", b""))
-        session.send(NodeFrame(ping=Ping(nonce=5)))
-        await session.next("pong")
+        [turn] = session.run("Slow", "s", ("watch", b"false"))
+        await gate.reached.get()
         session.send(NodeFrame(cancel=CancelTurn(turn_id=turn)))
         assert (await session.result()).HasField("cancelled")
         session.end()
 
 
-async def a_turn_past_its_timeout_is_answered_even_if_its_thread_goes_on() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
+async def a_turn_past_its_timeout_is_answered_even_if_its_thread_goes_on(gate: Gate) -> None:
+    async with FakeNode() as node, Host(Cart, gate.actor, server=node.address):
         session = await node.sessions.get()
         await session.welcome()
-        session.run("Cart", "c", ("put_slowly", b'{"name":"pen"}'), timeout_ms=60)
+        session.run("Slow", "s", ("work", b""), timeout_ms=60)
         session.run("Cart", "d", ("hang", b""), timeout_ms=60)
         answers = [await session.result(), await session.result()]
         assert {one.error.reason for one in answers} == {"DEADLINE_EXCEEDED"}
-        session.run("Cart", "c", ("items", b""), state=json_payload('{"items":{"ink":1}}'))
-        assert (await session.result()).reply.data == b'{"ink":1}'
+        gate.open.set()
+        session.run("Slow", "s", ("show", b""), state=json_payload('["ink"]'))
+        assert (await session.result()).reply.data == b'["ink"]'
         session.end()
 
 
@@ -156,31 +205,35 @@ async def a_state_that_cannot_be_read_fails_the_turn_and_is_not_replaced() -> No
         session.end()
 
 
-async def a_node_that_leaves_gets_its_turns_finished_while_a_new_session_opens() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
+async def a_node_that_leaves_gets_its_turns_finished_while_a_new_session_opens(gate: Gate) -> None:
+    async with FakeNode() as node, Host(gate.actor, server=node.address):
         old = await node.sessions.get()
         await old.welcome()
-        old.run("Cart", "c", ("put_slowly", b'{"name":"pen"}'))
-        old.send(NodeFrame(draining=Draining(grace_ms=10_000)))
+        old.run("Slow", "s", ("work", b""), timeout_ms=0)
+        await gate.reached.get()
+        old.send(NodeFrame(draining=Draining(grace_ms=600_000)))
         new = await node.sessions.get()
         await new.welcome()
+        gate.open.set()
         assert (await old.result()).reply.data == b"1"
-        new.run("Cart", "c", ("items", b""))
+        new.run("Slow", "s", ("show", b""))
         assert (await new.result()).HasField("reply")
         old.end()
         new.end()
 
 
-async def a_broken_session_is_opened_again_and_its_turns_are_dropped() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
+async def a_broken_session_is_opened_again_and_its_turns_are_dropped(gate: Gate) -> None:
+    async with FakeNode() as node, Host(gate.actor, server=node.address):
         first = await node.sessions.get()
         await first.welcome()
-        first.run("Cart", "c", ("hang", b""))
+        first.run("Slow", "s", ("work", b""), timeout_ms=0)
+        dropped = await gate.reached.get()
         first.end()
         second = await node.sessions.get()
         await second.welcome()
-        second.run("Cart", "c", ("put", b'{"name":"pen"}'))
-        assert (await second.result()).reply.data == b'{"pen":1}'
+        assert dropped.cancelled
+        second.run("Slow", "s", ("show", b""))
+        assert (await second.result()).reply.data == b"[]"
         second.end()
 
 
@@ -198,19 +251,22 @@ async def a_refusal_of_the_types_reaches_whoever_waits_for_the_host() -> None:
                 await host.ready()
 
 
-async def a_drained_host_answers_what_it_has_and_closes_its_side() -> None:
+async def a_drained_host_answers_what_it_has_and_closes_its_side(gate: Gate) -> None:
     async with FakeNode() as node:
-        host = Host(Cart, server=node.address)
+        host = Host(gate.actor, server=node.address, drain_timeout=120)
         async with host:
             session = await node.sessions.get()
             await session.welcome()
             await host.ready()
-            session.run("Cart", "c", ("put_slowly", b'{"name":"pen"}'))
+            session.run("Slow", "s", ("work", b""), timeout_ms=0)
+            await gate.reached.get()
             draining = asyncio.create_task(host.drain())
             assert not (await session.next("drain")).drain.permanent
             session.send(NodeFrame(drained=Drained()))
+            await session.heard()
+            gate.open.set()
             assert (await session.result()).reply.data == b"1"
-            assert await session.frames.get() is None
+            await session.closed()
             session.end()
             await draining
 
@@ -226,9 +282,9 @@ async def a_host_that_a_signal_ends_drains_and_exits_with_zero() -> None:
             process.send_signal(signal.SIGTERM)
             await session.next("drain")
             session.send(NodeFrame(drained=Drained()))
-            assert await session.frames.get() is None
+            await session.closed()
             session.end()
-            assert await asyncio.wait_for(process.wait(), 20) == 0
+            assert await process.wait() == 0
         finally:
             if process.returncode is None:
                 process.kill()
@@ -257,7 +313,7 @@ async def every_node_of_the_cluster_is_served_with_a_share_of_the_turns() -> Non
         await second.next("drain")
         assert (await first.next("credit")).credit.turns == 90
         second.send(NodeFrame(drained=Drained()))
-        assert await second.frames.get() is None
+        await second.closed()
         second.end()
         first.run("Cart", "c", ("put", b'{"name":"pen"}'))
         assert (await first.result()).HasField("reply")

@@ -30,6 +30,7 @@ from callboard.protocol.callboard.control.v1.control_rpc import ActorsService
 from callboard.protocol.callboard.control.v1.insight_rpc import InsightService
 from callboard.rpc import Rpc
 from callboard.stacks import stack_trace
+from fake_node import OWN_PORT
 from real_node import PATIENCE, served, until
 
 HELD, OPEN = asyncio.Event(), asyncio.Event()
@@ -181,7 +182,8 @@ async def scripted(
         answer, rpc.request.FromString, rpc.reply.SerializeToString
     )
     node = grpc.aio.server(
-        handlers=[grpc.method_handlers_generic_handler(service, {method: handler})]
+        handlers=[grpc.method_handlers_generic_handler(service, {method: handler})],
+        options=OWN_PORT,
     )
     port = node.add_insecure_port("127.0.0.1:0")
     await node.start()

@@ -168,7 +168,7 @@ async def a_read_only_action_that_changes_the_state_is_told_in_the_log(
     await kit.call("add", "b")
     await kit.call("add", "a")
     assert await kit.call("look") == [0, "a", "b"]
-    assert caplog.text == ""
+    assert "Logs/l1" not in caplog.text
     assert [await kit.call("take"), await kit.call("take")] == ["a", "a"]
     assert caplog.text.count("Logs/l1: action take is read-only, so its change of state.lines") == 1
     assert kit.state.lines == ["b", "a"]

@@ -12,7 +12,7 @@ import pytest
 
 from callboard import ActorError, Code, Context, JsonActor, ReadContext, action
 from callboard.testing import Difference, Played, TestKit
-from conftest import LOOP
+from loop import LOOP
 from real_node import callboard, served
 
 State = dict[str, Any]

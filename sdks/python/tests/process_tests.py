@@ -65,7 +65,7 @@ async def a_killed_host_is_gone_at_once_whoever_it_forked() -> None:
             gone = asyncio.Event()
             session.context.add_done_callback(lambda _: gone.set())
             host.kill()
-            await asyncio.wait_for(gone.wait(), 30)
+            await gone.wait()
             os.kill(worker, 0)  # it is still there
         finally:
             if host.returncode is None:
@@ -85,10 +85,10 @@ async def a_signal_reaches_the_host_and_who_listened_before() -> None:
     before = signal.signal(signal.SIGTERM, lambda number, frame: told.append(number))
     try:
         with heard(stop.set):
-            os.kill(os.getpid(), signal.SIGTERM)
+            signal.raise_signal(signal.SIGTERM)
             await stop.wait()
             assert told == [signal.SIGTERM]
-            os.kill(os.getpid(), signal.SIGTERM)
+            signal.raise_signal(signal.SIGTERM)
             assert told == [signal.SIGTERM] * 2
     finally:
         signal.signal(signal.SIGTERM, before)
@@ -103,4 +103,4 @@ async def a_proxy_of_the_environment_does_not_stand_before_this_machine(
         node.answer = _echo
         for address in (node.address, f"localhost:{node.port}", f"LocalHost:{node.port}"):
             async with Client(address) as client:
-                assert await client.call("T", "k", "a", 7, timeout=20) == 7
+                assert await client.call("T", "k", "a", 7) == 7

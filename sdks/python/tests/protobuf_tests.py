@@ -151,7 +151,13 @@ def all_generated_code_runs_on_protobuf(version: str, generated: Path, tmp_path:
     pip.append("--disable-pip-version-check")
     variables = {**os.environ}
     if version == "<8":  # once as users install it, which shows what the package leaves out
-        subprocess.run([*pip, str(SDK), f"protobuf{version}"], check=True)
+        # From a copy: setuptools builds in the folder, where others may install from meanwhile.
+        copy = tmp_path / "sdk"
+        made = shutil.ignore_patterns("*.egg-info", "__pycache__")
+        shutil.copytree(SDK / "src", copy / "src", ignore=made)
+        for name in ("pyproject.toml", "README.md", "LICENSE"):
+            shutil.copy(SDK / name, copy)
+        subprocess.run([*pip, str(copy), f"protobuf{version}"], check=True)
     else:
         subprocess.run([*pip, "grpcio", f"protobuf{version}"], check=True)
         variables["PYTHONPATH"] = str(SDK / "src")

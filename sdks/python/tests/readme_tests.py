@@ -6,10 +6,8 @@ import asyncio
 import importlib
 import os
 import re
-import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -55,14 +53,9 @@ def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
-def meet(place: Path) -> int:
-    """A job that ends only when a second process has begun it too. Answers who ran it."""
-    (place / str(os.getpid())).touch()
-    deadline = time.monotonic() + 120
-    while len(list(place.iterdir())) < 2:
-        assert time.monotonic() < deadline, "the pool has no second worker"
-        time.sleep(0.01)
-    return os.getpid()
+def the_reports_of_the_readme_outlast_a_ctrl_c(programs: Path) -> None:
+    program = Path(__file__).with_name("readme_reports.py")
+    subprocess.run([sys.executable, program], cwd=programs, check=True, timeout=300)
 
 
 async def the_actors_of_the_readme_do_what_it_says(
@@ -78,19 +71,6 @@ async def the_actors_of_the_readme_do_what_it_says(
     assert await orders.call("ship", "here") == "shipped here"
     await orders.publish("prices", {"pen": 2})
     assert orders.state.prices == 1
-    old = {"text": "", "length": 3}
-    reports = TestKit(importlib.import_module("reports").Reports, stored=old, stored_version=1)
-    assert await reports.call("print", 3) == 3
-    await reports.call("build", 1)
-    with importlib.import_module("reports").Reports.workers as workers:
-        # A worker ignores SIGINT only from its initializer on, which it runs before its first job.
-        (programs / "met").mkdir()
-        for worker in list(workers.map(meet, [programs / "met"] * 2)):
-            os.kill(worker, signal.SIGINT)  # as Ctrl-C does
-        await reports.call("build", 2)
-    assert (reports.state.text, reports.stored_version) == ("page\npage\n", 2)
-    await reports.call("shred")
-    assert reports.stored is None
     trips = TestKit(importlib.import_module("trips").Trips, "t1")
     trips.stub("Hotel", {"book": None, "cancel": None})
     trips.stub("Flight", {"book": ActorError(Code.FAILED_PRECONDITION, "FULL")})

@@ -11,12 +11,15 @@ import grpc.aio
 import pytest
 
 from callboard import CallError, Code, ServiceClient
+from fake_node import OWN_PORT
 from generated.actors_pb2 import Reply, Request
 from generated.actors_rpc import Plain, Scratch
 
 
 @asynccontextmanager
-async def served() -> AsyncIterator[tuple[ServiceClient, asyncio.Event]]:
+async def served(
+    may_fail: asyncio.Event | None = None,
+) -> AsyncIterator[tuple[ServiceClient, asyncio.Event]]:
     """A client of a server, and the event that one of its streams is over."""
     over = asyncio.Event()
 
@@ -27,7 +30,8 @@ async def served() -> AsyncIterator[tuple[ServiceClient, asyncio.Event]]:
     async def down(request: Request, context: Any) -> AsyncIterator[Reply]:
         context.add_done_callback(lambda _: over.set())
         for word in request.text.split():
-            if word == "fail":
+            if word == "fail" and may_fail:
+                await may_fail.wait()  # gRPC may drop what was not read when an error comes
                 await context.abort(grpc.StatusCode.NOT_FOUND, "no more")
             if word == "wait":
                 await over.wait()
@@ -39,7 +43,8 @@ async def served() -> AsyncIterator[tuple[ServiceClient, asyncio.Event]]:
         "matrix.actors.v1.Plain": {"Down": grpc.unary_stream_rpc_method_handler(down, *codecs)},
     }
     server = grpc.aio.server(
-        handlers=[grpc.method_handlers_generic_handler(*one) for one in services.items()]
+        handlers=[grpc.method_handlers_generic_handler(*one) for one in services.items()],
+        options=OWN_PORT,
     )
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
@@ -69,7 +74,8 @@ async def a_call_of_an_actor_service_carries_key_system_token_and_metadata() -> 
 
 
 async def a_stream_gives_its_messages_and_then_its_end() -> None:
-    async with served() as (client, _):
+    may_fail = asyncio.Event()
+    async with served(may_fail) as (client, _):
         with pytest.raises(CallError) as late:
             await anext(client.stream(Plain.DOWN, Request(text="wait"), timeout=0.01))
         assert late.value.code == Code.DEADLINE_EXCEEDED
@@ -77,6 +83,7 @@ async def a_stream_gives_its_messages_and_then_its_end() -> None:
         assert [reply.text async for reply in whole] == ["a", "b"]
         broken = client.stream(Plain.DOWN, Request(text="a fail"))
         assert (await anext(broken)).text == "a"
+        may_fail.set()
         with pytest.raises(CallError, match="no more"):
             await anext(broken)
 

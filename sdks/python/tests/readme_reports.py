@@ -1,0 +1,47 @@
+"""Tries the README's reports.py, in the working directory. It forks workers, which a process with
+the threads and connections of other tests must not do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import os
+import signal
+import sys
+import time
+from pathlib import Path
+
+from callboard.testing import TestKit
+
+
+def meet(place: Path) -> int:
+    """A job that ends only when a second process has begun it too. Answers who ran it."""
+    (place / str(os.getpid())).touch()
+    deadline = time.monotonic() + 120
+    while len(list(place.iterdir())) < 2:
+        assert time.monotonic() < deadline, "the pool has no second worker"
+        time.sleep(0.01)
+    return os.getpid()
+
+
+async def main(programs: Path) -> None:
+    """Raises if the actor does not do what the README says."""
+    sys.path.insert(0, str(programs))
+    old = {"text": "", "length": 3}
+    reports = TestKit(importlib.import_module("reports").Reports, stored=old, stored_version=1)
+    assert await reports.call("print", 3) == 3
+    await reports.call("build", 1)
+    with importlib.import_module("reports").Reports.workers as workers:
+        # A worker ignores SIGINT only from its initializer on, which it runs before its first job.
+        (programs / "met").mkdir()
+        for worker in list(workers.map(meet, [programs / "met"] * 2)):
+            os.kill(worker, signal.SIGINT)  # as Ctrl-C does
+        await reports.call("build", 2)
+    assert (reports.state.text, reports.stored_version) == ("page\npage\n", 2)
+    await reports.call("shred")
+    assert reports.stored is None
+
+
+if __name__ == "__main__":
+    asyncio.run(main(Path.cwd()))
