@@ -390,11 +390,16 @@ final class HostSession {
   TurnOutcome answer(RunningTurn turn, TurnOutcome outcome) {
     TurnOutcome fitting = ResultLimits.fitting(outcome, limits);
     TurnLog.ended(turn, fitting);
-    if (!closed && turns.remove(turn.turn().getTurnId()) != null) {
-      outbox.add(HostFrame.newBuilder().setResult(result(turn, fitting)).build());
-      if (lastTurnsCame) {
-        loop.onLoop(this::endWhenAnswered);
-      }
+    HostFrame frame = HostFrame.newBuilder().setResult(result(turn, fitting)).build();
+    // The turn counts until its result is in the outbox: a session that drains closes its side when it sees no turn.
+    turns.computeIfPresent(
+        turn.turn().getTurnId(),
+        (id, answered) -> {
+          outbox.add(frame);
+          return null;
+        });
+    if (lastTurnsCame) {
+      loop.onLoop(this::endWhenAnswered);
     }
     return fitting;
   }
