@@ -14,6 +14,8 @@ import io.callboard.gateway.v1.InvokeMode;
 import io.callboard.gateway.v1.InvokeRequest;
 import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.StreamReply;
+import io.callboard.sdk.internal.Access;
+import io.callboard.sdk.internal.ClientCore;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeNode.Cancellation;
 import io.callboard.sdk.support.FakeNode.StreamedCall;
@@ -36,6 +38,8 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -50,7 +54,7 @@ class ClientTest {
   private static final ActorId U1 = ActorId.of("T", "u1");
 
   private final FakeNode node = new FakeNode();
-  private final Client client = Client.builder().server(node.address()).build();
+  private final Client client = FakeNode.patientClient().server(node.address()).build();
 
   @AfterEach
   void close() {
@@ -80,10 +84,11 @@ class ClientTest {
 
   @Test
   void everyCallHasAnIdOfVersion7AndATime() throws Exception {
+    long before = System.currentTimeMillis();
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     StreamedCall call = streamed();
     assertEquals(7, UUID.fromString(call.request().getRequestId()).version());
-    assertTrue(Math.abs(System.currentTimeMillis() - call.request().getCreatedAtMs()) < 10_000);
+    assertTrue(before <= call.request().getCreatedAtMs() && call.request().getCreatedAtMs() <= System.currentTimeMillis());
     assertEquals("default", call.request().getActor().getSystem());
     call.answer(total(1));
     assertEquals(new Total(1), reply.get());
@@ -120,6 +125,9 @@ class ClientTest {
 
   @Test
   void theDeadlineEndsTheCallAndTellsTheServer() throws Exception {
+    // A call that ends while the connection is being made may never be sent.
+    client.callAsync(U1, ADD, new Add(0));
+    streamed().answer(total(0));
     CallOptions options = CallOptions.DEFAULT.withTimeout(Duration.ofMillis(150));
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1), options);
     StreamedCall call = streamed();
@@ -138,18 +146,21 @@ class ClientTest {
   }
 
   @Test
-  void callsOfOneMomentShareMessages() throws Exception {
-    client.callAsync(U1, ADD, new Add(0));
-    streamed().answer(total(0));
-    for (int i = 0; i < 1000; i++) {
-      client.callAsync(U1, ADD, new Add(i));
+  void callsOfOneMomentShareAMessage() throws Exception {
+    ClientCore core = new ClientCore(Access.of(new Access.Options(List.of(node.address()), null, null, null, null), name -> null), true);
+    InvokeRequest request = InvokeRequest.newBuilder().setCreatedAtMs(System.currentTimeMillis()).build();
+    Supplier<CompletableFuture<InvokeResponse>> call = () -> core.invoke(request, "a call", FakeNode.PATIENCE.toMillis(), true);
+    try {
+      // This runs on the event loop, so the calls are of one moment however threads are scheduled.
+      call.get().thenRun(() -> IntStream.range(0, 1000).forEach(i -> call.get()));
+      StreamedCall first = streamed();
+      first.answer(total(0));
+      for (int i = 0; i < 1000; i++) {
+        assertEquals(first.message() + 1, streamed().message());
+      }
+    } finally {
+      core.close();
     }
-    int first = streamed().message();
-    StreamedCall last = null;
-    for (int i = 1; i < 1000; i++) {
-      last = streamed();
-    }
-    assertTrue(last.message() - first < 500, "1,000 calls took " + (last.message() - first) + " messages");
   }
 
   @Test
@@ -193,11 +204,14 @@ class ClientTest {
     // A socket of the test that does not listen refuses connections.
     try (Socket taken = new Socket()) {
       taken.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0));
-      try (Client lost = Client.builder().server("127.0.0.1:" + taken.getLocalPort()).build()) {
+      try (Client lost = FakeNode.patientClient().server("127.0.0.1:" + taken.getLocalPort()).build()) {
         CallOptions options = CallOptions.DEFAULT.withTimeout(Duration.ofMillis(300));
-        CallException error = assertThrows(CallException.class, () -> lost.call(U1, ADD, new Add(1), options));
-        assertEquals("DEADLINE_EXCEEDED", error.reason());
-        assertTrue(error.getMessage().contains("refused"), error.getMessage());
+        CallException error;
+        // The time of a call may be over before its connection is refused.
+        do {
+          error = assertThrows(CallException.class, () -> lost.call(U1, ADD, new Add(1), options));
+          assertEquals("DEADLINE_EXCEEDED", error.reason());
+        } while (!error.getMessage().contains("refused"));
       }
     }
   }
@@ -222,7 +236,7 @@ class ClientTest {
 
   @Test
   void unaryCallsReadTheDetailsOfTheStatus() throws Exception {
-    try (Client unary = Client.builder().server(node.address()).transport(Transport.UNARY).build()) {
+    try (Client unary = FakeNode.patientClient().server(node.address()).transport(Transport.UNARY).build()) {
       CompletableFuture<Total> reply = unary.callAsync(U1, ADD, new Add(1));
       UnaryCall first = (UnaryCall) node.call();
       refuse(first, "RETRY_SAFE", "MAILBOX_FULL");
@@ -257,9 +271,8 @@ class ClientTest {
 
   @Test
   void whatTheNodeKnowsComesBeforeTheEndOfPatience() throws Exception {
-    CompletableFuture<Total> reply =
-        client.callAsync(U1, ADD, new Add(1), CallOptions.DEFAULT.withTimeout(Duration.ofSeconds(20)));
-    ((StreamedCall) node.call()).answer(error(14, "NO_HOST", Retry.RETRY_SAFE, 60_000));
+    CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
+    ((StreamedCall) node.call()).answer(error(14, "NO_HOST", Retry.RETRY_SAFE, 150_000));
     CallException last = assertInstanceOf(CallException.class, assertThrows(CompletionException.class, reply::join).getCause());
     assertEquals("NO_HOST", last.reason());
   }
@@ -277,10 +290,13 @@ class ClientTest {
 
   @Test
   void aNodeOnThisMachineIsNotLookedForBehindAProxy() throws Exception {
-    // Nobody listens at port 9: whatever went there would fail.
-    Map<String, String> proxy = Map.of("https.proxyHost", "127.0.0.1", "https.proxyPort", "9", "http.nonProxyHosts", "none");
+    // Nobody listens there: whatever went to the proxy would fail.
+    Socket deaf = new Socket();
+    deaf.bind(new InetSocketAddress("127.0.0.1", 0));
+    Map<String, String> proxy =
+        Map.of("https.proxyHost", "127.0.0.1", "https.proxyPort", "" + deaf.getLocalPort(), "http.nonProxyHosts", "none");
     proxy.forEach(System::setProperty);
-    try (Client behind = Client.builder().server(node.address()).build()) {
+    try (deaf; Client behind = FakeNode.patientClient().server(node.address()).build()) {
       CompletableFuture<Total> reply = behind.callAsync(U1, ADD, new Add(1));
       ((StreamedCall) node.call()).answer(total(1));
       assertEquals(1, reply.get().total());

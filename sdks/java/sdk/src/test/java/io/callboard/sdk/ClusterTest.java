@@ -12,7 +12,6 @@ import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.StreamReply;
 import io.callboard.host.v1.Drained;
 import io.callboard.host.v1.NodeFrame;
-import io.callboard.host.v1.Registered;
 import io.callboard.host.v1.Topology;
 import io.callboard.host.v1.Welcome;
 import io.callboard.sdk.internal.Nodes;
@@ -22,7 +21,6 @@ import io.callboard.sdk.support.FakeSession;
 import io.callboard.type.v1.CallError;
 import io.callboard.type.v1.NodeAddress;
 import io.callboard.type.v1.Retry;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
@@ -83,12 +81,10 @@ class ClusterTest {
   @Test
   void everyNodeIsServedWithAShareOfTheTurnsAndLeftWhenItIsRemoved() throws Exception {
     host(90);
-    FakeSession first = one.session();
-    assertEquals(90, first.frame().getHello().getCredits());
-    first.register(welcome(1));
-    FakeSession second = two.session();
-    assertEquals(45, second.frame().getHello().getCredits());
-    second.register(welcome(2));
+    FakeSession first = one.welcome(welcome(1)).accept();
+    assertEquals(90, first.hello().getCredits());
+    FakeSession second = two.welcome(welcome(2)).accept();
+    assertEquals(45, second.hello().getCredits());
     assertEquals(45, first.frame().getCredit().getTurns());
     works(first, 1);
     works(second, 1);
@@ -104,19 +100,10 @@ class ClusterTest {
   @Test
   void aNodeThatRefusesTheTypesDoesNotEndAHostThatOthersServe() throws Exception {
     Host host = host(90);
-    FakeSession first = one.session();
-    assertTrue(first.frame().hasHello());
-    first.register(welcome(1));
-    host.awaitReady(Duration.ofSeconds(FakeNode.PATIENCE_S));
+    FakeSession first = one.welcome(welcome(1)).accept();
+    host.awaitReady(FakeNode.PATIENCE);
     for (int i = 0; i < 2; i++) {
-      FakeSession second = two.session();
-      assertTrue(second.frame().hasHello());
-      second.send(NodeFrame.newBuilder().setWelcome(welcome(2)));
-      long id = second.frame().getRegister().getRegisterId();
-      CallError.Builder error =
-          CallError.newBuilder().setCode(9).setReason("INCOMPATIBLE_TYPE").setRetry(Retry.RETRY_NEVER);
-      second.send(
-          NodeFrame.newBuilder().setRegistered(Registered.newBuilder().setRegisterId(id).setError(error)));
+      two.welcome(welcome(2)).refuse(CallError.newBuilder().setCode(9).setReason("INCOMPATIBLE_TYPE").setRetry(Retry.RETRY_NEVER));
     }
     first.send(run("T", "a", 1, "add", "{\"amount\":1}"));
     var frame = first.frame();
@@ -136,7 +123,7 @@ class ClusterTest {
 
   @Test
   void aClientOfTwoNodesMovesFromTheOneThatStopsAndStillHearsFromIt() throws Exception {
-    Client client = Client.builder().server(one.address(), two.address()).build();
+    Client client = FakeNode.patientClient().server(one.address(), two.address()).build();
     open.add(client);
     CompletableFuture<State> held = client.callAsync(ActorId.of("T", "k"), ADD, new Add(1));
     FakeNode stopping = one;

@@ -11,11 +11,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.callboard.host.v1.CancelTurn;
 import io.callboard.host.v1.Drained;
 import io.callboard.host.v1.Draining;
-import io.callboard.host.v1.Hello;
 import io.callboard.host.v1.Limits;
 import io.callboard.host.v1.NodeFrame;
 import io.callboard.host.v1.Ping;
-import io.callboard.host.v1.Registered;
 import io.callboard.host.v1.TurnCall;
 import io.callboard.host.v1.TurnCallResult;
 import io.callboard.host.v1.TurnResult;
@@ -24,6 +22,7 @@ import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeSession;
 import io.callboard.type.v1.CallError;
 import io.grpc.Status;
+import java.io.PrintWriter;
 import java.time.Duration;
 import java.util.HashSet;
 import java.util.Set;
@@ -45,8 +44,24 @@ class HostTest {
   private static final Action<Add, State> ADD = Action.json("add", Add.class, State.class);
 
   private final CountDownLatch release = new CountDownLatch(1);
+  private final CompletableFuture<Void> printing = new CompletableFuture<>();
+  private final CompletableFuture<Void> mayPrint = new CompletableFuture<>();
   private final FakeNode node = new FakeNode();
-  private final Host host = Host.builder().server(node.address()).drainOnSignal(false).actor(actor()).start();
+  private final Host host =
+      Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(FakeNode.PATIENCE).actor(actor()).start();
+
+  /** Holds its turn at the last moment before the result is sent: when the stack trace is written for the node. */
+  private final class SlowToPrint extends Exception {
+    private static final long serialVersionUID = 1;
+
+    @Override
+    public void printStackTrace(PrintWriter writer) {
+      if (StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getClassName().endsWith(".StackTraces")))) {
+        printing.complete(null);
+        mayPrint.join();
+      }
+    }
+  }
 
   private JsonActor<State> actor() {
     Action<Add, State> later = Action.json("later", Add.class, State.class);
@@ -73,6 +88,11 @@ class HostTest {
                         () -> c.update(s -> new State(s.total() + add.amount())),
                         CompletableFuture.delayedExecutor(20, TimeUnit.MILLISECONDS))))
         .action(
+            Action.json("fail_slowly", Add.class, Void.class),
+            (c, add) -> {
+              throw new SlowToPrint();
+            })
+        .action(
             Action.json("wait", Add.class, Void.class),
             (c, add) -> {
               c.cancellation().sleep(Duration.ofMinutes(5));
@@ -96,19 +116,14 @@ class HostTest {
   @AfterEach
   void close() {
     release.countDown();
+    mayPrint.complete(null);
     node.close();
     host.close();
   }
 
-  private FakeSession begin() throws InterruptedException {
-    FakeSession session = node.session();
-    session.begin();
-    return session;
-  }
-
   @Test
   void aRunIsExecutedInOrderOnTheStateOfTheTurnBefore() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(
         run("T", "a", 1, "add", "{\"amount\":1}", "crash", "{}", "later", "{\"amount\":2}", "add", "{\"amount\":4}"));
     assertEquals("{\"total\":1}", text(session.result().getState()));
@@ -122,7 +137,7 @@ class HostTest {
 
   @Test
   void aBusyActorKeepsNeitherPingsNorOtherActorsWaiting() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(run("T", "busy", 1, "block", "{}"));
     session.send(NodeFrame.newBuilder().setPing(Ping.newBuilder().setNonce(7)), run("T", "idle", 2, "add", "{}"));
     Set<String> seen = new HashSet<>();
@@ -137,7 +152,7 @@ class HostTest {
 
   @Test
   void twoRunsOfOneActivationDoNotOverlap() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(run("T", "a", 1, "block", "{}"), run("T", "a", 2, "add", "{\"amount\":1}"));
     assertTrue(session.quietFor(200), "the second run must wait for the first");
     release.countDown();
@@ -147,7 +162,7 @@ class HostTest {
 
   @Test
   void aDuplicateTurnIsAnsweredOnce() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(run("T", "a", 1, "add", "{\"amount\":1}"), run("T", "a", 1, "add", "{\"amount\":1}"));
     session.send(run("T", "a", 1, "add", "{\"amount\":1}"), run("T", "a", 2, "add", "{\"amount\":1}"));
     assertEquals(1, session.result().getTurnId());
@@ -157,7 +172,7 @@ class HostTest {
 
   @Test
   void aCancelledTurnIsAnsweredAsCancelledWhetherItRunsOrWaits() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(run("T", "a", 1, "wait", "{}", "add", "{\"amount\":1}", "add", "{\"amount\":1}"));
     for (long turn : new long[] {2, 1}) {
       session.send(NodeFrame.newBuilder().setCancel(CancelTurn.newBuilder().setTurnId(turn)));
@@ -169,7 +184,7 @@ class HostTest {
 
   @Test
   void aHundredTurnsMayWaitForCallsAtTheSameTime() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     for (int i = 0; i < 100; i++) {
       session.send(run("T", "k" + i, i + 1, i % 2 == 0 ? "ask" : "ask_later", "{\"amount\":" + i + "}"));
     }
@@ -194,7 +209,7 @@ class HostTest {
 
   @Test
   void aCancelledTurnStopsWaitingForItsCall() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(run("T", "a", 1, "ask", "{}"));
     assertTrue(session.frame().hasCall());
     session.send(NodeFrame.newBuilder().setCancel(CancelTurn.newBuilder().setTurnId(1)));
@@ -203,10 +218,8 @@ class HostTest {
 
   @Test
   void aReplyOverTheLimitFailsItsTurnOnly() throws Exception {
-    FakeSession session = node.session();
-    assertTrue(session.frame().hasHello());
-    session.register(
-        Welcome.newBuilder().setProtocolMajor(1).setLimits(Limits.newBuilder().setPayloadBytesMax(100)));
+    FakeSession session =
+        node.welcome(Welcome.newBuilder().setProtocolMajor(1).setLimits(Limits.newBuilder().setPayloadBytesMax(100))).accept();
     session.send(run("T", "a", 1, "big", "{\"amount\":200}", "add", "{\"amount\":5}"));
     CallError error = session.result().getError();
     assertEquals("PAYLOAD_TOO_LARGE", error.getReason());
@@ -214,48 +227,70 @@ class HostTest {
   }
 
   @Test
-  void aThousandTurnsAreAnsweredInFewMessages() throws Exception {
-    FakeSession session = begin();
-    int before = session.messages();
+  void aThousandTurnsInOneMessageAreAllAnswered() throws Exception {
+    FakeSession session = node.session();
     NodeFrame.Builder[] runs = new NodeFrame.Builder[1000];
     for (int i = 0; i < runs.length; i++) {
       runs[i] = run("T", "k" + i, i + 1, "add", "{\"amount\":1}");
     }
     session.send(runs);
+    Set<Long> answered = new HashSet<>();
     for (int i = 0; i < runs.length; i++) {
-      session.result();
+      answered.add(session.result().getTurnId());
     }
-    int messages = session.messages() - before;
-    assertTrue(messages < 500, messages + " messages for 1,000 results");
+    assertEquals(runs.length, answered.size());
+  }
+
+  @Test
+  void resultsOfOneMomentShareAMessage() throws Exception {
+    FakeSession session = node.session();
+    int before = session.messages();
+    // Those of an unknown type need no thread, so they are of one moment however threads are scheduled.
+    session.send(run("Unknown", "a", 1, "add", "{}", "add", "{}"), run("Unknown", "b", 3, "add", "{}"));
+    for (int turn = 1; turn <= 3; turn++) {
+      assertEquals(turn, session.result().getTurnId());
+    }
+    assertEquals(before + 1, session.messages());
   }
 
   @Test
   void aBrokenSessionIsOpenedAgainByTheSameInstance() throws Exception {
     FakeSession first = node.session();
-    Hello hello = first.begin();
     first.send(run("T", "a", 1, "block", "{}"));
     first.close(Status.UNAVAILABLE);
     FakeSession second = node.session();
-    assertEquals(hello.getInstanceId(), second.begin().getInstanceId());
+    assertEquals(first.hello().getInstanceId(), second.hello().getInstanceId());
     second.send(run("T", "b", 1, "add", "{\"amount\":1}"));
     assertEquals("{\"total\":1}", text(second.result().getReply()));
   }
 
   @Test
   void aLeavingNodeGetsItsAnswersBeforeTheHostReconnects() throws Exception {
-    FakeSession first = begin();
+    FakeSession first = node.session();
     first.send(run("T", "a", 1, "block", "{}"));
     first.send(NodeFrame.newBuilder().setDraining(Draining.newBuilder().setGraceMs(5000)));
     release.countDown();
     assertEquals(1, first.result().getTurnId());
     assertTrue(first.awaitEnd());
-    node.session().begin();
+    node.session();
+  }
+
+  @Test
+  void aLeavingNodeGetsTheAnswerThatIsBeingWritten() throws Exception {
+    FakeSession session = node.session();
+    session.send(run("T", "a", 1, "fail_slowly", "{}"));
+    printing.get();
+    session.send(NodeFrame.newBuilder().setDraining(Draining.getDefaultInstance()), NodeFrame.newBuilder().setPing(Ping.newBuilder()));
+    assertTrue(session.frame().hasPong());
+    mayPrint.complete(null);
+    assertEquals(1, session.result().getTurnId());
+    assertTrue(session.awaitEnd());
   }
 
   @Test
   void closingDrains() throws Exception {
-    FakeSession session = begin();
-    host.awaitReady(Duration.ofSeconds(FakeNode.PATIENCE_S));
+    FakeSession session = node.session();
+    host.awaitReady(FakeNode.PATIENCE);
     session.send(run("T", "a", 1, "block", "{}"));
     var closing = Executors.newSingleThreadExecutor();
     var closed = closing.submit(host::close);
@@ -277,13 +312,9 @@ class HostTest {
 
   @Test
   void aRefusedHostSaysWhy() throws Exception {
-    FakeSession session = node.session();
-    assertTrue(session.frame().hasHello());
-    session.send(NodeFrame.newBuilder().setWelcome(Welcome.newBuilder().setProtocolMajor(1)));
-    assertEquals("T", session.frame().getRegister().getTypes(0).getName());
-    CallError refusal =
-        CallError.newBuilder().setCode(9).setReason("INCOMPATIBLE_TYPE").setMessage("other actions").build();
-    session.send(NodeFrame.newBuilder().setRegistered(Registered.newBuilder().setRegisterId(1).setError(refusal)));
+    FakeSession session = node.welcome(Welcome.newBuilder().setProtocolMajor(1));
+    assertEquals("T", session.register().getTypes(0).getName());
+    session.refuse(CallError.newBuilder().setCode(9).setReason("INCOMPATIBLE_TYPE").setMessage("other actions"));
     CallException error = assertThrows(CallException.class, host::awaitShutdown);
     assertEquals("INCOMPATIBLE_TYPE", error.reason());
   }

@@ -146,10 +146,14 @@ class InsightTest {
       assertTrue(turn.stackTrace().matches(chain), turn.stackTrace());
     }
     assertEquals(List.of("FULL", ""), List.of(turns.get(2).error().orElseThrow().reason(), turns.get(2).stackTrace()));
-    Activity activity = node.client.activity("Shelf");
-    ActionActivity crash = activity.types().get(0).actions().stream().filter(one -> one.action().equals("crash")).findAny().orElseThrow();
+    Activity activity = RealNode.until(() -> node.client.activity("Shelf"), found -> crashes(found).hostTime().count() >= 2);
+    ActionActivity crash = crashes(activity);
     assertEquals(List.of(2L, Map.of("ACTION_ERROR", 2L)), List.of(crash.hostTime().count(), crash.failures()));
     assertFalse(activity.bounds().isEmpty() || crash.hostTime().total().isZero());
+  }
+
+  private static ActionActivity crashes(Activity activity) {
+    return activity.types().get(0).actions().stream().filter(one -> one.action().equals("crash")).findAny().orElseThrow();
   }
 
   @Test

@@ -3,6 +3,7 @@ package io.callboard.sdk;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import io.callboard.sdk.support.FakeNode;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Server;
@@ -10,6 +11,10 @@ import io.grpc.ServerCall;
 import io.grpc.ServerServiceDefinition;
 import io.grpc.Status;
 import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.TraceFlags;
+import io.opentelemetry.api.trace.TraceState;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.time.Duration;
@@ -45,7 +50,7 @@ class ServiceClientTest {
             .addService(service(PlainMethods.DOWN, ServiceClientTest::item))
             .build()
             .start();
-    client = Client.builder().server("127.0.0.1:" + server.getPort()).system("shop").token("t").buildServiceClient();
+    client = FakeNode.patientClient().server("127.0.0.1:" + server.getPort()).system("shop").token("t").buildServiceClient();
   }
 
   @AfterEach
@@ -60,11 +65,21 @@ class ServiceClientTest {
     assertEquals(3, client.withKey("a/é 1%").call(CartMethods.PUT, item("tea"), options).getCount());
     assertEquals(
         List.of("a/%C3%A9%201%25", "shop", "Bearer t", "7", "once"),
-        Stream.of("callboard-actor-key", "callboard-system", "authorization", "trace", "idempotency-key")
-            .map(name -> heard.get(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER)))
-            .toList());
+        headers("callboard-actor-key", "callboard-system", "authorization", "trace", "idempotency-key"));
     fails(ErrorCode.UNIMPLEMENTED, () -> client.call(PlainMethods.ONE, item("tea")));
     assertThrows(IllegalArgumentException.class, () -> client.call(PlainMethods.DOWN, item("tea")));
+  }
+
+  @Test
+  void aCallCarriesTheCurrentSpanAsHeaders() {
+    TraceState state = TraceState.builder().put("shop", "7").build();
+    Span span = Span.wrap(SpanContext.create("3".repeat(32), "4".repeat(16), TraceFlags.getSampled(), state));
+    io.opentelemetry.context.Context.root().with(span).wrapSupplier(() -> client.call(CartMethods.PUT, item("tea"))).get();
+    assertEquals(List.of("00-" + "3".repeat(32) + "-" + "4".repeat(16) + "-01", "shop=7"), headers("traceparent", "tracestate"));
+  }
+
+  private List<String> headers(String... names) {
+    return Stream.of(names).map(name -> heard.get(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER))).toList();
   }
 
   @Test

@@ -54,6 +54,8 @@ class SignalTest {
   private static ProcessBuilder program(String... arguments) {
     List<String> command = new ArrayList<>();
     command.add(ProcessHandle.current().info().command().orElseThrow());
+    // The JVM warns on standard output if the file of its counters is taken, as in containers that share a folder.
+    command.addAll(List.of("-XX:-UsePerfData", "-XX:TieredStopAtLevel=1"));
     command.addAll(List.of("-cp", System.getProperty("java.class.path"), Program.class.getName()));
     command.addAll(List.of(arguments));
     return new ProcessBuilder(command);
@@ -71,10 +73,7 @@ class SignalTest {
   void aMainThatGoesOnAfterItsHostDelaysNoExit() throws IOException, InterruptedException {
     Process program = program("goes on").redirectErrorStream(true).start();
     try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
-      String line = output.readLine();
-      while (!"going on".equals(line)) {
-        line = output.readLine();
-      }
+      assertTrue(output.lines().anyMatch("going on"::equals));
       program.toHandle().destroy();
       assertEquals(List.of(), output.lines().filter(said -> said.contains("is at work")).toList());
       assertEquals(0, program.waitFor());

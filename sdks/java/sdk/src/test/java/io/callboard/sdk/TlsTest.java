@@ -25,6 +25,8 @@ import io.grpc.ServerCredentials;
 import io.grpc.Status;
 import io.grpc.TlsServerCredentials.ClientAuth;
 import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -117,7 +119,7 @@ class TlsTest {
   void everyCallAndSessionIsEncryptedAndSaysWhoCalls() throws Exception {
     FakeNode node = tlsNode();
     String server = "https://" + node.address();
-    Client.Builder builder = Client.builder().server(server).ca(files.path("ca.pem")).token(" Bearer k1\r\n");
+    Client.Builder builder = FakeNode.patientClient().server(server).ca(files.path("ca.pem")).token(" Bearer k1\r\n");
     works(opened(builder.build()), node);
     assertEquals("InvokeStream Bearer k1", door.next());
     Client unary = opened(builder.transport(Transport.UNARY).build());
@@ -130,21 +132,24 @@ class TlsTest {
     host(Host.builder().server(server).ca(files.path("ca.pem")).token("k2"));
     FakeSession session = node.session();
     assertEquals("Connect Bearer k2", door.next());
-    session.begin();
     session.send(run("T", "a", 1, "add", "{\"amount\":1}"));
     assertEquals("{\"total\":1}", text(session.result().getReply()));
   }
 
   @Test
   void aNodeThatAsksForCertificatesIsShownThoseOfToday() throws Exception {
-    FakeNode node = node(files.server(ClientAuth.REQUIRE));
+    // Keeps the port from other programs while no node listens at it.
+    Socket kept = opened(new Socket());
+    kept.setReuseAddress(true);
+    kept.bind(new InetSocketAddress("127.0.0.1", 0));
+    int port = kept.getLocalPort();
+    FakeNode node = opened(new FakeNode(port, files.server(ClientAuth.REQUIRE), door));
     files.write("mine.pem", files.read("client.pem"));
     files.write("mine.key", files.read("client.key"));
     files.write("trusted.pem", files.read("ca.pem"));
-    Client.Builder builder = Client.builder().server(node.address()).ca(files.path("trusted.pem"));
+    Client.Builder builder = FakeNode.patientClient().server(node.address()).ca(files.path("trusted.pem"));
     Client client = opened(builder.cert(files.path("mine.pem")).certKey(files.path("mine.key")).build());
     works(client, node);
-    int port = node.port();
     node.close();
     Certificates later = new Certificates(Files.createDirectory(folder.resolve("later")));
     later.openssl("genrsa", "-traditional", "-out", "client.key", "2048");
@@ -160,14 +165,9 @@ class TlsTest {
     FakeNode one = tlsNode();
     FakeNode two = tlsNode();
     host(Host.builder().server("https://localhost:" + one.port()).ca(files.path("ca.pem")));
-    FakeSession first = one.session();
-    assertTrue(first.frame().hasHello());
-    first.register(
-        Welcome.newBuilder()
-            .setProtocolMajor(1)
-            .setNodeId(1)
-            .addNodes(NodeAddress.newBuilder().setNodeId(2).setAddress(two.address())));
-    two.session().begin();
+    NodeAddress.Builder other = NodeAddress.newBuilder().setNodeId(2).setAddress(two.address());
+    one.welcome(Welcome.newBuilder().setProtocolMajor(1).setNodeId(1).addNodes(other)).accept();
+    two.session();
   }
 
   @Test
@@ -177,23 +177,25 @@ class TlsTest {
     String asking = node(files.server(ClientAuth.REQUIRE)).address();
     Map<Client.Builder, String> wrong =
         Map.of(
-            Client.builder().server(tls), "if the node has TLS, its address begins with https://",
-            Client.builder().server("https://" + plain), "the node has no TLS: write http:// before its address",
-            Client.builder().server("https://" + tls), "set ca, or CALLBOARD_CA, to the file with",
-            Client.builder().server(asking).ca(files.path("ca.pem")), "set cert and certKey, or CALLBOARD_CERT");
+            FakeNode.patientClient().server(tls), "if the node has TLS, its address begins with https://",
+            FakeNode.patientClient().server("https://" + plain), "the node has no TLS: write http:// before its address",
+            FakeNode.patientClient().server("https://" + tls), "set ca, or CALLBOARD_CA, to the file with",
+            FakeNode.patientClient().server(asking).ca(files.path("ca.pem")), "set cert and certKey, or CALLBOARD_CERT");
     CallOptions soon = CallOptions.DEFAULT.withTimeout(Duration.ofSeconds(3));
     Map<Client, String> lost = new HashMap<>();
     wrong.forEach((way, advice) -> lost.put(opened(way.token("k1").build()), advice));
+    long end = System.nanoTime() + FakeNode.PATIENCE.toNanos();
     while (!lost.isEmpty()) {
       Map<Client, CompletableFuture<State>> replies = new HashMap<>();
       lost.keySet().forEach(client -> replies.put(client, client.callAsync(U1, ADD, new Add(1), soon)));
       replies.forEach(
           (client, reply) -> {
             String message = failure(reply).getMessage();
-            // What a node says before it hangs up is lost at times, and nobody knows why it did.
-            if (!message.contains("Connection reset")) {
-              String advice = lost.remove(client);
-              assertTrue(message.contains(advice), message);
+            // A call may end before its handshake does, and what a node says before it hangs up is lost at times.
+            if (message.contains(lost.get(client))) {
+              lost.remove(client);
+            } else {
+              assertTrue(System.nanoTime() - end < 0, message);
             }
           });
     }
@@ -205,23 +207,24 @@ class TlsTest {
     FakeNode node = plainNode();
     AtomicInteger asked = new AtomicInteger();
     Client client =
-        opened(Client.builder().server(node.address()).token(() -> "t" + asked.incrementAndGet()).build());
+        opened(FakeNode.patientClient().server(node.address()).token(() -> "t" + asked.incrementAndGet()).build());
     CompletableFuture<State> reply = client.callAsync(U1, ADD, new Add(1));
     ((StreamedCall) node.call()).breakStream(Status.UNAUTHENTICATED.withDescription("the token has ended"));
     ((StreamedCall) node.call()).answer(total(1));
     reply.get();
-    assertEquals(List.of("InvokeStream Bearer t1", "InvokeStream Bearer t2"), List.of(door.next(), door.next()));
+    // An attempt that finds no connection in time has a token too.
+    assertEquals("InvokeStream Bearer t" + (asked.get() - 1), door.next());
+    assertEquals("InvokeStream Bearer t" + asked.get(), door.next());
   }
 
   @Test
   void aSubscriptionGoesOnWhenItsTokenEndsAndNotWhenItIsForbidden() throws Exception {
     FakeNode node = plainNode();
-    Client client = opened(Client.builder().server(node.address()).token("t").build());
+    Client client = opened(FakeNode.patientClient().server(node.address()).token("t").build());
     Subscription news = client.subscribe("news");
     ((Listening) node.call()).end(Status.UNAUTHENTICATED.withDescription("the token has ended"));
     ((Listening) node.call()).end(Status.PERMISSION_DENIED.withDescription("no rule allows it"));
-    Duration patience = Duration.ofSeconds(FakeNode.PATIENCE_S);
-    assertEquals("no rule allows it", assertThrows(CallException.class, () -> news.next(patience)).getMessage());
+    assertEquals("no rule allows it", assertThrows(CallException.class, () -> news.next(FakeNode.PATIENCE)).getMessage());
   }
 
   @Test
@@ -230,7 +233,7 @@ class TlsTest {
     AtomicInteger asked = new AtomicInteger();
     Client client =
         opened(
-            Client.builder()
+            FakeNode.patientClient()
                 .server(node.address())
                 .token(
                     () -> {
@@ -250,7 +253,7 @@ class TlsTest {
     FakeNode node = plainNode();
     for (Transport transport : Transport.values()) {
       for (String token : List.of("old", "low")) {
-        Client client = opened(Client.builder().server(node.address()).transport(transport).token(token).build());
+        Client client = opened(FakeNode.patientClient().server(node.address()).transport(transport).token(token).build());
         CallException error = failure(client.callAsync(U1, ADD, new Add(1)));
         boolean old = token.equals("old");
         assertEquals(old ? "UNAUTHENTICATED" : "PERMISSION_DENIED", error.reason());
@@ -277,8 +280,7 @@ class TlsTest {
     try (HostLog log = new HostLog()) {
       Host host = host(Host.builder().server(node.address()).token("k1"));
       FakeSession session = node.session();
-      session.begin();
-      host.awaitReady(Duration.ofSeconds(FakeNode.PATIENCE_S));
+      host.awaitReady(FakeNode.PATIENCE);
       door.refuse("Bearer k1", Status.UNAUTHENTICATED.withDescription("the key has ended"));
       session.close(Status.UNAVAILABLE);
       String line = "";
@@ -286,7 +288,7 @@ class TlsTest {
         line = log.next();
       }
       door.admit("Bearer k1");
-      node.session().begin();
+      node.session();
     }
   }
 }

@@ -25,6 +25,7 @@ import org.junit.jupiter.api.Timeout;
 @Timeout(180)
 class TurnTimeTest {
   private final CountDownLatch release = new CountDownLatch(1);
+  private final CountDownLatch atWork = new CountDownLatch(1);
   private final FakeNode node = new FakeNode();
   private final HostLog log = new HostLog();
   private final Host host =
@@ -37,6 +38,7 @@ class TurnTimeTest {
                   .action(
                       Action.json("block", Void.class, Void.class),
                       (context, none) -> {
+                        atWork.countDown();
                         release.await();
                         return context.reply((Void) null);
                       })
@@ -46,6 +48,7 @@ class TurnTimeTest {
                         for (int i = 0; i < 100; i++) {
                           context.heartbeat();
                         }
+                        atWork.countDown();
                         release.await();
                         return context.reply((Void) null);
                       })
@@ -60,12 +63,6 @@ class TurnTimeTest {
     host.close();
   }
 
-  private FakeSession begin() throws InterruptedException {
-    FakeSession session = node.session();
-    session.begin();
-    return session;
-  }
-
   private static NodeFrame.Builder hasty(NodeFrame.Builder run) {
     run.getRunBuilder().getTurnsBuilder(0).setTimeoutMs(300);
     return run;
@@ -74,16 +71,18 @@ class TurnTimeTest {
   private String line(String part) throws InterruptedException {
     String line = "";
     while (!line.contains(part)) {
-      line = log.lines().poll(30, TimeUnit.SECONDS);
-      assertTrue(line != null, "no line with: " + part);
+      line = log.next();
     }
     return line;
   }
 
   @Test
   void aTurnThatWaitsForItsPlaceSaysThatItIsAlive() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(run("T", "a", 1, "block", ""));
+    // The first turn too says that it is alive if its thread was late.
+    atWork.await();
+    session.signsOfLife();
     session.send(hasty(run("T", "a", 2, "block", "")));
     assertEquals(2, session.alive().getTurnIds(0));
     assertEquals(2, session.alive().getTurnIds(0));
@@ -94,16 +93,21 @@ class TurnTimeTest {
 
   @Test
   void aHeartbeatIsPassedOnOnceASecondAtMost() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
+    long sent = System.nanoTime();
     session.send(run("T", "a", 1, "beat", ""));
     assertEquals(1, session.alive().getTurnIds(0));
+    atWork.await();
+    int further = session.signsOfLife();
+    long seconds = TimeUnit.NANOSECONDS.toSeconds(System.nanoTime() - sent);
+    assertTrue(further <= seconds, further + " more in " + seconds + " s");
     release.countDown();
     assertTrue(session.result().hasReply());
   }
 
   @Test
   void aTurnThatTakesTooLongIsInTheLogWhileItRuns() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(hasty(run("T", "a", 1, "block", "")));
     String line = line("has run for");
     Matcher said = Pattern.compile("default:T/a block \\(attempt 1\\) has run for (\\d+) ms and may take 300 ms.*").matcher(line);
@@ -112,7 +116,7 @@ class TurnTimeTest {
 
   @Test
   void aCallerWhoWaitsNoLongerIsNamedAsTheOneWhoseTimeIsOver() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(hasty(run("T", "a", 1, "block", "")));
     String line = line("has run for");
     assertTrue(line.contains("may take 300 ms for its caller, who waits no longer"), line);
@@ -120,7 +124,7 @@ class TurnTimeTest {
 
   @Test
   void whatThisHostCannotRunIsInItsLog() throws Exception {
-    FakeSession session = begin();
+    FakeSession session = node.session();
     session.send(run("T", "a", 1, "gone", ""));
     assertEquals("UNKNOWN_ACTION", session.result().getError().getReason());
     line("default:T/a gone (attempt 1) failed, UNKNOWN_ACTION");
@@ -153,7 +157,7 @@ class TurnTimeTest {
             }
           });
     }
-    assertTrue(allRun.await(30, TimeUnit.SECONDS), allRun.getCount() + " turns found no thread");
+    assertTrue(allRun.await(FakeNode.PATIENCE_S, TimeUnit.SECONDS), allRun.getCount() + " turns found no thread");
     threads.shutdown();
   }
 
@@ -165,7 +169,7 @@ class TurnTimeTest {
       ExecutorService threads = TurnExecutors.create(2, 2);
       CompletableFuture<ClassLoader> seen = new CompletableFuture<>();
       threads.execute(() -> seen.complete(Thread.currentThread().getContextClassLoader()));
-      assertEquals(application, seen.get(30, TimeUnit.SECONDS));
+      assertEquals(application, seen.get(FakeNode.PATIENCE_S, TimeUnit.SECONDS));
       threads.shutdown();
     } finally {
       Thread.currentThread().setContextClassLoader(before);

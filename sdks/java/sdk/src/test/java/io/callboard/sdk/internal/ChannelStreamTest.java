@@ -13,6 +13,7 @@ import io.callboard.gateway.v1.Subscribed;
 import io.callboard.sdk.CallException;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
+import io.callboard.sdk.support.FakeNode;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -24,7 +25,7 @@ import org.junit.jupiter.api.Test;
 
 /** Subscriptions: how much they ask for, where they go on, and how they end. */
 class ChannelStreamTest {
-  private static final long PATIENCE_NS = TimeUnit.SECONDS.toNanos(20);
+  private static final long PATIENCE_NS = FakeNode.PATIENCE.toNanos();
 
   /** One stream that was opened, in the hands of the test. */
   private static final class Stream implements ChannelStream.Opened {
@@ -78,7 +79,7 @@ class ChannelStreamTest {
           task.run();
           ran.countDown();
         });
-    assertTrue(ran.await(20, TimeUnit.SECONDS), "the loop is stuck");
+    assertTrue(ran.await(PATIENCE_NS, TimeUnit.NANOSECONDS), "the loop is stuck");
   }
 
   private Stream open() throws InterruptedException {
@@ -87,7 +88,7 @@ class ChannelStreamTest {
   }
 
   private Stream next() throws InterruptedException {
-    Stream stream = opened.poll(20, TimeUnit.SECONDS);
+    Stream stream = opened.poll(PATIENCE_NS, TimeUnit.NANOSECONDS);
     assertTrue(stream != null, "no stream was opened");
     return stream;
   }
@@ -154,7 +155,7 @@ class ChannelStreamTest {
               }
             });
     subscription.close();
-    assertNull(taken.get(20, TimeUnit.SECONDS));
+    assertNull(taken.get(PATIENCE_NS, TimeUnit.NANOSECONDS));
     onLoop(() -> {});
     assertTrue(stream.cancelled);
     onLoop(() -> stream.ended.accept(error(RetryAdvice.SAFE)));

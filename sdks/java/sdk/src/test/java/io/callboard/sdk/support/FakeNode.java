@@ -12,6 +12,8 @@ import io.callboard.gateway.v1.SubscribeResponse;
 import io.callboard.host.v1.ConnectRequest;
 import io.callboard.host.v1.ConnectResponse;
 import io.callboard.host.v1.HostServiceMethods;
+import io.callboard.host.v1.Welcome;
+import io.callboard.sdk.Client;
 import io.grpc.InsecureServerCredentials;
 import io.grpc.Metadata;
 import io.grpc.Server;
@@ -23,6 +25,7 @@ import io.grpc.Status;
 import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.time.Duration;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -32,6 +35,8 @@ import java.util.concurrent.TimeUnit;
 public final class FakeNode implements AutoCloseable {
   /** How long a test waits for anything before it fails. */
   public static final long PATIENCE_S = 120;
+
+  public static final Duration PATIENCE = Duration.ofSeconds(PATIENCE_S);
 
   private final BlockingQueue<FakeSession> sessions = new LinkedBlockingQueue<>();
   private final BlockingQueue<FakeCall> calls = new LinkedBlockingQueue<>();
@@ -65,6 +70,8 @@ public final class FakeNode implements AutoCloseable {
       server =
           NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", port), credentials)
               .intercept(doorkeeper)
+              .permitKeepAliveTime(1, TimeUnit.SECONDS)
+              .permitKeepAliveWithoutCalls(true)
               .executor(Executors.newSingleThreadExecutor(FakeNode::daemon))
               .addService(hosts)
               .addService(gateway)
@@ -91,9 +98,24 @@ public final class FakeNode implements AutoCloseable {
     return server.getPort();
   }
 
-  /** The next session that a host opens. */
+  /** A client whose calls wait as long as tests do. */
+  public static Client.Builder patientClient() {
+    return Client.builder().timeout(PATIENCE);
+  }
+
+  /** The next session that a host opens, played until turns may come. */
   public FakeSession session() throws InterruptedException {
-    return patiently(sessions, "a host session");
+    return welcome(Welcome.newBuilder().setProtocolMajor(1).setSessionId(1)).accept();
+  }
+
+  /** The next session that a host opens, played until its Register. A host that waits long for Welcome opens another. */
+  public FakeSession welcome(Welcome.Builder welcome) throws InterruptedException {
+    while (true) {
+      FakeSession session = patiently(sessions, "a host session");
+      if (session.greet(welcome)) {
+        return session;
+      }
+    }
   }
 
   /** The next call that a client makes. */

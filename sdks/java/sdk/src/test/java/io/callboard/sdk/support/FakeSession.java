@@ -1,10 +1,15 @@
 package io.callboard.sdk.support;
 
+import static org.junit.jupiter.api.Assertions.assertNotSame;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.google.protobuf.ByteString;
 import io.callboard.host.v1.ConnectRequest;
 import io.callboard.host.v1.ConnectResponse;
 import io.callboard.host.v1.Hello;
 import io.callboard.host.v1.HostFrame;
 import io.callboard.host.v1.NodeFrame;
+import io.callboard.host.v1.Ping;
 import io.callboard.host.v1.Register;
 import io.callboard.host.v1.Registered;
 import io.callboard.host.v1.Turn;
@@ -13,11 +18,12 @@ import io.callboard.host.v1.TurnRun;
 import io.callboard.host.v1.TurnsAlive;
 import io.callboard.host.v1.Welcome;
 import io.callboard.type.v1.ActorId;
+import io.callboard.type.v1.CallError;
 import io.callboard.type.v1.Payload;
-import com.google.protobuf.ByteString;
 import io.grpc.Metadata;
 import io.grpc.ServerCall;
 import io.grpc.Status;
+import java.util.ArrayList;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -25,11 +31,16 @@ import java.util.concurrent.TimeUnit;
 
 /** The node's side of one host session. */
 public final class FakeSession {
+  /** Stands behind the last frame of a session that the host has cancelled; told from frames by identity. */
+  private static final HostFrame GIVEN_UP = HostFrame.newBuilder().build();
+
   private final ServerCall<ConnectRequest, ConnectResponse> call;
   private final BlockingQueue<HostFrame> frames = new LinkedBlockingQueue<>();
   private final BlockingQueue<TurnsAlive> alive = new LinkedBlockingQueue<>();
   private final CountDownLatch halfClosed = new CountDownLatch(1);
   private volatile int messages;
+  private Hello hello;
+  private Register register;
 
   FakeSession(ServerCall<ConnectRequest, ConnectResponse> call) {
     this.call = call;
@@ -55,29 +66,62 @@ public final class FakeSession {
       public void onHalfClose() {
         halfClosed.countDown();
       }
+
+      @Override
+      public void onCancel() {
+        frames.add(GIVEN_UP);
+      }
     };
   }
 
-  /** Plays the beginning: Hello, Welcome, Register, Registered. Answers the Hello. */
-  public Hello begin() throws InterruptedException {
-    Hello hello = frame().getHello();
-    register(Welcome.newBuilder().setProtocolMajor(1).setSessionId(1));
+  /** Answers Hello, and waits for Register. False if the host gave the session up before. */
+  boolean greet(Welcome.Builder welcome) throws InterruptedException {
+    HostFrame first = FakeNode.patiently(frames, "Hello");
+    if (first == GIVEN_UP) {
+      return false;
+    }
+    assertTrue(first.hasHello(), first::toString);
+    hello = first.getHello();
+    send(NodeFrame.newBuilder().setWelcome(welcome));
+    HostFrame second = FakeNode.patiently(frames, "Register");
+    assertTrue(second.hasRegister() || second == GIVEN_UP, second::toString);
+    register = second.getRegister();
+    return second != GIVEN_UP;
+  }
+
+  /** What the host began with. */
+  public Hello hello() {
     return hello;
   }
 
-  /** Plays the beginning after Hello with this Welcome. Answers the Register. */
-  public Register register(Welcome.Builder welcome) throws InterruptedException {
-    send(NodeFrame.newBuilder().setWelcome(welcome));
-    Register register = frame().getRegister();
-    send(
-        NodeFrame.newBuilder()
-            .setRegistered(Registered.newBuilder().setRegisterId(register.getRegisterId())));
+  /** What the host offers. */
+  public Register register() {
     return register;
+  }
+
+  /** Takes the types. */
+  public FakeSession accept() {
+    send(NodeFrame.newBuilder().setRegistered(Registered.newBuilder().setRegisterId(register.getRegisterId())));
+    return this;
+  }
+
+  /** Refuses the types. */
+  public void refuse(CallError.Builder error) {
+    send(NodeFrame.newBuilder().setRegistered(Registered.newBuilder().setRegisterId(register.getRegisterId()).setError(error)));
   }
 
   /** The next frame of the host. */
   public HostFrame frame() throws InterruptedException {
-    return FakeNode.patiently(frames, "a frame of the host");
+    HostFrame frame = FakeNode.patiently(frames, "a frame of the host");
+    assertNotSame(GIVEN_UP, frame, "the host gave the session up");
+    return frame;
+  }
+
+  /** Takes all signs of life that the host has given until now: it answers a ping behind them. */
+  public int signsOfLife() throws InterruptedException {
+    send(NodeFrame.newBuilder().setPing(Ping.getDefaultInstance()));
+    assertTrue(frame().hasPong());
+    return alive.drainTo(new ArrayList<>());
   }
 
   /** The next sign of life of turns. */
