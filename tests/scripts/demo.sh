@@ -12,6 +12,7 @@ export PATH="$target/debug:$PATH"
 # The calls that the kill interrupts.
 CALLS=30
 START_SECONDS_MAX=180
+CALL_TIMEOUT=3m
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
 [ -t 1 ] || say() { printf '\n%s\n' "$*"; }
@@ -76,6 +77,8 @@ start_host() {
   start "$1" env CALLBOARD_SERVER="$CALLBOARD_SERVER" tests/scripts/incrementor.sh run "$1"
 }
 
+invoke() { callboard invoke --timeout "$CALL_TIMEOUT" "$@"; }
+
 # How many hosts offer the counter.
 hosts_are() {
   local hosts
@@ -112,11 +115,11 @@ done
 
 folder=$(mktemp -d "$target/demo.XXXXXX")
 trap finish EXIT
-# Below the ports of outgoing connections: one of them could take the node's while it is down.
+# Below the ports of outgoing connections, and those that tests draw: one of them could take the node's while it is down.
 port=$(python3 -c '
 import random, socket
 while True:
-    port = random.randrange(20_000, 32_000)
+    port = random.randrange(15_000, 20_000)
     with socket.socket() as probe:
         if probe.connect_ex(("127.0.0.1", port)):
             break
@@ -132,7 +135,7 @@ for language in typescript python java; do
   start_host "$language"
   wait_until "the $language host is there" hosts_are 1
   for key in alpha beta; do
-    echo "Incrementor/$key Add 1 -> $(callboard invoke "Incrementor/$key" Add -d '{"amount": 1}' -o jsonl |
+    echo "Incrementor/$key Add 1 -> $(invoke "Incrementor/$key" Add -d '{"amount": 1}' -o jsonl |
       sed -E 's/.*"reply":(\{[^}]*\}).*/\1/')"
   done
   kill_hard "$language"
@@ -142,7 +145,7 @@ done
 say "Now all three together"
 for language in typescript python java; do start_host "$language"; done
 wait_until "three hosts are there" hosts_are 3
-callboard invoke Incrementor/alpha Add -d '{"amount": 1}' -q
+invoke Incrementor/alpha Add -d '{"amount": 1}' -q
 callboard hosts list
 
 say "$CALLS calls begin; in the middle of them the node and all hosts are killed with SIGKILL"
@@ -150,8 +153,10 @@ ids=()
 for _ in $(seq "$CALLS"); do ids+=("$(new_id)"); done
 mkfifo "$folder/acknowledged"
 (
-  for id in "${ids[@]}"; do
-    callboard invoke Incrementor/gamma Add -d '{"amount": 1}' --key "$id" --timeout 5s -q -o name || break
+  for call in "${!ids[@]}"; do
+    # The kill waits for the first half, however slow. Only later calls may give up soon.
+    [ "$call" -lt $((CALLS / 2)) ] || CALL_TIMEOUT=5s
+    invoke Incrementor/gamma Add -d '{"amount": 1}' --key "${ids[call]}" -q -o name || break
   done >"$folder/acknowledged" 2>"$folder/interrupted.log"
 ) &
 caller=$!
@@ -161,6 +166,7 @@ while read -r _; do
   if [ "$acknowledged" -eq $((CALLS / 2)) ]; then kill_hard node typescript python java; fi
 done <"$folder/acknowledged"
 wait "$caller" || true
+[ "$acknowledged" -ge $((CALLS / 2)) ] || fail "a call failed before anything was killed"
 echo "$acknowledged of $CALLS calls were acknowledged before everything died:"
 head -n 1 "$folder/interrupted.log"
 
@@ -169,13 +175,13 @@ start_node
 for language in typescript python java; do start_host "$language"; done
 wait_until "three hosts are there" hosts_are 3
 for id in "${ids[@]}"; do
-  callboard invoke Incrementor/gamma Add -d '{"amount": 1}' --key "$id" -q -o name >/dev/null
+  invoke Incrementor/gamma Add -d '{"amount": 1}' --key "$id" -q -o name >/dev/null
 done
 
 say "The totals: nothing lost, nothing applied twice"
 check() {
   local key=$1 expected=$2 total
-  total=$(callboard invoke "Incrementor/$key" Total -o jsonl | sed -E 's/.*"total":"?([0-9]+).*/\1/')
+  total=$(invoke "Incrementor/$key" Total -o jsonl | sed -E 's/.*"total":"?([0-9]+).*/\1/')
   echo "Incrementor/$key: $total, expected $expected"
   [ "$total" = "$expected" ] || fail "Incrementor/$key is $total instead of $expected"
 }

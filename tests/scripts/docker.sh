@@ -32,16 +32,17 @@ no_engine() {
 
 need() { command -v "$1" >/dev/null || [ -x "$1" ]; }
 
-install_tools() {
+install_tools() (
   if need /usr/bin/docker && need dockerd && need docker-compose && need debootstrap && need iptables; then return; fi
   # The engine that the package would start is not wanted.
-  local policy=/usr/sbin/policy-rc.d made=
-  [ -e $policy ] || { printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy && made=yes; }
-  apt-get -o DPkg::Lock::Timeout=300 update -qq >&2
-  apt-get -o DPkg::Lock::Timeout=300 install -y -qq --no-install-recommends \
-    docker.io docker-compose debootstrap iptables iproute2 >&2
-  [ -z "$made" ] || rm -f $policy
-}
+  policy=/usr/sbin/policy-rc.d
+  if [ ! -e $policy ]; then
+    printf '#!/bin/sh\nexit 101\n' | install -m 755 /dev/stdin $policy
+    trap 'rm -f $policy' EXIT
+  fi
+  # Not apt-get itself: it fails at once while a tier of the other lane updates the lists or downloads.
+  tests/scripts/tools.sh debian docker.io docker-compose debootstrap iptables iproute2
+)
 
 # One image for everything that the official ones bring: PostgreSQL, Node, Python and Java.
 make_base() {
@@ -132,6 +133,8 @@ export CALLBOARD_BASE=callboard-base CALLBOARD_RUST_BASE=callboard-base CALLBOAR
   CALLBOARD_PYTHON=python-given CALLBOARD_JAVA=java-given
 CALLBOARD_SECRET=$(head -c 32 /dev/urandom | base64)
 export CALLBOARD_SECRET CALLBOARD_COMPOSE=../tests/docker/compose.yaml
+# Compose 1 gives the engine a minute for each answer, of which a node that stops may take 40 s.
+export COMPOSE_HTTP_TIMEOUT=600
 
 # The manual's walk-through: its commands in one shell, each with what it is said to print.
 walk_through() {
