@@ -14,6 +14,7 @@ import type { CallOptions } from "../invoker.js";
 import { tellReplyMetadata } from "../invoker.js";
 import type { Attempts, CallLimits } from "./call.js";
 import { PATIENCE_MS, runCall } from "./call.js";
+import { ReadAhead } from "./read-ahead.js";
 import { connectionLost } from "./status.js";
 import type { UnaryTransport } from "./unary.js";
 
@@ -74,37 +75,28 @@ function attemptsOf(transport: UnaryTransport, request: InvokeRequest): Attempts
   };
 }
 
-/** One attempt. Not Node's own iterator: that drops the messages that wait when an error comes behind them. */
+/** One attempt. */
 class Reader {
   readonly #stream: ClientReadableStream<StreamActionResponse>;
+  readonly #responses: ReadAhead<StreamActionResponse>;
   readonly #explain: (error: unknown) => CallboardError;
-  #ended: unknown;
-  #wake = (): void => undefined;
 
   constructor(transport: UnaryTransport, call: InvokeRequest) {
     const deadlineMs = Date.now() + call.timeoutMs + PATIENCE_MS;
     const request = create(StreamActionRequestSchema, { call });
     const { address, stream } = transport.open(GatewayService.method.streamAction, request, deadlineMs);
     this.#stream = stream;
-    this.#explain = (error) => transport.explain(address, error);
-    const end = (why: unknown): void => {
-      this.#ended ??= why;
-      this.#wake();
-    };
-    stream.on("readable", () => this.#wake());
-    stream.on("error", end);
-    stream.on("end", () => end(connectionLost(address)));
+    this.#responses = new ReadAhead(stream);
+    this.#explain = (error) => transport.explain(address, error ?? connectionLost(address));
   }
 
   async next(): Promise<Item> {
     for (;;) {
-      const response = this.#stream.read() as StreamActionResponse | null;
-      if (response === null) {
-        if (this.#ended !== undefined) {
-          throw this.#explain(this.#ended);
-        }
-        await new Promise<void>((resolve) => (this.#wake = resolve));
-      } else if (response.item.case !== undefined) {
+      const response = await this.#responses.next().catch((error: unknown) => Promise.reject(this.#explain(error)));
+      if (response === undefined) {
+        throw this.#explain(undefined);
+      }
+      if (response.item.case !== undefined) {
         return response.item;
       }
     }
@@ -113,7 +105,6 @@ class Reader {
   cancel(): void {
     this.#stream.cancel();
     this.#stream.destroy();
-    this.#ended ??= callerGaveUp(undefined);
-    this.#wake();
+    this.#responses.end(callerGaveUp(undefined));
   }
 }

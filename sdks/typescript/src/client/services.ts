@@ -2,8 +2,8 @@
  * Plain gRPC calls of any service, by its descriptor in a generated `_pb` module.
  */
 import type { DescMessage, DescMethod, DescService, Message, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { Client as Channel, ClientReadableStream, StatusObject } from "@grpc/grpc-js";
+import { create, toBinary } from "@bufbuild/protobuf";
+import type { Client as Channel, ServiceError } from "@grpc/grpc-js";
 import { Metadata } from "@grpc/grpc-js";
 
 import { onAbort } from "../abort.js";
@@ -15,6 +15,7 @@ import { Access } from "../wire/access.js";
 import type { ClientOptions } from "./client.js";
 import { DEFAULT_TIMEOUT } from "./client.js";
 import { Nodes } from "./nodes.js";
+import { decoderOf, ReadAhead } from "./read-ahead.js";
 import { CONNECTION_LOST, errorFromStatus } from "./status.js";
 
 /** Settings of a `ServiceClient`: those of `connect`. */
@@ -107,22 +108,28 @@ export class ServiceClient {
     const call = channel.makeServerStreamRequest(
       `/${method.parent.typeName}/${method.name}`,
       (bytes: Buffer) => bytes,
-      (bytes: Buffer) => fromBinary(method.output, bytes),
+      decoderOf(method.output),
       Buffer.from(toBinary(method.input, create(method.input, request))),
       this.#headers(options),
       options.timeout === undefined ? {} : { deadline: Date.now() + toMillis(options.timeout) },
     );
     const listeners = signals.map((signal) => onAbort(signal, () => call.cancel()));
+    const replies = new ReadAhead(call);
+    const failed = (status: ServiceError): never => {
+      const error = errorFromStatus(status, address);
+      this.#nodes.failed(address, error);
+      // The next channel reads the certificates again.
+      if (error.reason === CONNECTION_LOST && this.#access.isRenewed && this.#nodes.forget(address, channel)) {
+        channel.close();
+      }
+      throw error;
+    };
     try {
-      const status = yield* drain(call);
-      if ((status.code as number) !== 0) {
-        const error = errorFromStatus(Object.assign(new Error(status.details), status), address);
-        this.#nodes.failed(address, error);
-        // The next channel reads the certificates again.
-        if (error.reason === CONNECTION_LOST && this.#access.isRenewed && this.#nodes.forget(address, channel)) {
-          channel.close();
+      for (let reply; (reply = await replies.next().catch(failed)) !== undefined; ) {
+        if (signals.some((signal) => signal?.aborted)) {
+          throw new CallboardError(Code.CANCELLED, "CANCELLED", "The client was closed, or the signal aborted.");
         }
-        throw error;
+        yield reply;
       }
     } finally {
       listeners.forEach((remove) => remove());
@@ -144,26 +151,4 @@ export class ServiceClient {
 /** A header holds ASCII only. */
 function percentEncoded(text: string): string {
   return text.replace(/[^!-~]+|%/g, encodeURIComponent);
-}
-
-/** Every message of a call, then its status. A failure does not overtake the messages before it. */
-async function* drain(call: ClientReadableStream<Message>): AsyncGenerator<Message, StatusObject> {
-  let status: StatusObject | undefined;
-  let wake = (): void => undefined;
-  call.on("error", () => undefined);
-  call.on("readable", () => wake());
-  call.on("status", (given: StatusObject) => {
-    status = given;
-    wake();
-  });
-  for (;;) {
-    const message = call.read() as Message | null;
-    if (message !== null) {
-      yield message;
-    } else if (status !== undefined) {
-      return status;
-    } else {
-      await new Promise<void>((resolve) => (wake = resolve));
-    }
-  }
 }

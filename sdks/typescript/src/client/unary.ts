@@ -15,6 +15,7 @@ import { CONNECT_TIMEOUT_MS, MESSAGE_BYTES_MAX } from "../wire/channel.js";
 import type { Attempts, CallLimits } from "./call.js";
 import { PATIENCE_MS, runCall } from "./call.js";
 import { Nodes } from "./nodes.js";
+import { decoderOf } from "./read-ahead.js";
 import { CONNECTION_LOST, connectionLost, errorFromStatus, tooLarge } from "./status.js";
 import type { AttemptEnd, Transport } from "./transport.js";
 
@@ -96,7 +97,7 @@ export class UnaryTransport implements Transport {
     const stream = channel.makeServerStreamRequest(
       `/${method.parent.typeName}/${method.name}`,
       (bytes: Buffer) => bytes,
-      (bytes: Buffer) => fromBinary(method.output, bytes),
+      decoderOf(method.output),
       message,
       new Metadata(),
       { deadline },
