@@ -65,6 +65,22 @@ export function keyOf(def: Pick<ActorDef, "type" | "settings">, key: unknown, gi
   throw invalidKey(def.type, key);
 }
 
+/** An actor type by its definition, or by its name where its code is elsewhere. */
+export type TypeOrName = Pick<ActorDef, "type"> | string;
+
+/**
+ * The name of a type.
+ *
+ * @throws TypeError for anything else, which JavaScript may give: to a node no name means all types.
+ */
+export function typeName(given: TypeOrName): string {
+  const name: unknown = typeof given === "string" ? given : given?.type;
+  if (typeof name !== "string" || name === "") {
+    throw new TypeError("An actor type is given by its name or its definition: what defineActor made, or a generated Def.");
+  }
+  return name;
+}
+
 /** The refusal of a key. */
 function invalidKey(type: string, key: unknown): CallboardError {
   const what = key === undefined || key === null || key === "" ? "none was given" : `${String(key)} is no text`;

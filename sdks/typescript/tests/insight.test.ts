@@ -69,6 +69,14 @@ test("actors are listed by prefix, tag and size", async () => {
   await assert.rejects(keys(client, { largest: "state", limit: 1_001 }), RangeError);
 });
 
+test("a type may be given by its name, and what is no type does not pass for all types", async () => {
+  await client.ref(shelf, "named").put("x");
+  assert.deepEqual((await all(client.actors.list("Shelf", { prefix: "named" }))).map(({ actor }) => actor.key), ["named"]);
+  assert.equal((await client.actors.get("Shelf", "named")).revision, 1n);
+  assert.deepEqual((await client.activity("Shelf")).types.map(({ type }) => type), ["Shelf"]);
+  await assert.rejects(client.failures({ name: "Shelf" } as never), /by its name or its definition/);
+});
+
 test("a busy actor tells which call runs on which host, and what waits", async () => {
   const held = once(door, "held");
   const calls: Promise<unknown>[] = [client.ref(shelf, "busy").hold(undefined, { idempotencyKey: "first" })];

@@ -3,7 +3,8 @@
  */
 import { create } from "@bufbuild/protobuf";
 
-import { addressToId, idToAddress, keyOf } from "../address.js";
+import type { TypeOrName } from "../address.js";
+import { addressToId, idToAddress, keyOf, typeName } from "../address.js";
 import { decodeLoosely } from "../codec.js";
 import type { ActorDef } from "../definition.js";
 import type { CallboardError } from "../errors.js";
@@ -56,13 +57,14 @@ export class ActorTools {
   }
 
   /** Lists the actors of a type by key, with one call per page: those that are stored, and those that hold calls or a state. */
-  list(def: Pick<ActorDef, "type">, options: ListOptions = {}): AsyncGenerator<ActorInfo, void, undefined> {
-    return listActors(this.#control, def.type, options);
+  list(def: TypeOrName, options: ListOptions = {}): AsyncGenerator<ActorInfo, void, undefined> {
+    return listActors(this.#control, typeName(def), options);
   }
 
   /** Tells what an actor is doing: which call runs and where, what waits, and what keeps it from getting on. */
-  async get(def: Type, key?: string, options?: ToolOptions): Promise<ActorInfo> {
-    const { actor = create(ActorSchema) } = await this.#control.call(methods.getActor, this.#actor(def, key), options);
+  async get(def: Type | string, key?: string, options?: ToolOptions): Promise<ActorInfo> {
+    const request = this.#actor(typeof def === "string" ? { type: def } : def, key);
+    const { actor = create(ActorSchema) } = await this.#control.call(methods.getActor, request, options);
     return readActor(actor);
   }
 

@@ -5,7 +5,8 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
 
-import { addressToId, idToAddress, keyOf } from "../address.js";
+import type { TypeOrName } from "../address.js";
+import { addressToId, idToAddress, keyOf, typeName } from "../address.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
@@ -295,13 +296,13 @@ export class Client implements Invoker {
   }
 
   /** The newest turns that failed, of a type or of all, with stack traces. Nodes keep a few of each action and reason, in memory. */
-  failures(def?: Pick<ActorDef, "type">, options: FailuresOptions = {}): Promise<Failures> {
-    return failuresOf(this.#control, def?.type ?? "", options);
+  async failures(def?: TypeOrName, options: FailuresOptions = {}): Promise<Failures> {
+    return failuresOf(this.#control, def === undefined ? "" : typeName(def), options);
   }
 
   /** Counts actors, turns, their times and failures in the whole cluster, of a type or of all. */
-  activity(def?: Pick<ActorDef, "type">, options?: ToolOptions): Promise<Activity> {
-    return activityOf(this.#control, def?.type ?? "", options);
+  async activity(def?: TypeOrName, options?: ToolOptions): Promise<Activity> {
+    return activityOf(this.#control, def === undefined ? "" : typeName(def), options);
   }
 
   /** The host sessions of all nodes. */
@@ -310,8 +311,8 @@ export class Client implements Invoker {
   }
 
   /** Follows the turns of a type as they end, until a limit is reached. Settles when the trace has begun. */
-  async trace(def: Pick<ActorDef, "type">, options: TraceOptions = {}): Promise<Trace> {
-    return Trace.open(this.#unary, this.system, def.type, options, this.#limits(options));
+  async trace(def: TypeOrName, options: TraceOptions = {}): Promise<Trace> {
+    return Trace.open(this.#unary, this.system, typeName(def), options, this.#limits(options));
   }
 
   /** Ends the connection. Calls under way fail with CLIENT_CLOSED. */
