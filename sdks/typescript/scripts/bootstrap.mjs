@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const lock = join(root, ".bootstrap.lock");
-const LOCK_TIMEOUT_MS = 300_000;
+const LOCK_TIMEOUT_MS = 1_200_000;
 const LOCK_POLL_MS = 100;
 
 const npm = process.platform === "win32" ? "npm.cmd" : "npm";
@@ -83,7 +83,8 @@ function takeLock() {
   }
 }
 
-if (steps.some((step) => step.isDue())) {
+// The compiler writes the file that counts before it has written all: nothing is due then, and the lock is still held.
+if (steps.some((step) => step.isDue()) || existsSync(lock)) {
   takeLock();
   try {
     // Asked again: whoever held the lock may have done it.
