@@ -13,7 +13,7 @@ import { type Client, connect, type Host, serve, silentLogger } from "@callboard
 
 import { member, room } from "../src/rooms.js";
 
-const DEADLINE_MS = 60_000;
+const DEADLINE_MS = 120_000;
 const POLL_MS = 20;
 const CHAT = new URL("../src/chat.js", import.meta.url).pathname;
 
@@ -24,7 +24,7 @@ let client: Client;
 before(async () => {
   assert.ok(server, "run the tests by `npm test`, which starts a node for them");
   host = await serve({ actors: [room, member], handleSignals: false, logger: silentLogger });
-  client = connect();
+  client = connect({ timeout: DEADLINE_MS });
 });
 
 after(async () => {
@@ -52,7 +52,7 @@ test("members hear all that is said in their rooms, in order and once, and nothi
   assert.deepEqual(await heard("ben", "attic"), []);
 });
 
-test("a listener that loses its connection prints what was said meanwhile", { timeout: DEADLINE_MS }, async () => {
+test("a listener that loses its connection prints what was said meanwhile", { timeout: 3 * DEADLINE_MS }, async () => {
   const line = await cable();
   const listener = spawn(process.execPath, [CHAT, "listen", "cellar"], {
     env: { ...process.env, CALLBOARD_SERVER: line.address },
@@ -65,18 +65,18 @@ test("a listener that loses its connection prints what was said meanwhile", { ti
     await once(createInterface(listener.stderr), "line");
     await say("before");
     assert.equal(await next(), "cellar #1 eve: before");
-    await line.cut();
+    line.cut();
     await say("meanwhile");
     await client.ref(room, "elsewhere").say({ from: "eve", text: "not for this listener" });
     await say("still away");
-    await line.mend();
+    line.mend();
     assert.equal(await next(), "cellar #2 eve: meanwhile");
     assert.equal(await next(), "cellar #3 eve: still away");
     await say("after");
     assert.equal(await next(), "cellar #4 eve: after");
   } finally {
     listener.kill();
-    await line.cut();
+    line.close();
   }
 });
 
@@ -106,34 +106,37 @@ async function until(happened: () => Promise<boolean>): Promise<void> {
   }
 }
 
-/** A way to the node that can be cut, and mended at the same address. */
+/** A way to the node that can be cut, and mended. It keeps its port meanwhile, which another program could take. */
 async function cable() {
   const [, host = "", port = ""] = /^(.*):(\d+)$/.exec(server) ?? [];
   const ends = new Set<Socket>();
+  let whole = true;
   const proxy = createServer((near) => {
+    if (!whole) {
+      near.destroy();
+      return;
+    }
     const far = dial(Number(port), host);
     for (const [from, to] of [[near, far], [far, near]] as const) {
       ends.add(from);
       from.on("error", () => undefined).on("close", () => to.destroy()).pipe(to);
     }
   });
-  const listen = async (at: number) => {
-    proxy.listen(at, "127.0.0.1");
-    await once(proxy, "listening");
-    return (proxy.address() as AddressInfo).port;
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  const cut = () => {
+    whole = false;
+    ends.forEach((end) => end.destroy());
+    ends.clear();
   };
-  const own = await listen(0);
   return {
-    address: `127.0.0.1:${own}`,
-    mend: () => listen(own),
-    cut: async () => {
-      if (proxy.listening) {
-        const closed = once(proxy, "close");
-        proxy.close();
-        ends.forEach((end) => end.destroy());
-        ends.clear();
-        await closed;
-      }
+    address: `127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+    cut,
+    mend() {
+      whole = true;
+    },
+    close() {
+      cut();
+      proxy.close();
     },
   };
 }

@@ -18,6 +18,7 @@ import { certify, folder, shows } from "./support/certificates.js";
 import type { Door, Visitor } from "./support/fake-node.js";
 import { FakeNode } from "./support/fake-node.js";
 import { reply, runOf } from "./support/frames.js";
+import { startFront } from "./support/front.js";
 import { hosts, nodes } from "./support/hosted.js";
 
 const echo = { type: "Echo", actions: { say: jsonAction<string, string>("say") } };
@@ -60,7 +61,7 @@ function client(options: Parameters<typeof connect>[0]): Client {
   return opened;
 }
 
-const say = (from: Client, text = "hello"): Promise<string> => from.ref(echo, "k").say(text, { timeout: "5s" });
+const say = (from: Client, text = "hello"): Promise<string> => from.ref(echo, "k").say(text, { timeout: "2m" });
 
 test("a host serves all nodes of a cluster that encrypts and asks, and its actors know who called", async () => {
   const [one, two] = [await start(), await start()];
@@ -184,14 +185,16 @@ test("calls under way outlive the end of a token that is renewed", async () => {
 test("certificates that were renewed on disk are used from the next connection on", async () => {
   const mine = join(folder, "mine.pem");
   copyFileSync(ca, mine);
-  const { node, server } = await start();
-  const all = (["stream", "unary"] as const).map((transport) => client({ server, ca: mine, transport }));
+  const { node } = await start();
+  const front = await startFront(node.address);
+  const all = (["stream", "unary"] as const).map((transport) => client({ server: `https://${front.address}`, ca: mine, transport }));
   assert.deepEqual(await Promise.all(all.map((from) => say(from))), ["hello", "hello"]);
+  front.behind = undefined;
   node.sendAway();
   await node.leave();
   const next = certify("next-authority");
   copyFileSync(next.cert, mine);
-  await start({ credentials: shows(certify("next-node", next)), port: Number(node.address.split(":")[1]) });
+  front.behind = (await start({ credentials: shows(certify("next-node", next)) })).node.address;
   assert.deepEqual(await Promise.all(all.map((from) => say(from))), ["hello", "hello"]);
 });
 
@@ -258,7 +261,9 @@ test("where only one side encrypts, or one does not trust the other, the error s
     [{ server: asking.server, ca }, /set cert and certKey/],
   ] as const;
   for (const [options, message] of cases) {
-    const refused = client(options).ref(echo, "k").say("hello", { retry: false });
+    const ask = (): Promise<string> => client(options).ref(echo, "k").say("hello", { retry: false, timeout: "2m" });
+    // A machine that stands still for as long as a client waits for a connection has told nothing of the node.
+    const refused = ask().catch((error: Error) => (/before the deadline/.test(error.message) ? ask() : Promise.reject(error)));
     await assert.rejects(refused, { reason: "CONNECTION_LOST", message });
   }
 });

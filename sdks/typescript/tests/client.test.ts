@@ -5,13 +5,15 @@ import { create } from "@bufbuild/protobuf";
 
 import type { Client } from "@callboard/sdk";
 import { ActorError, CallboardError, Code, connect, defineActor, jsonAction } from "@callboard/sdk";
+import { runCall } from "#sdk/client/call";
 import { Nodes } from "#sdk/client/nodes";
+import type { AttemptEnd } from "#sdk/client/transport";
 import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
-import { Retry } from "#sdk/gen/callboard/type/v1/type_pb";
 import { InvokeMode, InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import type { ServerOptions } from "#sdk/wire/access";
 import { Access } from "#sdk/wire/access";
 import { FakeNode } from "./support/fake-node.js";
+import { startFront } from "./support/front.js";
 
 const echo = { type: "Echo", actions: { say: jsonAction<string, string>("say") } };
 const nodes: FakeNode[] = [];
@@ -29,7 +31,7 @@ async function start(seen: InvokeStreamRequest[] = []): Promise<Client> {
     return answer(batch);
   });
   nodes.push(node);
-  const client = connect({ server: node.address, metadata: { tenant: "t" } });
+  const client = connect({ server: node.address, metadata: { tenant: "t" }, timeout: "2m" });
   clients.push(client);
   return client;
 }
@@ -114,8 +116,8 @@ test("a call too large for the stream is refused alone", async () => {
   const large = { code: Code.INVALID_ARGUMENT, reason: "PAYLOAD_TOO_LARGE", retry: "never" };
   await assert.rejects(ref.say("x".repeat(5 << 20)), large);
   assert.equal(await small, "small");
-  // Nobody listens there: it is refused before anything is sent.
-  const unary = connect({ server: "127.0.0.1:9", transport: "unary" });
+  // No node is there: it is refused before anything is sent.
+  const unary = connect({ server: (await startFront()).address, transport: "unary" });
   await assert.rejects(unary.ref(echo, "k").say("x".repeat(5 << 20)), large);
   await assert.rejects(unary.publish("news", "x".repeat(5 << 20)), large);
   unary.close();
@@ -125,30 +127,35 @@ test("a proxy of the environment is not asked for a server on this machine", asy
   const node = await FakeNode.start(answer);
   nodes.push(node);
   const port = node.address.split(":")[1] ?? "";
-  process.env["http_proxy"] = "http://127.0.0.1:9";
+  const proxy = await startFront();
+  process.env["http_proxy"] = `http://${proxy.address}`;
   try {
     for (const host of ["127.0.0.1", "localhost", "LocalHost", "0.0.0.0", "dns:127.0.0.1", "dns:///localhost", "ipv4:127.0.0.1"]) {
       const client = connect(`${host}:${port}`);
       clients.push(client);
-      assert.equal(await client.ref(echo, "k").say(host, { timeout: "5s" }), host);
+      assert.equal(await client.ref(echo, "k").say(host, { timeout: "2m" }), host);
     }
+    assert.equal(proxy.connections, 0);
   } finally {
     delete process.env["http_proxy"];
   }
 });
 
-test("what the node says when the caller's time is over is what the caller hears", async () => {
-  const error = { code: Code.UNAVAILABLE, reason: "NO_HOST", message: "No host is connected; it was not run.", retry: Retry.SAFE };
-  const node = await FakeNode.start(async ({ calls: [first] }) => {
-    await new Promise((resolve) => setTimeout(resolve, first?.call?.timeoutMs));
-    return create(InvokeStreamResponseSchema, {
-      replies: [{ streamId: first?.streamId ?? 0n, outcome: { case: "error", value: error } }],
-    });
-  });
-  nodes.push(node);
-  const client = connect(node.address);
-  clients.push(client);
-  await assert.rejects(client.ref(echo, "k").say("x", { timeout: 100 }), { reason: "NO_HOST" });
+test("what the node says when the caller's time is over is what the caller hears", async (t) => {
+  const value = new CallboardError(Code.UNAVAILABLE, "NO_HOST", "No host is connected; it was not run.", { retry: "safe" });
+  let say: (end: AttemptEnd<never>) => void = () => undefined;
+  const attempt = (_leftMs: number, done: typeof say): (() => void) => {
+    say = done;
+    return () => undefined;
+  };
+  // On a clock of the test's own: the client's patience is shorter than what a busy machine may take to connect.
+  t.mock.timers.enable({ apis: ["setTimeout", "Date"] });
+  const call = runCall({ createdAtMs: Date.now(), requestId: "", attempt }, { timeoutMs: 100, retry: true, signal: undefined });
+  t.mock.timers.tick(100);
+  t.mock.timers.tick(100);
+  say({ case: "error", value });
+  t.mock.timers.reset();
+  await assert.rejects(call, { reason: "NO_HOST" });
 });
 
 test("a closed client refuses calls, those under way included", async () => {

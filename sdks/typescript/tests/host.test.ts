@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 
 import { create } from "@bufbuild/protobuf";
@@ -9,9 +10,10 @@ import { RegisteredSchema } from "#sdk/gen/callboard/host/v1/host_pb";
 import { FakeNode, welcome } from "./support/fake-node.js";
 import type { TurnAsked } from "./support/frames.js";
 import { reason, reply, runOf } from "./support/frames.js";
+import { startFront } from "./support/front.js";
 import { hosts, nodes, startHost } from "./support/hosted.js";
 
-let finish: () => void = () => undefined;
+const events = new EventEmitter();
 
 const other = { type: "Other", actions: { take: jsonAction<string, void>("take") } };
 
@@ -31,12 +33,12 @@ const subject = defineActor({
       await ctx.ref(other, "o").take("w".repeat(size));
     },
     async slow(ctx) {
-      await new Promise<void>((resolve) => {
-        finish = resolve;
-      });
+      events.emit("begun");
+      await once(events, "finish");
       return ctx.requestId;
     },
-    async deaf() {
+    async deaf(ctx) {
+      events.emit("begun", ctx.signal);
       await new Promise(() => undefined);
     },
   },
@@ -46,8 +48,9 @@ const start = (options: Partial<ServeOptions> = {}) => startHost({ actors: [subj
 const run = (key: string, turns: readonly TurnAsked[]) => runOf("Subject", key, turns);
 
 test("two actors of one name are refused before anything is opened", async () => {
-  await assert.rejects(serve({ actors: [subject, subject], handleSignals: false }), TypeError);
-  await assert.rejects(serve({ actors: [], handleSignals: false }), /^TypeError: A host needs at least one actor type/);
+  const options = { server: (await startFront()).address, handleSignals: false };
+  await assert.rejects(serve({ ...options, actors: [subject, subject] }), TypeError);
+  await assert.rejects(serve({ ...options, actors: [] }), /^TypeError: A host needs at least one actor type/);
 });
 
 test("the log says of an action named setup that it runs by itself, and nothing of init", async () => {
@@ -101,25 +104,29 @@ test("a turn that ignores its time limit counts as not run, and the actor's next
   assert.equal(reply(await session.next("result")), 1);
 });
 
-test("results of one moment share a message", async () => {
+test("results of one moment share a message", async (t) => {
   const { session } = await start();
+  // However long a busy machine takes for it, it is one moment.
+  const now = Date.now();
+  t.mock.method(Date, "now", () => now);
   const before = session.messages;
   session.send(...Array.from({ length: 200 }, (_, index) => run(`k${index}`, [[BigInt(index + 1), "grow", index]])));
   for (let index = 0; index < 200; index += 1) {
     await session.next("result");
   }
-  assert.ok(session.messages - before <= 10, `${session.messages - before} messages`);
+  assert.equal(session.messages - before, 1);
 });
 
 test("a host that is stopped answers what it runs, and only then ends", async () => {
-  const { host, session } = await start();
+  const { host, session } = await start({ drainTimeout: "10m" });
   session.send(run("k", [[1n, "slow"]]));
-  session.send({ case: "ping", value: { $typeName: "callboard.host.v1.Ping", nonce: 1n } });
-  await session.next("pong");
+  await once(events, "begun");
   const stopped = host.stop({ permanent: true });
   assert.equal((await session.next("drain")).permanent, true);
   session.send({ case: "drained", value: { $typeName: "callboard.host.v1.Drained" } });
-  finish();
+  session.send({ case: "ping", value: { $typeName: "callboard.host.v1.Ping", nonce: 1n } });
+  await session.next("pong");
+  events.emit("finish");
   assert.equal(reply(await session.next("result")), "request-1");
   session.end();
   await stopped;
@@ -129,10 +136,11 @@ test("a host that is stopped answers what it runs, and only then ends", async ()
 test("turns still running after the drain timeout are left to the server", async () => {
   const { host, session } = await start({ drainTimeout: 50 });
   session.send(run("k", [[1n, "deaf"]]));
-  const stopped = host.stop();
-  await session.next("drain");
-  session.send({ case: "drained", value: { $typeName: "callboard.host.v1.Drained" } });
-  await stopped;
+  const [signal] = (await once(events, "begun")) as [AbortSignal];
+  // Not awaited: on a busy machine the time is over before the host has said that it leaves.
+  void session.next("drain").then(() => session.send({ case: "drained", value: { $typeName: "callboard.host.v1.Drained" } }));
+  await host.stop();
+  assert.equal(signal.aborted, true);
 });
 
 test("a lost session is followed by another one", async () => {
@@ -168,11 +176,15 @@ test("every node of the cluster is served, with a share of the turns, and lost a
   first.send(run("k", [[1n, "grow", 4]]));
   assert.equal(reply(await first.next("result")), 4);
   assert.equal(host.connected, true);
+  // It would go on asking at the lost node's port, which a node of a later test may get.
+  one.stop();
+  await host.stop();
 });
 
 test("a sidecar host is given one node", async () => {
   const options = { actors: [subject], handleSignals: false, mode: "sidecar" } as const;
-  await assert.rejects(serve({ ...options, server: "a:1,b:1" }), TypeError);
+  const [one, two] = [await startFront(), await startFront()];
+  await assert.rejects(serve({ ...options, server: `${one.address},${two.address}` }), TypeError);
 });
 
 test("a node that refuses the types does not end a host that others serve", async () => {

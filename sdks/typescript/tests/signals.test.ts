@@ -9,10 +9,14 @@ import { fileURLToPath } from "node:url";
 
 import { FakeNode } from "./support/fake-node.js";
 
-test("SIGTERM lets a web server beside the host finish as well", async () => {
+test("SIGTERM lets a web server beside the host finish as well", async (t) => {
   const node = await FakeNode.start();
+  t.after(() => node.stop());
   const program = fileURLToPath(new URL("support/beside-web.js", import.meta.url));
   const child = fork(program, { env: { ...process.env, CALLBOARD_SERVER: node.address } });
+  t.after(() => child.kill("SIGKILL"));
+  // It may be gone before its page is read.
+  const exit = once(child, "exit");
   const session = await node.session();
   await session.accept();
   const [port] = (await once(child, "message")) as [number];
@@ -25,14 +29,15 @@ test("SIGTERM lets a web server beside the host finish as well", async () => {
   session.end();
   child.send("finish");
   assert.equal(await (await page).text(), "answered");
-  assert.deepEqual(await once(child, "exit"), [0, null]);
-  node.stop();
+  assert.deepEqual(await exit, [0, null]);
 });
 
-test("a process that has to end though a web server goes on says so", async () => {
+test("a process that has to end though a web server goes on says so", async (t) => {
   const node = await FakeNode.start();
+  t.after(() => node.stop());
   const program = fileURLToPath(new URL("support/beside-web.js", import.meta.url));
   const child = fork(program, ["100"], { env: { ...process.env, CALLBOARD_SERVER: node.address }, silent: true });
+  t.after(() => child.kill("SIGKILL"));
   let log = "";
   child.stderr?.on("data", (text) => (log += String(text)));
   const session = await node.session();
@@ -44,5 +49,4 @@ test("a process that has to end though a web server goes on says so", async () =
   assert.deepEqual(await once(child, "close"), [0, null]);
   await page;
   assert.match(log, /the process ends though something in it goes on/);
-  node.stop();
 });

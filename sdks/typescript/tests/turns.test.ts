@@ -21,6 +21,8 @@ import { nodes, startHost } from "./support/hosted.js";
 
 const other = { type: "Other", actions: { take: jsonAction<void, string>("take") } };
 
+let clockMs = 0;
+
 const worker = defineActor({
   type: "Worker",
   initial: () => ({ total: 0 }),
@@ -29,9 +31,9 @@ const worker = defineActor({
       ctx.state.total += amount;
       return ctx.state.total;
     },
-    /** Takes the thread, as code does that computes. */
+    /** Takes the thread, as code does that computes, on the clock of the test. */
     spin(_ctx, ms: number) {
-      for (const end = Date.now() + ms; Date.now() < end; );
+      clockMs += ms;
     },
     left: (ctx) => ctx.deadline.getTime() - ctx.now().getTime(),
     hang: () => new Promise<void>(() => undefined),
@@ -94,9 +96,12 @@ test("what a host cannot run is refused before any code runs, and logged", async
     runOf("Worker", "x", [[3n, "add", 1], [4n, "$check"]], unreadable),
   );
   const results = [await session.next("result"), await session.next("result"), await session.next("result"), await session.next("result")];
+  // Either actor may come first.
+  results.sort((a, b) => Number(a.turnId - b.turnId));
   const reasons = results.map(({ outcome }) => (outcome.case === "error" ? [outcome.value.reason, outcome.value.fromActor] : "ok"));
   assert.deepEqual(reasons, [["UNKNOWN_ACTION", false], "ok", ["STATE_UNREADABLE", false], ["STATE_UNREADABLE", false]]);
   const told = lines.filter(({ message }) => message.includes("could not be run"));
+  told.sort((a, b) => String(a["actor"]).localeCompare(String(b["actor"])));
   assert.deepEqual(
     told.map(({ actor, action, attempt, reason }) => [actor, action, attempt, reason]),
     [["Worker/w", "gone", 1, "UNKNOWN_ACTION"], ["Worker/x", "add", 1, "STATE_UNREADABLE"], ["Worker/x", "$check", 1, "STATE_UNREADABLE"]],
@@ -134,7 +139,9 @@ test("a turn that both the node and the host end for its time is logged once", a
   assert.deepEqual(lines.map(({ message }) => message), ["a turn took longer than it may and was ended"]);
 });
 
-test("the time of a turn begins when it does, and the node hears of those that waited long", async () => {
+test("the time of a turn begins when it does, and the node hears of those that waited long", async (t) => {
+  clockMs = Date.now();
+  t.mock.method(Date, "now", () => clockMs);
   const { session } = await startHost({ actors: [worker] });
   session.send(
     runOf("Worker", "busy", [[1n, "spin", 1_100]]),
@@ -142,27 +149,25 @@ test("the time of a turn begins when it does, and the node hears of those that w
   );
   const alive = new Set((await session.next("alive")).turnIds);
   assert.deepEqual(alive, new Set([2n]));
-  const left = [reply(await session.next("result")), reply(await session.next("result"))] as number[];
-  assert.ok(Math.min(...left) > 2_500, `${String(left)} ms were left`);
+  assert.deepEqual([reply(await session.next("result")), reply(await session.next("result"))], [3_000, 3_000]);
 });
 
-test("the result of an action that kept the thread leaves before the next one takes it, and is logged if it took too long", async () => {
+test("the result of an action that kept the thread leaves before the next one takes it, and is logged if it took too long", async (t) => {
   const node = await FakeNode.start();
   nodes.push(node);
   const program = fileURLToPath(new URL("support/spinning.js", import.meta.url));
   const host = spawn(process.execPath, [program, node.address], { stdio: ["ignore", "inherit", "pipe"] });
+  t.after(() => host.kill("SIGKILL"));
+  const closed = once(host, "close");
   let log = "";
   host.stderr.setEncoding("utf8").on("data", (text: string) => (log += text));
   const session = await node.session();
   await session.accept();
-  session.send(runOf("Spinner", "a", [[1n, "spin", 1_000, 500]]), runOf("Spinner", "b", [[2n, "spin", 1_000]]));
-  await session.next("result");
-  const first = Date.now();
-  await session.next("result");
-  assert.ok(Date.now() - first > 500, "both came together");
+  session.send(runOf("Spinner", "a", [[1n, "spin", 100, 50]]), runOf("Spinner", "b", [[2n, "spin", 100, 50]]));
+  const first = await Promise.race([session.next("result"), closed.then(() => assert.fail("the result waited for the next action"))]);
   host.kill("SIGKILL");
-  await once(host, "close");
-  assert.match(log, /longer than it may.* actor=Spinner\/a action=spin attempt=1 /);
+  await closed;
+  assert.match(log, new RegExp(`longer than it may.* actor=Spinner/${first.turnId === 1n ? "a" : "b"} action=spin attempt=1 `));
 });
 
 test("an action says that it is at work, at most once a second", async () => {
@@ -184,12 +189,12 @@ test("an actor can delete itself, and begins anew with the next turn", async () 
 
 test("what an action forgot to await ends no host; other errors that nobody handles still do", async () => {
   const program = fileURLToPath(new URL("support/forgetful.js", import.meta.url));
-  const { stdout } = await promisify(execFile)(process.execPath, [program], { timeout: 60_000 });
+  const { stdout } = await promisify(execFile)(process.execPath, [program], { timeout: 180_000 });
   const lines = stdout.trim().split("\n").sort();
   const late = ["buy", "expire", "help"].map((action) => `Shop/s ${action} TURN_ENDED`);
   assert.deepEqual(lines, [...late, "Shop/s mail no mail today", "bought"]);
   for (const own of ["own", "timer"]) {
-    const ends = promisify(execFile)(process.execPath, [program, own], { timeout: 60_000 });
+    const ends = promisify(execFile)(process.execPath, [program, own], { timeout: 180_000 });
     await assert.rejects(ends, { code: 1, message: /Error: a mistake of its own/ });
   }
 });

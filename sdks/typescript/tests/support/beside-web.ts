@@ -9,7 +9,8 @@ import { defineActor, serve, silentLogger } from "@callboard/sdk";
 
 const actor = defineActor({ type: "Page", initial: () => ({}), actions: { show: () => "shown" } });
 const [, , patience] = process.argv;
-await serve({ actors: [actor], ...(patience === undefined ? { logger: silentLogger } : { drainTimeout: `${Number(patience)}ms` }) });
+const drainTimeout = Number(patience ?? 600_000);
+await serve({ actors: [actor], drainTimeout, ...(patience === undefined && { logger: silentLogger }) });
 const web = createServer((_request, response) => {
   process.send?.("asked");
   process.once("message", () => {

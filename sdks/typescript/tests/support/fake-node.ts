@@ -36,12 +36,12 @@ export class NodeSession {
   readonly #stream: ServerDuplexStream<ConnectRequest, Buffer>;
   readonly #received: HostFrame["frame"][] = [];
   #wake: (() => void) | undefined;
-  /** Settles when the host has said its last word. */
+  /** Settles when the host has said its last word, or has not waited for the node's. */
   readonly closed: Promise<void>;
 
   constructor(stream: ServerDuplexStream<ConnectRequest, Buffer>) {
     this.#stream = stream;
-    this.closed = new Promise((resolve) => stream.once("end", resolve));
+    this.closed = new Promise((resolve) => stream.once("end", resolve).once("close", resolve));
     stream.on("data", (message: ConnectRequest) => {
       this.messages += 1;
       if (this.onResults !== undefined) {
@@ -133,8 +133,6 @@ export interface Visitor {
 /** How a node differs from one that lets everybody in. */
 export interface Door {
   readonly credentials?: ServerCredentials;
-  /** Default: a free one. */
-  readonly port?: number;
   /** Why somebody is sent away, by the code of gRPC; undefined to let them in. */
   readonly refuses?: (visitor: Visitor) => number | undefined;
 }
@@ -194,7 +192,7 @@ export class FakeNode {
       },
     });
     const port = await new Promise<number>((resolve, reject) => {
-      server.bindAsync(`127.0.0.1:${door.port ?? 0}`, door.credentials ?? ServerCredentials.createInsecure(), (error, bound) =>
+      server.bindAsync("127.0.0.1:0", door.credentials ?? ServerCredentials.createInsecure(), (error, bound) =>
         error === null ? resolve(bound) : reject(error),
       );
     });

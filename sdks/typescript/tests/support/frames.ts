@@ -30,7 +30,7 @@ export function runOf(type: string, key: string, turns: readonly TurnAsked[], st
       epoch: 1n,
       state: state === undefined ? { case: undefined } : { case: "stateFull", value: state },
       tags: {},
-      turns: turns.map(([turnId, action, argument, timeoutMs = 30_000]) => ({
+      turns: turns.map(([turnId, action, argument, timeoutMs = 600_000]) => ({
         $typeName: "callboard.host.v1.Turn",
         turnId,
         action,

@@ -1,13 +1,20 @@
 /**
- * A host whose actions keep the thread, for a node in another process.
+ * A host whose actions keep the thread, for a node in another process. The second one never gives it back.
  */
 import { defineActor, serve } from "@callboard/sdk";
+
+const PATIENCE_MS = 120_000;
+let spins = 0;
 
 const spinner = defineActor({
   type: "Spinner",
   initial: () => 0,
   actions: {
     spin(_ctx, ms: number) {
+      if (++spins > 1) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PATIENCE_MS);
+        process.exit(1);
+      }
       for (const end = Date.now() + ms; Date.now() < end; );
     },
   },

@@ -1,0 +1,35 @@
+/**
+ * A port that stays the test's own while what is behind it changes: one that is given up may be another program's at once.
+ */
+import { once } from "node:events";
+import type { AddressInfo } from "node:net";
+import { connect, createServer } from "node:net";
+
+/** Passes connections on. */
+export interface Front {
+  /** host:port. */
+  readonly address: string;
+  /** The host:port that new connections are passed to; without one they are closed. */
+  behind: string | undefined;
+  /** How many have come. */
+  connections: number;
+}
+
+/** Listens, without keeping the process alive. */
+export async function startFront(behind?: string): Promise<Front> {
+  const server = createServer((near) => {
+    front.connections += 1;
+    if (front.behind === undefined) {
+      near.destroy();
+      return;
+    }
+    const far = connect(Number(front.behind.split(":")[1]), "127.0.0.1");
+    for (const [from, to] of [[near, far], [far, near]] as const) {
+      from.unref().on("error", () => to.destroy()).pipe(to);
+    }
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  server.unref();
+  const front: Front = { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, behind, connections: 0 };
+  return front;
+}
