@@ -33,7 +33,7 @@ use callboard_proto::{
     host::v1::host_service_server::HostServiceServer,
 };
 use callboard_statestore_sql::SqlStore;
-use callboard_transport::{accept, server::configure};
+use callboard_transport::{accept, door::Door, server::configure};
 use callboard_types::limits;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -139,6 +139,7 @@ pub(super) async fn accept_until(
 pub(super) async fn routes(
     data: &DataHandle,
     control: &ControlHandle,
+    door: &Door,
     store: &Arc<SqlStore>,
     process: Process,
 ) -> (HealthReporter, Routes) {
@@ -174,6 +175,12 @@ pub(super) async fn routes(
     };
     let hosts = data.hosts.clone();
     let prune = Arc::new(move |system, name| hosts.clone().prune(system, name));
+    let (door, catalog) = (door.clone(), data.gateway.router().catalog_reader());
+    let access = AccessControl::new(control.clone()).waiting_for(Arc::new(move |version| {
+        door.catch_up();
+        let mut catalog = catalog.clone();
+        Box::pin(async move { catalog.wait_for(version).await })
+    }));
     let most = limits::MESSAGE_BYTES_MAX;
     let routes = Routes::new(health)
         .add_service(
@@ -192,7 +199,7 @@ pub(super) async fn routes(
             Arc::new(activity),
             Arc::new(remove),
         )))
-        .add_service(AccessServiceServer::new(AccessControl::new(control.clone())))
+        .add_service(AccessServiceServer::new(access))
         .add_service(QuotasServiceServer::new(Quotas::new(control.clone(), Arc::new(usage))))
         .add_service(EvolutionServiceServer::new(Evolutions::new(control.clone(), prune)))
         .add_service(SchedulesServiceServer::new(Schedules::new(control.clone())))

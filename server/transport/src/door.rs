@@ -193,13 +193,19 @@ impl Door {
     pub async fn follow(self) {
         let mut view = self.0.view.clone();
         loop {
-            let access = Arc::clone(&view.borrow_and_update().access);
-            if !Arc::ptr_eq(&access, &self.0.access.load()) {
-                self.0.access.store(access);
-            }
+            self.catch_up();
             if view.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Takes the keys and rules of the newest view, without waiting for [`follow`](Self::follow).
+    pub fn catch_up(&self) {
+        // No view is published while one is borrowed, so nobody stores an older one over a newer.
+        let view = self.0.view.borrow();
+        if !Arc::ptr_eq(&view.access, &self.0.access.load()) {
+            self.0.access.store(Arc::clone(&view.access));
         }
     }
 

@@ -2,7 +2,7 @@
 
 mod convert;
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc, time::Duration};
 
 use callboard_proto::control::v1::{
     self as pb, AddRuleRequest, AddRuleResponse, CreateApiKeyRequest, CreateApiKeyResponse,
@@ -21,23 +21,54 @@ use callboard_types::{
     actor_id::check_name,
     limits,
 };
+use futures::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use crate::{Handle, machine::command::AccessChange};
 
+/// How long an answer waits for its change to hold at this node. It was agreed, and holds soon in any case.
+const IN_FORCE_MAX: Duration = Duration::from_secs(5);
+
+/// Waits until whoever else checks rules at this node knows a version of the view.
+pub type InForce = dyn Fn(u64) -> BoxFuture<'static, ()> + Send + Sync;
+
 /// API keys, and who may do what.
-#[derive(Clone, Debug)]
-pub struct AccessControl(Handle);
+#[derive(Clone)]
+pub struct AccessControl {
+    handle: Handle,
+    in_force: Option<Arc<InForce>>,
+}
+
+impl fmt::Debug for AccessControl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AccessControl").finish_non_exhaustive()
+    }
+}
 
 impl AccessControl {
     /// Answers from this control plane.
     #[must_use]
     pub fn new(handle: Handle) -> Self {
-        Self(handle)
+        Self { handle, in_force: None }
+    }
+
+    /// The same, answering only once a change holds: a new key is used at once.
+    #[must_use]
+    pub fn waiting_for(self, in_force: Arc<InForce>) -> Self {
+        Self { in_force: Some(in_force), ..self }
+    }
+
+    async fn change(&self, change: AccessChange) -> Result<(), CallError> {
+        self.handle.change_access(vec![change]).await?;
+        if let Some(in_force) = &self.in_force {
+            let version = self.handle.view().borrow().version;
+            let _ = tokio::time::timeout(IN_FORCE_MAX, in_force(version)).await;
+        }
+        Ok(())
     }
 
     fn known(&self) -> Arc<Access> {
-        Arc::clone(&self.0.view().borrow().access)
+        Arc::clone(&self.handle.view().borrow().access)
     }
 
     /// Checks that whoever makes a request may say who may do what. The log tells what it was about.
@@ -54,12 +85,12 @@ impl AccessControl {
         check_name("key", &name)?;
         self.admit(visitor, format!("{KEY}{name}"))?;
         let rules = rules_of(&name, rules)?;
-        let created_at = self.0.now()?;
+        let created_at = self.handle.now()?;
         let expires_at = end(created_at, lasts_ms)?;
         let secret = secret::draw();
         let key = ApiKey { name, hash: secret::hash_of(&secret), created_at, expires_at };
         let shown = convert::key(&key);
-        self.0.change_access(vec![AccessChange::AddKey { key, rules }]).await?;
+        self.change(AccessChange::AddKey { key, rules }).await?;
         Ok(CreateApiKeyResponse { secret, key: Some(shown) })
     }
 
@@ -72,13 +103,13 @@ impl AccessControl {
         self.admit(visitor, format!("{KEY}{name}"))?;
         let is_there = |access: &Access| access.keys().any(|key| key.name == name);
         self.check_there(is_there, || format!("API key {name}")).await?;
-        self.0.change_access(vec![AccessChange::RevokeKey { name }]).await
+        self.change(AccessChange::RevokeKey { name }).await
     }
 
     async fn add(&self, visitor: &Visitor, rule: Option<pb::Rule>) -> Result<(), CallError> {
         let rule = convert::parsed(rule)?;
         self.admit(visitor, rule.line())?;
-        self.0.change_access(vec![AccessChange::AddRule(rule)]).await
+        self.change(AccessChange::AddRule(rule)).await
     }
 
     async fn remove(&self, visitor: &Visitor, rule: Option<pb::Rule>) -> Result<(), CallError> {
@@ -86,7 +117,7 @@ impl AccessControl {
         self.admit(visitor, rule.line())?;
         let is_there = |access: &Access| access.rules().any(|known| **known == rule);
         self.check_there(is_there, || format!("rule \"{}\"", rule.line())).await?;
-        self.0.change_access(vec![AccessChange::RemoveRule(rule)]).await
+        self.change(AccessChange::RemoveRule(rule)).await
     }
 
     /// Tells whoever wants to end something that there is no such thing: a slip of the pen must not pass for an end. The
@@ -100,7 +131,7 @@ impl AccessControl {
             return Ok(());
         }
         // Another node may have made it a moment ago.
-        self.0.catch_up_on_access().await?;
+        self.handle.catch_up_on_access().await?;
         if is_there(&self.known()) {
             return Ok(());
         }
@@ -113,7 +144,7 @@ impl AccessControl {
             return Ok(ExplainAccessResponse { allowed: true, rule: None });
         };
         let caller = convert::caller(request)?;
-        let view = Arc::clone(&self.0.view().borrow());
+        let view = Arc::clone(&self.handle.view().borrow());
         let target = convert::target(request, &view)?;
         let decision = view.access.decide(&caller, permission, &target);
         let rule = decision.by.map(|rule| convert::rule(&rule));
