@@ -73,7 +73,7 @@ pub(crate) enum Command {
     /// Have actions called by the clock
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
-    /// Look at effects that could not be delivered, and retry or drop them
+    /// Look at effects and accepted calls that were given up, and retry or drop them
     #[command(subcommand, alias = "dead-letter")]
     DeadLetters(dead_letters::DeadLettersCommand),
     /// Look at the state of actors

@@ -23,7 +23,7 @@ pub use cluster::ClusterConfig;
 pub(crate) use cluster::is_host_and_port;
 pub use layers::{ENV_PREFIX, Error, Loaded, Origin, load};
 pub use memory::{Memory, size};
-pub use otlp::{OtlpConfig, Share};
+pub use otlp::{OtlpConfig, Share, otlp_passed_over};
 pub use secret::Secret;
 pub use store::StoreConfig;
 pub(crate) use tls::TlsFiles;

@@ -27,12 +27,15 @@ impl ConfigCommand {
     }
 }
 
+/// The variables of this process. Names and values that are not text cannot be settings.
+pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
+    env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+}
+
 /// Puts a node's settings together: flags over environment over file over defaults.
 pub(super) fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Loaded, Failure> {
-    // Names and values that are not text cannot be settings.
-    let environment = env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    config::load(file, environment, flags).map_err(|error| {
+    config::load(file, environment(), flags).map_err(|error| {
         Failure::usage(error.to_string()).advice(
             "see every setting and where it comes from with `callboard config view --origin`",
         )

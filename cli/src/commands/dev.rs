@@ -68,7 +68,7 @@ impl DevArgs {
         let talk = global.talk();
         let (ephemeral, has_tls) =
             (self.ephemeral, !loaded.config.listen.tls_cert.as_os_str().is_empty());
-        node::run(&loaded.config, global, &self.command, |ready| {
+        node::run(&loaded.config, global, node::Role::Dev(&self.command), |ready| {
             if talk.level >= 0 {
                 output::say(&welcome(ready, ephemeral, has_tls));
             }

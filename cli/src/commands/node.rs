@@ -4,13 +4,14 @@ pub(super) mod child;
 
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf, process::ExitCode};
 
-use callboard_server::{Config, Node, node::Error, telemetry};
+use callboard_server::{Config, Node, config::otlp_passed_over, node::Error, telemetry};
 use callboard_types::clock::Tick;
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
     args::Global,
+    commands::config::environment,
     failure::{Exit, Failure, Retry},
     output::{Format, Noun},
 };
@@ -50,21 +51,40 @@ impl Noun for Ready {
     }
 }
 
-/// Runs a node until a signal, its own failure, or the end of `command`, whose exit code is then the answer.
+/// What a node is run as.
+#[derive(Clone, Copy)]
+pub(super) enum Role<'a> {
+    /// It goes with its terminal, and has this command beside it unless that is empty.
+    Dev(&'a [OsString]),
+    /// SIGHUP never ends it.
+    Service,
+}
+
+/// Runs a node until a signal, its own failure, or the end of its command, whose exit code is then the answer.
 ///
 /// `announce` writes what people read once the node serves; other formats get a document on stdout instead.
 pub(super) fn run(
     config: &Config,
     global: &Global,
-    command: &[OsString],
+    role: Role<'_>,
     announce: impl FnOnce(&Ready),
 ) -> Result<ExitCode, Failure> {
     let begun = Tick::now();
     telemetry::log_to_stderr(&config.log).map_err(Failure::usage)?;
+    if config.otlp.endpoint.is_empty()
+        && let Some(why) = otlp_passed_over(&environment().collect::<Vec<_>>())
+    {
+        global.talk().warn(&format!("no telemetry is sent to OTEL_EXPORTER_OTLP_ENDPOINT: {why}"));
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         // Before anything starts, so that no signal finds the default handler.
         let mut signals = Signals::listen()?;
+        // What renews certificates sends SIGHUP also to a node that still starts, or that follows no files.
+        let (command, _hangup) = match role {
+            Role::Dev(command) => (command, None),
+            Role::Service => (&[][..], Some(signal(SignalKind::hangup())?)),
+        };
         // A node may wait for its cluster for as long as it takes.
         let started = tokio::select! {
             started = Node::start(config) => started,

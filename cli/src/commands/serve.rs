@@ -24,8 +24,8 @@ const LOG_LEVELS: [&str; 4] = [
 #[derive(Args)]
 #[command(
     after_help = "Settings come from flags, then CALLBOARD__SECTION__KEY in the environment, then the file, \
-    then defaults;\n`callboard config view --origin` shows them all.\n\nA node without --join and --peers is alone. Nodes of a \
-    cluster need the same cluster.secret and a store.url that\nthey share:\n  \
+    then defaults; `callboard config view --origin` shows them all.\n\nA node without --join and --peers is alone. Nodes of a \
+    cluster need the same cluster.secret and a store.url that they share:\n  \
     callboard serve --peers a:7072,b:7072,c:7072 --bootstrap-expect 3 --config callboard.toml"
 )]
 pub(crate) struct ServeArgs {
@@ -169,7 +169,7 @@ impl Settings {
     pub(super) fn serve(self, global: &Global) -> Result<ExitCode, Failure> {
         let loaded = self.load(global)?;
         let talk = global.talk();
-        node::run(&loaded.config, global, &[], |ready| {
+        node::run(&loaded.config, global, node::Role::Service, |ready| {
             if talk.level >= 0 {
                 let peers = match ready.peer_address {
                     Some(address) => format!(", node {} for others at {address}", ready.node_id),

@@ -124,7 +124,15 @@ impl TopArgs {
                 activity.rows_max = ROWS_MAX;
                 printer.text(WIPE)?;
             }
-            printer.one(&activity)?;
+            match global.output {
+                Format::Name => {
+                    activity
+                        .types
+                        .iter()
+                        .try_for_each(|it| printer.text(&format!("{}\n", it.r#type)))?;
+                }
+                _ => printer.one(&activity)?,
+            }
             global.talk().silent_nodes(&now.0.silent_nodes);
             before = now;
         }

@@ -93,6 +93,15 @@ pub fn tags_to_proto(tags: &Bytes) -> HashMap<String, String> {
     pairs.into_iter().collect()
 }
 
+/// True if the tags of a row hold all that are wanted.
+#[must_use]
+pub(crate) fn has_tags(tags: &Bytes, wanted: &HashMap<String, String>) -> bool {
+    wanted.is_empty() || {
+        let tags = tags_to_proto(tags);
+        wanted.iter().all(|(name, value)| tags.get(name) == Some(value))
+    }
+}
+
 /// Checks the size of an argument.
 ///
 /// # Errors

@@ -204,7 +204,13 @@ impl Router {
 
     fn seat(&self, asks: Asks, pool: &TypeRuntime, key: &str) -> Result<Seat, CallError> {
         let none = || {
-            let text = format!("the pool {} has no instance of that number", pool.view.name);
+            let name = &pool.view.name;
+            let text = match key {
+                "" => format!(
+                    "{name} is a pool: name an instance, as `actors list {name} --busy` shows them"
+                ),
+                _ => format!("the pool {name} has no instance of that number"),
+            };
             CallError::new(ErrorKind::InvalidActorKey, text)
         };
         let asynchronous = match asks {

@@ -105,26 +105,42 @@ fn is_endpoint(text: &str) -> bool {
     })
 }
 
+type Variable = (String, String);
+
 /// The settings that OpenTelemetry's own variables stand for, each with its variable. They are set for all programs of a
 /// machine: those that a node cannot follow are passed over, and never keep it from starting.
-pub(super) fn standard(env: &[(String, String)]) -> Vec<(&'static str, &(String, String))> {
+pub(super) fn standard(env: &[Variable]) -> Vec<(&'static str, &Variable)> {
+    read_standard(env).unwrap_or_default()
+}
+
+/// Why a node cannot follow OpenTelemetry's own variables, if they name a collector.
+#[must_use]
+pub fn otlp_passed_over(env: &[Variable]) -> Option<&'static str> {
+    read_standard(env).err()
+}
+
+fn read_standard(env: &[Variable]) -> Result<Vec<(&'static str, &Variable)>, &'static str> {
     let said = |name: &str| env.iter().find(|(known, _)| known == name);
     let is =
         |name, value: &str| said(name).is_some_and(|it| it.1.trim().eq_ignore_ascii_case(value));
     let (endpoint, headers) =
         (said("OTEL_EXPORTER_OTLP_ENDPOINT"), said("OTEL_EXPORTER_OTLP_HEADERS"));
-    let text = |it: Option<&(String, String)>| it.map(|it| it.1.clone()).unwrap_or_default();
-    let config = OtlpConfig {
-        endpoint: text(endpoint),
-        headers: Secret(text(headers)),
-        ..OtlpConfig::default()
-    };
-    let is_off = is("OTEL_SDK_DISABLED", "true") || is("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc");
-    if is_off || !matches!(config.collector(), Ok(Some(_))) {
-        return Vec::new();
+    let text = |it: Option<&Variable>| it.map(|it| it.1.clone()).unwrap_or_default();
+    let mut config = OtlpConfig { endpoint: text(endpoint), ..OtlpConfig::default() };
+    match config.collector() {
+        Ok(None) => return Ok(Vec::new()),
+        _ if is("OTEL_SDK_DISABLED", "true") => return Ok(Vec::new()),
+        _ if is("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc") => {
+            return Err(
+                "nodes speak OTLP over HTTP only; set otlp.endpoint to the collector's port 4318",
+            );
+        }
+        Err(_) => return Err("it must look like http://localhost:4318"),
+        Ok(Some(_)) => config.headers = Secret(text(headers)),
     }
+    config.collector().map_err(|_| "OTEL_EXPORTER_OTLP_HEADERS must be name=value,name=value")?;
     let both = [("otlp.endpoint", endpoint), ("otlp.headers", headers)];
-    both.into_iter().filter_map(|(key, variable)| Some((key, variable?))).collect()
+    Ok(both.into_iter().filter_map(|(key, variable)| Some((key, variable?))).collect())
 }
 
 #[cfg(test)]

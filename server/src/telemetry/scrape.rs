@@ -17,7 +17,7 @@ use callboard_types::{Lease, Tick};
 use metrics::{describe_counter, describe_gauge, gauge};
 use tokio::sync::Mutex;
 
-/// From a call's arrival at its actor until its turn began, by `system`, `type` and `action`.
+/// From a call's arrival at its actor until its turn began, without pauses before retries, by `system`, `type` and `action`.
 pub(super) const TURN_WAIT_SECONDS: &str = "callboard_turn_wait_seconds";
 /// From the beginning of a turn until its host's answer was back, by `system`, `type` and `action`.
 pub(super) const TURN_HOST_SECONDS: &str = "callboard_turn_host_seconds";

@@ -28,7 +28,11 @@ fn dev(folder: &TempDir) -> Vec<&str> {
 
 /// Starts a node and waits until it serves. Its address, too.
 fn start(folder: &TempDir) -> (Child, String) {
-    let mut node = callboard(&dev(folder)).spawn().expect("the binary runs");
+    until_ready(&mut callboard(&dev(folder)))
+}
+
+fn until_ready(command: &mut Command) -> (Child, String) {
+    let mut node = command.spawn().expect("the binary runs");
     let mut line = String::new();
     let stdout = node.stdout.take().expect("stdout is a pipe");
     BufReader::new(stdout).read_line(&mut line).expect("the node says that it is ready");
@@ -171,4 +175,19 @@ fn a_service_takes_its_settings_from_a_file_the_environment_and_flags() {
     assert_eq!(setting("node.workers")["origin"], "environment CALLBOARD__NODE__WORKERS");
     assert_eq!(setting("listen.connections_max")["value"], 10);
     assert_eq!(setting("node.drain_ms")["origin"], "default");
+}
+
+#[test]
+fn a_service_outlives_sighup_and_says_why_it_sends_no_telemetry() {
+    let folder = folder();
+    let mut serve =
+        callboard(&["-o", "jsonl", "serve", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);
+    serve.arg("--data").arg(folder.path()).env("OTEL_EXPORTER_OTLP_ENDPOINT", "localhost:4318");
+    serve.env_remove("OTEL_SDK_DISABLED").env_remove("OTEL_EXPORTER_OTLP_PROTOCOL");
+    let (process, _) = until_ready(&mut serve);
+    node::succeeds(Command::new("kill").args(["-HUP", &process.id().to_string()]));
+    terminate(&process);
+    let output = process.wait_with_output().expect("the node ends");
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+    assert!(stderr(&output).contains("it must look like http://"), "{}", stderr(&output));
 }

@@ -97,6 +97,7 @@ async fn an_error_in_a_host_is_found_with_its_stack_trace_which_no_caller_sees()
     let action = &top["actions"][0];
     assert_eq!((&action["action"], &action["failures"]), (&"add".into(), &1.into()), "{top}");
     assert_eq!((&top["types"][0]["active"], &top["types"][0]["sessions"]), (&1.into(), &1.into()));
+    assert_eq!(shell.run(&["top", "--every", "1ms", "-o", "name"]).1, "Counter\n");
     let failure = &shell.json(&["failures", "Counter"])["items"][0];
     assert_eq!(
         (&failure["key"], &failure["host"]["sdk"].is_string()),

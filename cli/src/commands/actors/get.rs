@@ -30,6 +30,13 @@ impl GetArgs {
             let message = format!("there is no actor {}", self.actor);
             Failure::new(Exit::NotFound, "UNKNOWN_ACTOR", message)
         })?;
+        // Without a key, a NAMED actor is called as its type.
+        let ActorRef { actor_type: name, key } = &self.actor;
+        if key.is_empty() && actor.actor.as_ref().is_some_and(|id| id.key != *name) {
+            global.talk().warn(&format!(
+                "this is one instance of the pool {name}; `callboard actors list {name} --busy` shows all that hold calls"
+            ));
+        }
         Ok(global.printer().one(&Actor::from(actor))?)
     }
 }

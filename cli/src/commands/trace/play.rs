@@ -37,6 +37,7 @@ const DIFFERENCES_MAX: usize = 20;
 #[derive(Args)]
 #[command(
     after_help = "The actions really run, with all that they do to other actors and outside Callboard.\n\
+    They run in the recorded system, unless --system names one other than `default`.\n\
     It exits with 1 if a turn differs."
 )]
 pub(crate) struct PlayArgs {
@@ -72,7 +73,10 @@ struct Difference {
 
 impl PlayArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let (turns, connection) = (self.read()?, global.connect().await?);
+        let (mut turns, connection) = (self.read()?, global.connect().await?);
+        if global.system != "default" {
+            turns.iter_mut().for_each(|(_, turn)| turn.system.clone_from(&global.system));
+        }
         let all = turns.len();
         let turns: Vec<_> = turns.into_iter().filter(|(_, turn)| can_be_played(turn)).collect();
         if turns.iter().all(|(_, turn)| turn.values().next().is_none()) {

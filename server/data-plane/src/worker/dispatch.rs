@@ -299,8 +299,8 @@ impl Worker {
         let made = self.slot_of_turn(turn_id).and_then(|slot| {
             let own = self.actor_id(slot)?;
             let entry = self.table.get(slot)?;
-            let parent = entry.activation.running_call(session.id, turn_id)?;
-            let attempt = entry.activation.running()?.2.attempts;
+            let held = entry.activation.running_as(session.id, turn_id)?;
+            let (parent, attempt) = (held.call, held.attempts);
             if let Some(ids) = self.sights.spans_of(parent, attempt, [&own.actor_type, &own.key]) {
                 made.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
             }

@@ -118,8 +118,7 @@ impl Note {
 impl Worker {
     /// A host has answered a turn; its machine has not heard of it yet. [`tell_or_hold`](Self::tell_or_hold) follows.
     pub(super) fn see_end(&mut self, slot: Slot, from: &SessionLink, id: u64, end: &mut TurnEnd) {
-        let running = self.table.get(slot).and_then(|entry| entry.activation.running());
-        if running.is_none_or(|(session, turn_id, _)| (session, turn_id) != (from.id, id)) {
+        if self.table.get(slot).and_then(|it| it.activation.running_as(from.id, id)).is_none() {
             return;
         }
         let error = match (&end.outcome, &end.workflow) {

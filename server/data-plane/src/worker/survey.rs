@@ -118,17 +118,13 @@ impl Worker {
         }
         let activation = &entry.activation;
         let (state, tags) = activation.state();
-        let has_tags = || {
-            let tags = convert::tags_to_proto(tags);
-            asked.tags.iter().all(|(name, value)| tags.get(name) == Some(value))
-        };
         let is_so = match asked.only() {
             ActorFilter::Unspecified => activation.held() > 0 || state.is_some(),
             ActorFilter::Busy => activation.held() > 0,
             ActorFilter::Stuck => activation.is_stuck(self.now),
             ActorFilter::Failing => activation.trouble().is_some(),
         };
-        is_so && (asked.tags.is_empty() || has_tags())
+        is_so && convert::has_tags(tags, &asked.tags)
     }
 
     fn depth_of(&self, entry: &Entry) -> u64 {

@@ -3,7 +3,7 @@
 use callboard_proto::{
     control::v1::{ActorData, ImportActorsRequest, data_service_client::DataServiceClient},
     gateway::v1::InvokeRequest,
-    types::v1::Durability,
+    types::v1::{Durability, Kind},
 };
 use callboard_tests::local::{
     Caller, Definition,
@@ -110,4 +110,26 @@ async fn actors_that_live_in_memory_only_are_listed_each_once_and_in_order() {
         (&first["items"][0]["stateBytes"], &first["truncated"]),
         (&1.into(), &Value::Bool(false))
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pool_is_not_taken_for_one_of_its_instances() {
+    let shell = Shell::start();
+    let pool = Definition {
+        kind: Kind::Pooled.into(),
+        pool_max: 1,
+        turn_timeout_ms: 300_000,
+        ..definition("Pool", Durability::Unspecified, &["work"])
+    };
+    let mut host = shell.host(pool).await;
+    let stream = Caller::new(shell.channel().await).stream().await;
+    let job = InvokeRequest { timeout_ms: 300_000, ..call("Pool", "", "work", "1") };
+    stream.send(vec![(1, job)]).await;
+    host.turn().await;
+    let (exit, _, said) = shell.run(&["actors", "get", "Pool"]);
+    assert!(exit == Some(0) && said.contains("one instance of the pool"), "{said}");
+    let (exit, _, said) = shell.run(&["actors", "cancel", "Pool"]);
+    assert!(exit != Some(0) && said.contains("actors list Pool --busy"), "{said}");
+    assert_eq!(names(&shell, &["Pool", "--busy"]), ["Pool/0"]);
+    shell.says(&["actors", "cancel", "Pool/0"]);
 }

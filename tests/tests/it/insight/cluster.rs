@@ -10,6 +10,7 @@ use callboard_tests::{local::host::counter, mesh::Mesh};
 use super::{
     add, counters, crash,
     trace::{begin, of_counters, to_its_end},
+    until,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -20,6 +21,12 @@ async fn one_node_shows_the_actors_hosts_failures_and_turns_of_the_others() {
     }
     let mut third = mesh.host(3, counters()).await;
     let (channel, caller) = (mesh.channel(1).await, mesh.caller(1).await);
+    until("the nodes are connected", async || {
+        let mut hosts = HostsServiceClient::new(channel.clone());
+        let listed = hosts.list_hosts(ListHostsRequest { all_nodes: true }).await.expect("listed");
+        listed.into_inner().silent_nodes.is_empty().then_some(())
+    })
+    .await;
     let trace =
         begin(channel.clone(), TraceTurnsRequest { count: 3, values: true, ..of_counters() });
     let trace = trace.await.expect("begun");

@@ -47,6 +47,11 @@ async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it
     let found: Value = serde_json::from_str(&found).expect("JSON");
     let only = json!([{"line": 1, "actor": "Counter/old", "action": "add", "at": "state", "recorded": 42, "played": -42}]);
     assert_eq!((exit, &found["items"]), (Some(1), &only));
+    assert_eq!(
+        dev.fails(&["trace", "play", file, "--system", "other"]).0,
+        Some(3),
+        "it has no types"
+    );
     let same = live.says(&["trace", "--timeout", "1m", "play", file, "--overwrite"]);
     assert!(same.contains("played: 3; that differ: 0"), "{same}");
 

@@ -111,6 +111,13 @@ impl Activation {
         Some((busy.session, head.turn_id, Held { since: busy.head_began, ..head.item.held() }))
     }
 
+    /// The call of a session's turn, if that turn runs now.
+    #[must_use]
+    pub fn running_as(&self, session: SessionId, turn_id: u64) -> Option<Held<'_>> {
+        let (runs, id, held) = self.running()?;
+        ((runs, id) == (session, turn_id)).then_some(held)
+    }
+
     /// The calls behind it, the next one first.
     pub fn waiting(&self) -> impl Iterator<Item = Held<'_>> {
         self.busy.iter().flat_map(|busy| {

@@ -332,13 +332,6 @@ impl Activation {
         Ok(())
     }
 
-    /// The call that a session's turn runs, if that turn runs now.
-    #[must_use]
-    pub fn running_call(&self, session: SessionId, turn_id: u64) -> Option<&Call> {
-        let busy = self.busy.as_ref().filter(|busy| busy.session == session)?;
-        busy.run.front().filter(|head| head.turn_id == turn_id).map(|head| &*head.item.call)
-    }
-
     /// Repeated if a durable actor's initialisation is run again before it was committed, so that its calls are made
     /// once; never repeated for others, whose revisions start anew with each life.
     fn init_id(&self, env: Env<'_>) -> String {

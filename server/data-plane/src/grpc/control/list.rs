@@ -104,10 +104,8 @@ impl Actors {
         }
         let ids: Vec<_> = rows.iter().map(|row| row.id.clone()).collect();
         let loaded = rows.into_iter().zip(self.store.load(&ids).await?);
-        let tagged = loaded.filter_map(|(row, record)| {
-            let tags = convert::tags_to_proto(&record?.tags);
-            wanted.iter().all(|(name, value)| tags.get(name) == Some(value)).then_some(row)
-        });
+        let tagged = loaded
+            .filter_map(|(row, record)| convert::has_tags(&record?.tags, wanted).then_some(row));
         Ok(tagged.collect())
     }
 

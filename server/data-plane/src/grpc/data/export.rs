@@ -26,15 +26,14 @@ impl Page<'_> {
     fn add(&mut self, ids: &[ActorId], records: Vec<Option<ActorRecord>>) -> bool {
         for (id, record) in ids.iter().zip(records) {
             let Some(record) = record.filter(|record| !record.deleted) else { continue };
-            let tags = convert::tags_to_proto(&record.tags);
-            if self.request.tags.iter().any(|(name, value)| tags.get(name) != Some(value)) {
+            if !convert::has_tags(&record.tags, &self.request.tags) {
                 continue;
             }
             let mut data =
                 ActorData { actor: Some(convert::actor_id_to_proto(id)), ..ActorData::default() };
             if !self.request.names_only {
-                (data.state, data.tags) =
-                    (record.state.as_ref().map(convert::state_to_proto), tags);
+                data.state = record.state.as_ref().map(convert::state_to_proto);
+                data.tags = convert::tags_to_proto(&record.tags);
             }
             self.bytes += data.encoded_len();
             self.response.actors.push(data);
