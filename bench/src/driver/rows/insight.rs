@@ -8,7 +8,7 @@ use tokio::{
     process::Command,
 };
 
-use super::secure::{callboard, median, ratio};
+use super::secure::{callboard, median};
 use crate::{
     driver::{
         Bench, Stage,
@@ -19,66 +19,84 @@ use crate::{
     measure,
 };
 
-/// Times that each is measured, in turn; the median counts.
+/// Times that each page is asked for; the median counts.
 const ROUNDS: usize = 5;
+
+/// Times that each way of looking is measured. The aims are a few per cent, and two equal nodes differ by more.
+const LOOKS: usize = 30;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Look {
+    Nobody,
+    LiveTrace,
+    Spans,
+}
 
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let collector = TcpListener::bind("127.0.0.1:0").await?;
-    let (data, port) = (bench.folder("sampled"), free_port()?);
-    let settings = [
-        format!("listen.gateway=127.0.0.1:{port}"),
-        format!("listen.admin=127.0.0.1:{}", free_port()?),
-        format!("otlp.endpoint=http://{}", collector.local_addr()?),
-    ];
+    let endpoint = format!("otlp.endpoint=http://{}", collector.local_addr()?);
     let collector = tokio::spawn(async move {
         while let Ok((connection, _)) = collector.accept().await {
             tokio::spawn(take_all(connection));
         }
     });
+    let (mut traced, mut with_spans) = (Vec::new(), Vec::new());
+    let mut order = [Look::Nobody, Look::LiveTrace, Look::Spans];
+    for round in 0..LOOKS {
+        let mut rates = [0.0; 3];
+        for look in order {
+            rates[look as usize] = rate(bench, look, &endpoint, round).await?;
+        }
+        order.rotate_left(1);
+        traced.push(rates[Look::LiveTrace as usize] / rates[Look::Nobody as usize]);
+        with_spans.push(rates[Look::Spans as usize] / rates[Look::Nobody as usize]);
+    }
+    collector.abort();
+    let mut rows = vec![
+        share("live trace with values: share of the rate", traced, 0.97),
+        share("OTLP at 1 %: share of the rate", with_spans, 0.98),
+    ];
+    let stage = bench.stage(&bench.folder("listed")).await?;
+    rows.extend(pages(bench, &stage).await?);
+    stage.stop().await?;
+    Ok(rows)
+}
+
+/// The median of the rounds, and between which figures their middle half lies.
+fn share(name: &str, mut shares: Vec<f64>, aim: f64) -> Row {
+    shares.sort_by(f64::total_cmp);
+    let [low, middle, high] = [1, 2, 3].map(|quarter| shares[shares.len() * quarter / 4]);
+    Row::figure(name, format!("{middle:.3} x ({low:.2} to {high:.2})"))
+        .asks(format!("≥ {aim} x"), middle >= aim)
+}
+
+/// Calls a second at a new node: one process keeps its luck for as long as it lives.
+async fn rate(bench: &Bench, look: Look, endpoint: &str, round: usize) -> Result<f64, Error> {
+    let (data, port) = (bench.folder(&format!("look-{round}-{}", look as usize)), free_port()?);
+    let mut settings = vec![
+        format!("listen.gateway=127.0.0.1:{port}"),
+        format!("listen.admin=127.0.0.1:{}", free_port()?),
+    ];
+    settings.extend((look == Look::Spans).then(|| endpoint.to_owned()));
     let node = Node::serve(&bench.node_bin, &data, port, &settings)?.until_ready(&data).await?;
-    let sampled = Stage { host: bench.host(node.address()).await?, node };
-    let plain = bench.stage(&bench.folder("watched")).await?;
+    let stage = Stage { host: bench.host(node.address()).await?, node };
+    let mut trace = Command::new(&bench.node_bin);
+    trace.args(["-q", "--server", stage.node.address()]).stdout(Stdio::null()).kill_on_drop(true);
+    trace.args("trace BenchVolatile --values --count 100000".split(' '));
+    let trace = (look == Look::LiveTrace).then(|| trace.spawn()).transpose()?;
     let line = format!(
         "--mode stream --concurrency 256 --type BenchVolatile --action Echo --warmup 1 --seconds {}",
         bench.scale.baseline
     );
-    let rate =
-        async |stage: &Stage| Ok::<_, Error>(stage.load(bench, &line).await?.report.per_second);
-    let (mut traced, mut with_spans) = (Vec::new(), Vec::new());
-    for _ in 0..ROUNDS {
-        let mut trace = Command::new(&bench.node_bin);
-        trace.args([
-            "-q",
-            "--server",
-            plain.node.address(),
-            "trace",
-            "BenchVolatile",
-            "--values",
-            "--count",
-            "100000",
-        ]);
-        let mut trace = trace.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
-        let while_traced = rate(&plain).await?;
+    let rate = stage.load(bench, &line).await?.report.per_second;
+    if let Some(mut trace) = trace {
         if trace.try_wait()?.is_some() {
             return Err(Error::failed("the trace ended early"));
         }
         trace.kill().await?;
-        let alone = rate(&plain).await?;
-        traced.push(while_traced / alone);
-        with_spans.push(rate(&sampled).await? / alone);
     }
-    sampled.stop().await?;
-    collector.abort();
-    let (traced, with_spans) = (median(traced), median(with_spans));
-    let mut rows = vec![
-        Row::figure("live trace with values: share of the rate", ratio(traced))
-            .asks("≥ 0.97 x", traced >= 0.97),
-        Row::figure("OTLP at 1 %: share of the rate", ratio(with_spans))
-            .asks("≥ 0.98 x", with_spans >= 0.98),
-    ];
-    rows.extend(pages(bench, &plain).await?);
-    plain.stop().await?;
-    Ok(rows)
+    stage.stop().await?;
+    Ok(rate)
 }
 
 /// The times of whole commands, the start of the program included.
