@@ -153,6 +153,13 @@ pub(super) async fn under(
     let mut findings = Vec::new();
     if let Err(error) = made {
         findings.push(error.to_string());
+        // Where nothing serves, each read of the checkers would wait out its own limit.
+        if let Err(still) = nemesis.serves().await {
+            alarms.abort();
+            findings.extend(nemesis.report().await.0);
+            findings.push(format!("nothing was read back: {still}"));
+            return Ok(Summary { took: begun.elapsed(), findings, ..Summary::default() });
+        }
     }
     clients.join().await?;
     alarms.await.map_err(|error| Error::failed(format!("the alarms: {error}")))??;
