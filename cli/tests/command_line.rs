@@ -24,10 +24,15 @@ fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).expect("stderr is text")
 }
 
-/// An address where nobody listens.
+/// An address where nobody listens, and which nobody else can get.
 fn nobody() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port exists");
-    listener.local_addr().expect("a bound socket has an address").to_string()
+    static HELD: std::sync::OnceLock<tokio::net::TcpSocket> = std::sync::OnceLock::new();
+    let held = HELD.get_or_init(|| {
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port exists");
+        socket
+    });
+    held.local_addr().expect("a bound socket has an address").to_string()
 }
 
 #[test]

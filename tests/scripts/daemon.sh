@@ -16,12 +16,12 @@ as_owner() {
     fi
 }
 
-# One that nobody listens on, below those that the system gives to clients.
+# One that nobody listens on or has reserved by UDP, as the tests do, below those that the system gives to clients.
 free_port() {
     local port
     while :; do
         port=$((20000 + (RANDOM * 32768 + RANDOM) % 12000))
-        grep -qs ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6 || { echo "$port"; return; }
+        grep -qs ":$(printf %04X "$port") " /proc/net/{tcp,tcp6,udp} || { echo "$port"; return; }
     done
 }
 

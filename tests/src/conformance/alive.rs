@@ -37,7 +37,7 @@ async fn heartbeat(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     let start = Instant::now();
-    session.run(typed("k", None, [turn(1, "beat", &json!({"ms": 2_500}))])).await;
+    session.run(typed("k", None, [turn(1, "beat", &json!({"ms": 5_500}))])).await;
     let mut signs = 0;
     loop {
         let (turns, ended) = sign(session).await?;

@@ -43,7 +43,7 @@ fn argument(call: &IncomingCall) -> Result<Value, Failure> {
 async fn call(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
-        let more = json!({"timeout_ms": 5000, "metadata": {"traceparent": "00-ab"}});
+        let more = json!({"timeout_ms": 20_000, "metadata": {"traceparent": "00-ab"}});
         let id = client.invoke(transport, more).await?;
         let call = client.call().await?;
         same("transport", call.transport, transport)?;
@@ -57,7 +57,7 @@ async fn call(stage: Stage) -> Check {
         let text = request.metadata.get("traceparent").map(String::as_str);
         same("metadata", text, Some("00-ab"))?;
         let timeout = request.timeout_ms;
-        ensure((1..=5000).contains(&timeout), format!("timeout_ms {timeout}"))?;
+        ensure((1..=20_000).contains(&timeout), format!("timeout_ms {timeout}"))?;
         let modes = [InvokeMode::Unspecified, InvokeMode::Sync];
         ensure(modes.contains(&request.mode()), format!("mode {:?}", request.mode()))?;
         let age = Millis::now().0 - request.created_at_ms;
@@ -168,14 +168,14 @@ async fn deadline(stage: Stage) -> Check {
         client.call().await?.reply(&json!(1)).await;
         client.ok(id).await?;
         let start = Instant::now();
-        let id = client.invoke(transport, json!({"timeout_ms": 600})).await?;
+        let id = client.invoke(transport, json!({"timeout_ms": 2_000})).await?;
         let silent = client.call().await?;
         let failure = client.failed(id).await?;
         let waited = start.elapsed();
         same("reason", failure["reason"].as_str(), Some("DEADLINE_EXCEEDED"))?;
         same("code", failure["code"].as_i64(), Some(4))?;
-        ensure(waited >= Duration::from_millis(550), format!("gave up after {waited:?}"))?;
-        ensure(waited < Duration::from_millis(2600), format!("waited {waited:?} for 600 ms"))?;
+        ensure(waited >= Duration::from_millis(1_950), format!("gave up after {waited:?}"))?;
+        ensure(waited < Duration::from_secs(6), format!("waited {waited:?} for 2 s"))?;
         // A reply that comes too late must not confuse the calls that follow.
         silent.reply(&json!("late")).await;
         let id = client.invoke(transport, json!({})).await?;

@@ -108,7 +108,7 @@ async fn refused(stage: Stage) -> Check {
     client.publication().await?.error(&error);
     let failure = client.failed(id).await?;
     same("reason", failure["reason"].as_str(), Some("FAN_OUT_TOO_LARGE"))?;
-    let late = json!({"channel": "c", "message": 1, "timeout_ms": 300});
+    let late = json!({"channel": "c", "message": 1, "timeout_ms": 3_000});
     let id = client.tell("publish", late).await?;
     let unanswered = client.publication().await?;
     let failure = client.failed(id).await?;

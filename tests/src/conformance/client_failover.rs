@@ -160,10 +160,12 @@ async fn crashed(stage: Stage) -> Check {
             ids.insert(client.invoke(transport).await?);
         }
         let (node, call) = client.call().await?;
-        let mut before = BTreeSet::from([identity(&call)]);
-        while before.len() < CALLS {
-            before.insert(identity(&client.call_at(node).await?));
+        // A call that is dropped is answered, and the client would fail over before the kill.
+        let mut held = vec![call];
+        while held.len() < CALLS {
+            held.push(client.call_at(node).await?);
         }
+        let before: BTreeSet<_> = held.iter().map(identity).collect();
         client.servers[node].kill();
         let mut after = BTreeSet::new();
         for _ in 0..CALLS {

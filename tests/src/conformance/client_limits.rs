@@ -44,12 +44,21 @@ async fn last_word(stage: Stage) -> Check {
         let id = client.invoke(transport, json!({})).await?;
         client.call().await?.reply(&json!(1)).await;
         client.ok(id).await?;
+        // A program that stalls says less in one call; one that keeps a margin for itself, in all.
+        let mut said = 0;
+        for _ in 0..5 {
+            let id = client.invoke(transport, json!({"timeout_ms": 10_000})).await?;
+            let call = client.call().await?;
+            said = said.max(call.request.timeout_ms);
+            call.reply(&json!(1)).await;
+            client.ok(id).await?;
+        }
+        ensure((9_900..=10_000).contains(&said), format!("timeout_ms is {said}, not 10000"))?;
         let id = client.invoke(transport, json!({"timeout_ms": 1_000})).await?;
         let call = client.call().await?;
-        let timeout = call.request.timeout_ms;
-        ensure((900..=1_000).contains(&timeout), format!("timeout_ms is {timeout}, not 1000"))?;
+        let left = u64::from(call.request.timeout_ms);
         // The node answers when the caller's time is over: that is the subject here.
-        tokio::time::sleep_until(call.at + Duration::from_millis(1_010)).await;
+        tokio::time::sleep_until(call.at + Duration::from_millis(left + 10)).await;
         call.error(server_error("NO_HOST", 14, Retry::Safe)).await;
         let failure = client.failed(id).await?;
         same("reason", failure["reason"].as_str(), Some("NO_HOST"))?;

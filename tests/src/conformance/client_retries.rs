@@ -131,7 +131,14 @@ async fn deadline(stage: Stage) -> Check {
     for transport in BOTH {
         // The first call also waits for the program to start, which takes seconds on a busy machine.
         let id = client.invoke(transport, json!({})).await?;
-        client.call().await?.reply(&json!(1)).await;
+        // The last attempt of the round before may have crossed its result.
+        let first = loop {
+            let call = client.call().await?;
+            if call.transport == transport {
+                break call;
+            }
+        };
+        first.reply(&json!(1)).await;
         client.ok(id).await?;
         let start = Instant::now();
         let id = client.invoke(transport, json!({"timeout_ms": 1000})).await?;
@@ -139,7 +146,7 @@ async fn deadline(stage: Stage) -> Check {
         let failure = loop {
             tokio::select! {
                 call = client.server.events.recv() => {
-                    if let Some(super::gateway::Event::Call(call)) = call {
+                    if let Some(super::gateway::Event::Call(call)) = call && call.transport == transport {
                         let timeout = call.request.timeout_ms;
                         ensure(timeout <= allowed && timeout <= 1000, "timeout_ms grew in a retry")?;
                         allowed = timeout;
@@ -165,6 +172,10 @@ async fn deadline(stage: Stage) -> Check {
 async fn beyond_deadline(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
+        // The first call also waits for the program to start.
+        let id = client.invoke(transport, json!({})).await?;
+        client.call().await?.reply(&json!(1)).await;
+        client.ok(id).await?;
         let id = client.invoke(transport, json!({"timeout_ms": 4000})).await?;
         let mut error = server_error("MAILBOX_FULL", 8, Retry::Safe);
         error.retry_after_ms = 60_000;
@@ -207,7 +218,8 @@ async fn crashed(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
-        let before = identity(&client.call().await?);
+        let held = client.call().await?;
+        let before = identity(&held);
         client.server.restart().await?;
         let call = client.call().await?;
         same("request id and created_at_ms", identity(&call), before)?;
@@ -239,7 +251,7 @@ async fn cancelled(stage: Stage) -> Check {
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
         let mut error = server_error("MAILBOX_FULL", 8, Retry::Safe);
-        error.retry_after_ms = 2_000;
+        error.retry_after_ms = 8_000;
         client.call().await?.error(error).await;
         client.program.commands(&[json!({"op": "cancel", "id": id})]).await?;
         let failure = client.failed(id).await?;

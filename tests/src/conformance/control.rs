@@ -36,13 +36,13 @@ async fn ping(stage: Stage) -> Check {
 }
 
 async fn ping_while_busy(stage: Stage) -> Check {
-    const BUSY_MS: u64 = 2_000;
-    const SLOWEST: Duration = Duration::from_millis(1_000);
+    const BUSY_MS: u64 = 4_000;
+    const SLOWEST: Duration = Duration::from_millis(3_000);
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     session.works(1).await?;
-    session.run(run("k", None, [turn(2, "block", &json!({"ms": BUSY_MS}))])).await;
     let start = Instant::now();
+    session.run(run("k", None, [turn(2, "block", &json!({"ms": BUSY_MS}))])).await;
     let mut slowest = Duration::ZERO;
     let mut count = 0;
     while !session.has_result(2) && start.elapsed() < Duration::from_secs(10) {

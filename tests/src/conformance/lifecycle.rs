@@ -177,7 +177,7 @@ async fn second_signal(stage: Stage) -> Check {
     host.program.signal("TERM").await?;
     wait_for_drain(&mut host.session).await?;
     host.program.signal("TERM").await?;
-    host.program.ended(Duration::from_secs(3)).await.map(drop)
+    host.program.ended(EXIT).await.map(drop)
 }
 
 async fn signal_without_server(stage: Stage) -> Check {

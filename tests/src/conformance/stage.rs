@@ -50,7 +50,8 @@ impl Stage {
     /// # Errors
     /// If there is none.
     pub async fn server(&self) -> Result<FakeServer, Failure> {
-        FakeServer::start(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await
+        // Nobody else may get the port while the server is killed.
+        FakeServer::start(SocketAddr::from((Ipv4Addr::LOCALHOST, crate::ports::free()))).await
     }
 
     /// Starts the program against a server.

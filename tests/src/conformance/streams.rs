@@ -140,11 +140,11 @@ async fn held_back(stage: Stage) -> Check {
     let session = &mut host.session;
     session.works(2).await?;
     let mut run = one(1, "count", &json!({"to": 2}), 1);
-    run.turns[0].timeout_ms = 1_000;
+    run.turns[0].timeout_ms = 3_000;
     session.run(run).await;
     message(session, 1, 1).await?;
     // The reader's slowness is the subject here.
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    tokio::time::sleep(Duration::from_millis(3_500)).await;
     grant(session, 1, WIDE).await;
     message(session, 1, 2).await?;
     same("the state", state(&session.result(1).await?)?, Some(json!({"total": 2})))

@@ -41,12 +41,13 @@ async fn any_node_takes_a_call_to_any_actor_and_each_owns_a_share() {
             fleet::nodes(status).iter().all(|node| node["shardsOwned"].as_u64() > Some(0))
         })
         .await;
-    for gateway in fleet.gateways() {
-        let status = fleet::status(&gateway).expect("every node answers");
-        let nodes = fleet::nodes(&status);
+    let is_whole = |status: &Value| {
+        let nodes = fleet::nodes(status);
         let owned: u64 = nodes.iter().filter_map(|node| node["shardsOwned"].as_u64()).sum();
-        assert_eq!(owned, 64, "{status}");
-        assert!(nodes.iter().all(|node| node["state"] == "up"), "{status}");
+        owned == 64 && nodes.iter().all(|node| node["state"] == "up")
+    };
+    for at in 0..3 {
+        fleet.until_at(at, "all nodes are up and own all shards", is_whole).await;
     }
 }
 
@@ -91,7 +92,7 @@ async fn a_drained_node_owns_nothing_and_fails_no_call_and_takes_its_share_again
         })
         .await;
     callboard(&fleet.gateways()[0], &["cluster", "drain", "2", "--wait"]);
-    let status = fleet::status(&fleet.gateways()[1]).expect("a node answers");
+    let status = fleet::status(&fleet.gateways()[0]).expect("a node answers");
     assert_eq!(fleet::node(&status, 2)["shardsOwned"], 0, "{status}");
     traffic.until_served_by_everybody().await;
     callboard(&fleet.gateways()[2], &["cluster", "undrain", "2"]);

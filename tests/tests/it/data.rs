@@ -108,6 +108,8 @@ async fn shop(store: &str, keys: &str) -> (LocalNode, Operator) {
     let node = LocalNode::start_with(|config| {
         store.clone_into(&mut config.store.url);
         config.store.encryption_keys = Secret(keys.to_owned());
+        // Statements of a shared store may take two fifths of the lease.
+        (config.cluster.lease_ms, config.cluster.lease_margin_ms) = (20_000, 1_000);
     })
     .await;
     let types = [

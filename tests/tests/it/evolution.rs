@@ -31,7 +31,7 @@ async fn the_policy_says_which_breaks_are_refused_and_old_hosts_always_come_back
     shell.restart();
     let error = V2.offer(&shell).await.expect_err("it removes an action");
     assert!(error.message.contains("Audit is removed"), "{error}");
-    Cart { state_version: 1, ..broken }.offer(&shell).await.expect("it migrates");
+    Cart { state_version: 1, ..broken }.offer(&shell).await.expect("it migrates").close().await;
     V1.offer(&shell).await.expect("a roll-back");
     broken.offer(&shell).await.expect_err("still");
     shell.json(&["types", "policy", "Cart", "none"]);

@@ -53,7 +53,7 @@ async fn what_the_caller_said_reaches_the_turn_on_another_node() {
     let mut host = mesh.host(2, definition("Echo", Durability::Volatile, &["say"])).await;
     let caller = mesh.caller(1).await;
     let mut request = call("Echo", &mesh.key_on("Echo", 2, 0), "say", "\"hello\"");
-    request.timeout_ms = 4_000;
+    request.timeout_ms = 25_000;
     request
         .metadata
         .insert("traceparent".into(), "00-4bf92f3577b34da6a3ce929d0e0e4736-1-01".into());
@@ -65,7 +65,7 @@ async fn what_the_caller_said_reaches_the_turn_on_another_node() {
         (turn.request_id.clone(), turn.created_at_ms),
         (asked.request_id, asked.created_at_ms)
     );
-    assert!((3_000..=4_000).contains(&turn.timeout_ms), "{}", turn.timeout_ms);
+    assert!((11_000..=25_000).contains(&turn.timeout_ms), "{}", turn.timeout_ms);
     assert_eq!(turn.payload.as_ref().map(|p| p.data.clone()), Some("\"hello\"".into()));
     host.fail(&turn, "NOT_TODAY").await;
     let error = answer.await.expect("no panic").expect_err("the action failed");

@@ -64,6 +64,9 @@ async fn as_many_turns_run_at_a_time_as_the_pool_has_instances_on_all_nodes_toge
     let keys: BTreeSet<String> = runs.iter().map(|(_, run)| key(run)).collect();
     assert_eq!(keys.len(), 4, "each runs on an instance of its own");
     answers.extend((0..8).map(|_| work(&caller)));
+    for instance in 0..4 {
+        until_depth(&mesh, instance, 3).await;
+    }
     let mut turns = 0;
     while turns < 12 {
         let (host, run) = runs.remove(0);
@@ -126,10 +129,10 @@ async fn an_instance_without_room_passes_one_call_on_and_a_full_pool_refuses() {
     let far = work(&two);
     let first = hosts[0].run().await;
     let waiting = work(&two);
-    until_depth(&mesh, 2, 2).await;
+    until_depth(&mesh, 1, 2).await;
     // Node 1 knows nothing of node 2's own calls, tries its instance first, and then takes the one that has room.
     let moved = work(&one);
-    until_depth(&mesh, 1, 2).await;
+    until_depth(&mesh, 0, 2).await;
     let refused = work(&one).await.expect("no panic").expect_err("no room anywhere");
     assert_eq!(refused.kind, ErrorKind::MailboxFull);
     answer(&hosts[0], &first).await;
@@ -143,10 +146,10 @@ async fn an_instance_without_room_passes_one_call_on_and_a_full_pool_refuses() {
     }
 }
 
-/// Waits until so many calls wait or run at the instances of a node.
-async fn until_depth(mesh: &Mesh, node: u64, depth: u32) {
-    let mut actors = ActorsServiceClient::new(mesh.channel(node).await);
-    let instance = (node - 1).to_string();
+/// Waits until so many calls wait or run at an instance.
+async fn until_depth(mesh: &Mesh, instance: u64, depth: u32) {
+    let mut actors = ActorsServiceClient::new(mesh.channel(instance % 2 + 1).await);
+    let instance = instance.to_string();
     let request = || GetActorRequest { actor: Some(actor("Pool", &instance)) };
     let waited = async {
         loop {

@@ -8,12 +8,12 @@ use callboard_proto::{
     types::v1::{Durability, Kind},
 };
 use callboard_tests::local::{
-    LocalNode, ScriptedHost,
+    Caller, LocalNode, ScriptedHost,
     caller::{actor, call, json, text},
     flow::note,
     host::{Definition, counter, definition, hello, result, state_of},
 };
-use callboard_types::ErrorKind;
+use callboard_types::{CallError, ErrorKind};
 use prost::Message;
 
 /// The incrementor of the examples as a host registers it: its type and its descriptors.
@@ -119,10 +119,12 @@ async fn a_turn_that_kills_each_of_its_hosts_ends_with_a_stored_error() {
 async fn a_turn_that_takes_too_long_is_run_elsewhere_and_the_late_answer_is_dropped() {
     let node = LocalNode::start().await;
     let mut hasty = counter_type();
-    hasty.turn_timeout_ms = 200;
+    // The second host has no more time than the first.
+    hasty.turn_timeout_ms = 4_000;
     let mut slow = node.host(hasty.clone()).await;
     let caller = node.caller().await;
-    let pending = tokio::spawn(async move { caller.invoke(add("a")).await });
+    let patient = InvokeRequest { timeout_ms: 120_000, ..add("a") };
+    let pending = tokio::spawn(async move { caller.invoke(patient).await });
     let late = slow.turn().await;
     slow.credit(0).await;
     let mut quick = node.host(hasty).await;
@@ -233,6 +235,18 @@ async fn a_new_action_goes_only_to_hosts_that_have_it() {
     assert!(matches!(old.next().await, Some(node_frame::Frame::Drained(_))));
 }
 
+/// Why a short call is not run, once it gets as far as its actor: the first ones may wait for their shard instead.
+async fn not_run(caller: &Caller, action: &str, argument: &str) -> CallError {
+    for _ in 0..100 {
+        let short = InvokeRequest { timeout_ms: 300, ..call("Counter", "a", action, argument) };
+        let error = caller.invoke(short).await.expect_err("nobody runs it");
+        if error.kind != ErrorKind::DeadlineExceeded {
+            return error;
+        }
+    }
+    panic!("no call says more than that its time is over");
+}
+
 #[tokio::test]
 async fn a_caller_hears_that_no_connected_host_has_the_action() {
     let node = LocalNode::start().await;
@@ -240,8 +254,7 @@ async fn a_caller_hears_that_no_connected_host_has_the_action() {
     node.host(counter_type()).await.answer_all(counter);
     node.host(newer).await.close().await;
     let caller = node.caller().await;
-    let short = InvokeRequest { timeout_ms: 300, ..call("Counter", "a", "reset", "") };
-    let error = caller.invoke(short).await.expect_err("nobody runs it");
+    let error = not_run(&caller, "reset", "").await;
     assert_eq!(error.kind, ErrorKind::NoHost);
     assert!(error.message.contains("has the action reset"), "{error}");
     assert_eq!(text(&caller.invoke(add("a")).await.expect("the others run")), "1");
@@ -301,10 +314,7 @@ async fn without_a_host_calls_wait_and_then_say_so() {
     let node = LocalNode::start().await;
     node.host(counter_type()).await.close().await;
     let caller = node.caller().await;
-    let mut short = add("a");
-    short.timeout_ms = 300;
-    let error = caller.invoke(short).await.expect_err("nobody runs it");
-    assert_eq!(error.kind, ErrorKind::NoHost);
+    assert_eq!(not_run(&caller, "add", "1").await.kind, ErrorKind::NoHost);
     let pending = tokio::spawn({
         let caller = caller.clone();
         async move { caller.invoke(add("a")).await }

@@ -34,19 +34,21 @@ async fn a_full_store_refuses_loses_nothing_and_goes_on_once_there_is_room() {
     let keep = |turn: &callboard_proto::host::v1::Turn, state: Option<String>| {
         let size = state.map_or(0, |state| state.len());
         match turn.action.as_str() {
-            "keep" => (String::new(), Some("x".repeat(size + 50_000))),
+            "keep" => (String::new(), Some("x".repeat(50_000))),
             _ => (size.to_string(), None),
         }
     };
     node.host(hoarder.clone()).await.answer_all(keep);
     let caller = node.caller().await;
     let (mut kept, mut refusals) = (0, 0);
-    while refusals < 3 {
+    // A slow commit looks like a refusal too, and its call is repeated.
+    while refusals < 3 || kept == 0 {
         assert!(kept < 100, "370 pages are full by now");
+        assert!(refusals < 60, "nothing is kept");
         let mut request = call("Hoarder", &format!("k{kept}"), "keep", "");
         request.timeout_ms = 1_000;
         match caller.invoke(request).await {
-            Ok(_) => kept += 1,
+            Ok(_) => (kept, refusals) = (kept + 1, 0),
             Err(error) => {
                 refusals += 1;
                 let expected = [ErrorKind::StoreUnavailable, ErrorKind::DeadlineExceeded];
@@ -54,7 +56,6 @@ async fn a_full_store_refuses_loses_nothing_and_goes_on_once_there_is_room() {
             }
         }
     }
-    assert!(kept > 0);
     let first = caller.state(actor("Hoarder", "k0")).await.expect("reads go on");
     assert!(first.exists);
     node.stop().await;

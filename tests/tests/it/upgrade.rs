@@ -92,7 +92,11 @@ async fn is_whole(shell: &Shell) {
     // A host takes up the accepted call first.
     let counters = definition("Counter", Durability::Durable, &["add", "total?"]);
     shell.host(counters).await.answer_all(counter);
-    assert_eq!(shell.json(&["invoke", "Counter/a", "total"])["reply"], json!(15));
+    let total = shell.json(&["invoke", "Counter/a", "total"])["reply"].clone();
+    // `nightly` adds 1 at 03:00 in Berlin, which is 01:00 or 02:00 UTC.
+    let minute = callboard_tests::local::caller::now_ms() / 60_000 % 1_440;
+    let is_due = [60, 120].iter().any(|at| (*at..at + 10).contains(&minute));
+    assert!(total == json!(15) || (is_due && total == json!(16)), "{total}");
 }
 
 #[test]

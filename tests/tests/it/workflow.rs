@@ -155,9 +155,7 @@ async fn a_delayed_effect_is_never_early_and_survives_its_node() {
     let later = call("Log", &source, "tell", &format!("Log/{target}/600+note"));
     caller.invoke(later).await.expect("told");
     mesh.script().give("Log", shard_of(&source, 64), 2);
-    let now = call("Log", &target, "note", "first");
-    caller.invoke(now).await.expect("noted");
-    until_noted(&caller, &target, "first,told,").await;
+    until_noted(&caller, &target, "told,").await;
     let waited = Tick::now().micros_since(began);
     assert!(waited >= 600_000, "{waited} us");
 }

@@ -71,7 +71,7 @@ pub(super) async fn closed(mut stream: TcpStream) {
 }
 
 fn hasty() -> Options {
-    Options { preface_timeout: Duration::from_millis(200), ..Options::default() }
+    Options { preface_timeout: Duration::from_secs(3), ..Options::default() }
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn a_connection_that_says_nothing_is_closed() {
 async fn a_preface_that_drips_in_byte_by_byte_does_not_prolong_the_deadline() {
     let server = Fixture::start(hasty());
     let (mut reading, mut writing) = server.connect().await.into_split();
-    let mut every = tokio::time::interval(Duration::from_millis(50));
+    let mut every = tokio::time::interval(Duration::from_millis(500));
     let dripping = async {
         for byte in b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r" {
             every.tick().await;
@@ -98,7 +98,7 @@ async fn a_preface_that_drips_in_byte_by_byte_does_not_prolong_the_deadline() {
                 return;
             }
         }
-        panic!("the server listened to a whole minute of dripping");
+        panic!("the server listened to all of the dripping");
     };
     let mut rest = Vec::new();
     tokio::select! {

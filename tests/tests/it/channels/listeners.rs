@@ -69,6 +69,9 @@ async fn what_is_said_at_one_node_is_heard_at_every_other_without_any_type_that_
     let (mut here, _) = listen(&mesh, 1, "").await;
     let (mut there, _) = listen(&mesh, 3, "").await;
     assert_eq!(publish(&mesh, 1, news("\"one\"")).await.expect("said").types, 0);
+    for stream in [&mut here, &mut there] {
+        assert_eq!(heard(stream).await.0, "one");
+    }
     let mut bytes = news("");
     bytes.message = Some(Message::Payload(Payload {
         content_type: "text/plain".to_owned(),
@@ -77,7 +80,6 @@ async fn what_is_said_at_one_node_is_heard_at_every_other_without_any_type_that_
     }));
     publish(&mesh, 2, bytes).await.expect("said");
     for stream in [&mut here, &mut there] {
-        assert_eq!(heard(stream).await.0, "one");
         assert_eq!(heard(stream).await.0, "two");
     }
 }
@@ -102,12 +104,20 @@ async fn numbers_are_heard_with_all_their_digits() {
 async fn a_stream_that_breaks_goes_on_where_it_was_at_the_same_node_or_another() {
     let mesh = Mesh::start(2).await;
     let (mut stream, token) = listen(&mesh, 1, "").await;
-    publish(&mesh, 1, news("1")).await.expect("said");
+    // A publisher does not wait long for other nodes: each message is everywhere before the next is said.
+    let mut witnesses = [listen(&mesh, 1, "").await.0, listen(&mesh, 2, "").await.0];
+    let mut say = async |node: u64, text: &str| {
+        publish(&mesh, node, news(text)).await.expect("said");
+        for witness in &mut witnesses {
+            assert_eq!(heard(witness).await.0, text);
+        }
+    };
+    say(1, "1").await;
     let (first, after_first) = heard(&mut stream).await;
     assert_eq!(first, "1");
     drop(stream);
-    publish(&mesh, 2, news("2")).await.expect("said");
-    publish(&mesh, 1, news("3")).await.expect("said");
+    say(2, "2").await;
+    say(1, "3").await;
     let (mut same, _) = listen(&mesh, 1, &after_first).await;
     assert_eq!(heard(&mut same).await.0, "2");
     assert_eq!(heard(&mut same).await.0, "3");

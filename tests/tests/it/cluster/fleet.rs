@@ -323,7 +323,7 @@ async fn poll(
 /// What a node says of the cluster; none if it does not answer.
 pub(super) fn status(gateway: &str) -> Option<Value> {
     let output = Command::new(node::callboard())
-        .args(["-q", "-o", "json", "--timeout", "2s", "--server", gateway, "cluster", "status"])
+        .args(["-q", "-o", "json", "--timeout", "6s", "--server", gateway, "cluster", "status"])
         .output()
         .expect("the binary runs");
     output.status.success().then(|| serde_json::from_slice(&output.stdout).expect("a document"))

@@ -24,7 +24,8 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
     let _hosts = Hosts::start(&fleet.gateways()).await;
     let traffic = Traffic::start(&fleet.gateways(), 24, 6).await;
     traffic.until_served(100).await;
-    let (leader, lost) = (fleet.leader().await, (fleet.leader().await + 1) % 3);
+    let leader = fleet.leader().await;
+    let lost = (leader + 1) % 3;
     let former = fleet.number(lost);
     fleet.kill(lost);
     fleet.member(lost).lose();
@@ -36,10 +37,13 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
     assert!(advice.contains("callboard serve --join 127.0.0.1:"), "{status}");
     assert!(advice.contains(&format!("start node {former} ")), "{status}");
     let at = fleet.member(leader).admin().to_owned();
-    let warned = || admin(&at, "/readyz").contains("the next voter that is lost stops the cluster");
-    fleet::eventually("readiness warns", warned).await;
-    assert!(admin(&at, "/readyz").starts_with("HTTP/1.1 200"), "it still serves");
-    assert!(admin(&at, "/metrics").contains("callboard_control_losses_tolerated 0"));
+    let warns = || {
+        let ready = admin(&at, "/readyz");
+        ready.starts_with("HTTP/1.1 200")
+            && ready.contains("the next voter that is lost stops the cluster")
+            && admin(&at, "/metrics").contains("callboard_control_losses_tolerated 0")
+    };
+    fleet::eventually("it still serves, and warns", warns).await;
 
     fleet.start_again(lost).await;
     let successor = fleet.number(lost);

@@ -13,6 +13,8 @@ async fn start(operator: &mut Operator, folder: &str, store: &str, keys: &str) -
         config.node.data = operator.path(folder);
         store.clone_into(&mut config.store.url);
         config.store.encryption_keys = Secret(keys.to_owned());
+        // Statements of a shared store may take two fifths of the lease.
+        (config.cluster.lease_ms, config.cluster.lease_margin_ms) = (20_000, 1_000);
     })
     .await;
     operator.server = node.address().to_string();
@@ -30,7 +32,8 @@ async fn payments_add_up_after_a_backup_under_load_has_passed_through_every_kind
     for (at, store) in stores().await.iter().enumerate() {
         node.stop().await;
         let settings = format!("--set store.url={store} --set store.encryption_keys_file=keys");
-        operator.ok(&format!("restore backup --data {at} {settings}")).await;
+        let lease = "--set cluster.lease_ms=20000 --set cluster.lease_margin_ms=1000";
+        operator.ok(&format!("restore backup --data {at} {settings} {lease}")).await;
         node = start(&mut operator, &at.to_string(), store, KEY).await;
         assert!(operator.ok("export --type Cart --type Draft").await == varied(), "{store}");
         fs::remove_file(operator.path("backup")).expect("removed");

@@ -76,8 +76,11 @@ async fn a_chain_goes_to_its_end_though_its_caller_has_gone() {
     let mut request = piped(&first, &[station(&last, "note")]);
     request.timeout_ms = 300;
     let caller = mesh.caller(1).await;
-    let error = caller.invoke(request.clone()).await.expect_err("nobody serves the last one");
-    assert!(matches!(error.kind, ErrorKind::DeadlineExceeded | ErrorKind::NotOwner), "{error}");
+    // A call whose time is over before its first station runs begins no chain.
+    while noted(&caller, "Log", &first).await.is_empty() {
+        let error = caller.invoke(request.clone()).await.expect_err("nobody serves the last one");
+        assert!(matches!(error.kind, ErrorKind::DeadlineExceeded | ErrorKind::NotOwner), "{error}");
+    }
     mesh.script().give("Log", shard, owner);
     until_noted(&caller, &last, "end,").await;
     request.timeout_ms = 10_000;

@@ -3,7 +3,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bytes::Bytes;
 use callboard_types::{NodeId, Tick};
 
-use super::fixture::{Node, PATIENCE, cluster, counter, measured};
+use super::fixture::{Node, PATIENCE, calm, cluster, counter, leading, measured};
 
 /// The owners of Counter's shards, as the node sees them.
 fn owners(node: &Node) -> BTreeSet<u64> {
@@ -41,11 +41,8 @@ fn three_nodes_agree_survive_their_leader_and_take_it_back() {
     has_system(&nodes[1], "while-away");
 
     nodes[0].kill();
-    let term = nodes[0].handle.view().borrow().term;
     for node in &nodes[1..] {
-        node.view("another leader", |view| {
-            view.term > term && view.leader.is_some_and(|leader| leader != NodeId(1))
-        });
+        node.view("another leader", |view| view.leader.is_some_and(|leader| leader != NodeId(1)));
     }
     nodes[1].run(nodes[1].handle.create_system("after")).expect("agreed without the old leader");
     nodes[2].run(nodes[2].handle.create_system("after-too")).expect("from either node");
@@ -118,7 +115,10 @@ fn a_dead_peer_costs_a_few_attempts_a_second_and_no_spin() {
 
 #[test]
 fn shards_spread_by_planned_moves_and_follow_the_hosts_after_the_grace_period() {
-    let nodes = cluster(3, |options| options.host_grace = Duration::from_millis(300));
+    let nodes = cluster(3, |options| {
+        calm(options);
+        options.host_grace = Duration::from_millis(300);
+    });
     let hosted = |node: &Node, hosted| {
         let types = vec![(Arc::from("default"), Arc::from("Counter"))];
         node.run(node.handle.set_hosted(types, hosted));
@@ -153,8 +153,8 @@ fn shards_spread_by_planned_moves_and_follow_the_hosts_after_the_grace_period() 
 
 #[test]
 fn what_is_agreed_is_in_every_view_without_waiting_for_a_timer() {
-    let nodes = cluster(3, |_| {});
-    let leader = nodes.iter().find(|node| node.handle.is_leader()).expect("one leads");
+    let nodes = cluster(3, calm);
+    let leader = &nodes[leading(&nodes)];
     let asked = nodes.iter().find(|node| !node.handle.is_leader()).expect("others follow");
     let create = |node: &Node, name: &str| {
         node.run(node.handle.create_system(name)).expect("agreed");

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use callboard_types::{NodeState, Tick};
+use callboard_types::NodeState;
 
 use super::fixture::{Node, PATIENCE, cluster};
 use crate::{Error, FirstStart, Options, Seeds, peers::Claim};
@@ -43,7 +43,7 @@ fn an_old_copy_of_a_folder_is_refused_and_disturbs_nobody() {
     refusal(Node::on_copy(copied, among(&[&nodes[0]])));
     for node in &nodes {
         node.run(node.handle.create_system("undisturbed")).expect("agreed");
-        assert!(node.handle.lease().holds_at(Tick::now()));
+        node.until_lease(true);
     }
 }
 

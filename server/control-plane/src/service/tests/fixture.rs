@@ -180,6 +180,18 @@ pub(super) fn cluster(count: u64, change: impl Fn(&mut Options)) -> Vec<Node> {
     nodes
 }
 
+/// For tests that kill nobody: a machine that stalls causes no election and costs no lease.
+pub(super) fn calm(options: &mut Options) {
+    options.election = (Duration::from_secs(4), Duration::from_secs(6));
+    options.lease = Duration::from_secs(20);
+}
+
+/// The place of the node that leads, once one does.
+pub(super) fn leading(nodes: &[Node]) -> usize {
+    let view = nodes[0].view("a leader", |view| view.leader.is_some());
+    nodes.iter().position(|node| Some(node.id()) == view.leader).expect("it is one of them")
+}
+
 /// The settings of a node that was not started yet, with its place and its folder.
 pub(super) fn prepare(
     first_start: FirstStart,

@@ -13,7 +13,9 @@ use callboard_types::{
 };
 use futures::StreamExt;
 
-use super::fixture::{Node, PATIENCE, cluster, counter, measured, prepare, together};
+use super::fixture::{
+    Node, PATIENCE, calm, cluster, counter, leading, measured, prepare, together,
+};
 use crate::{
     Error, FirstStart,
     grpc::{cluster::Cluster, trusted},
@@ -23,8 +25,8 @@ use crate::{
 
 #[test]
 fn the_leadership_goes_where_it_is_sent_asked_of_any_node() {
-    let nodes = cluster(3, |_| {});
-    let leader = nodes.iter().find(|node| node.handle.is_leader()).expect("one leads").id();
+    let nodes = cluster(3, calm);
+    let leader = nodes[leading(&nodes)].id();
     let follower = nodes.iter().find(|node| node.id() != leader).expect("others follow");
     let since = Tick::now();
     let moved = follower.run(follower.handle.transfer_leader(follower.id()));
@@ -41,14 +43,25 @@ fn every_node_tells_the_status_with_leases_and_watchers_hear_what_happens() {
     let mut nodes = cluster(3, |_| {});
     let status = nodes[2].run(async {
         let cluster = Cluster::new(nodes[2].handle.clone());
-        let answer = cluster.get_cluster_status(trusted(GetClusterStatusRequest {})).await;
-        answer.expect("answered").into_inner()
+        let asking = async {
+            loop {
+                let answer = cluster.get_cluster_status(trusted(GetClusterStatusRequest {})).await;
+                let status = answer.expect("answered").into_inner();
+                let are_fresh = status
+                    .nodes
+                    .iter()
+                    .all(|node| node.state() == State::Up && node.lease_remaining_ms > Some(1_000));
+                if status.leader_answered && status.lease_held && are_fresh {
+                    return status;
+                }
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, asking).await.expect("the leader tells of fresh leases")
     });
-    assert!(status.leader_answered && status.lease_held);
     assert_eq!(status.cluster_version, COMMAND_VERSIONS.1);
     for node in &status.nodes {
-        assert_eq!((node.state(), node.version.as_str()), (State::Up, env!("CARGO_PKG_VERSION")));
-        assert!(node.lease_remaining_ms.is_some_and(|left| left > 1_000), "{node:?}");
+        assert_eq!(node.version, env!("CARGO_PKG_VERSION"));
     }
 
     let cluster = Cluster::new(nodes[0].handle.clone());
@@ -167,8 +180,8 @@ fn a_control_plane_without_a_backup_comes_back_empty_under_its_name() {
 
 #[test]
 fn a_node_that_ends_gives_its_shards_and_the_leadership_away() {
-    let nodes = cluster(3, |_| {});
-    let leader = nodes.iter().find(|node| node.handle.is_leader()).expect("one leads");
+    let nodes = cluster(3, calm);
+    let leader = &nodes[leading(&nodes)];
     for node in &nodes {
         let types = vec![(Arc::from("default"), Arc::from("Counter"))];
         node.run(node.handle.set_hosted(types, true));

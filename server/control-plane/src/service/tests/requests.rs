@@ -18,6 +18,9 @@ use super::{
 };
 use crate::grpc::{schedules::Schedules, trusted};
 
+/// Longer than a busy machine takes to make a schedule: what is later is never handed out.
+const WINDOW_MS: u32 = 5_000;
+
 fn request(name: &str, request_id: &str, when: When) -> CreateScheduleRequest {
     let target = ActorId { r#type: "Counter".into(), key: "a".into(), ..ActorId::default() };
     CreateScheduleRequest {
@@ -26,7 +29,7 @@ fn request(name: &str, request_id: &str, when: When) -> CreateScheduleRequest {
             target: Some(target),
             action: "Add".into(),
             when: Some(when),
-            catchup_window_ms: 1_000,
+            catchup_window_ms: WINDOW_MS.into(),
             ..ScheduleSpec::default()
         }),
         request_id: request_id.into(),
@@ -89,7 +92,7 @@ fn a_delay_that_has_passed_fires_no_second_time_and_neither_does_a_date() {
     create(node, dated("r")).expect("made");
     fire(node);
     node.run(async {
-        while Millis::now() <= soon.plus(1_000) {
+        while Millis::now() <= soon.plus(WINDOW_MS.into()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     });

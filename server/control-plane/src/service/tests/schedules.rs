@@ -16,7 +16,7 @@ use callboard_types::{
 };
 use futures::future::join_all;
 
-use super::fixture::{Node, PATIENCE, cluster, counter, measured};
+use super::fixture::{Node, PATIENCE, cluster, counter, leading, measured};
 use crate::{
     grpc::{self, trusted},
     machine::schedules::{Argument, Counters, Overlap, Spec, When},
@@ -70,7 +70,7 @@ pub(super) fn end(of: &Occurrence) -> OccurrenceEnd {
 #[test]
 fn the_leader_dies_between_due_and_ended_and_no_occurrence_is_lost_or_ends_twice() {
     let mut nodes = cluster(3, |_| {});
-    let leader = nodes.iter().position(|node| node.handle.is_leader()).expect("one leads");
+    let leader = leading(&nodes);
     let other = (leader + 1) % 3;
     let registered = nodes[other].handle.register_types("default", vec![counter()], Bytes::new());
     nodes[other].run(registered).expect("registered");
@@ -133,7 +133,7 @@ fn what_nobody_fired_in_time_is_counted_and_the_next_takes_its_place() {
     let mut short = spec(When::Every(200));
     short.window_ms = 1;
     node.run(schedules.create("default", "short", short, false, "")).expect("made");
-    let mut missed = spec(When::At(Millis::now().plus(50)));
+    let mut missed = spec(When::After(50));
     missed.window_ms = 1;
     node.run(schedules.create("default", "single", missed, false, "")).expect("made");
     node.run(async {

@@ -42,6 +42,8 @@ async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_re
     let store = open_with(impatient(&url)).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     standby.sql("SELECT pg_promote(false)");
+    // Until then it confirms the old primary's commits.
+    until(&standby, "SELECT NOT pg_is_in_recovery()").await;
     let (verdicts, _) = commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
     assert_eq!(verdicts, [Verdict::Committed]);
     let stored = |server: &Postgres| server.sql("SELECT revision FROM actors");

@@ -145,7 +145,7 @@ async fn commit_until_told(store: &SqlStore, batch: &CommitBatch) -> Vec<Verdict
 async fn a_stopped_owner_cannot_hold_its_fence_rows(kind: Kind) {
     let database = kind.database();
     let (proxy, url) = Proxy::start(&database).await;
-    let lease = Duration::from_millis(2_000);
+    let lease = Duration::from_secs(10);
     let options = SharedOptions { lease, ..SharedOptions::new(url) };
     let (stopped, next) = (open_with(options.clone()).await, open(&database).await);
     commit(&stopped, vec![turn("a", 0, b"1")]).await;

@@ -47,9 +47,10 @@ async fn a_session_that_the_peer_forgot_costs_one_refused_call() {
 
 #[tokio::test]
 async fn a_dead_address_fails_at_once_with_the_reason_and_calls_do_not_pile_up() {
-    let free = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("bind");
-    let address = free.local_addr().expect("bound").to_string();
-    drop(free);
+    // It never listens, and keeps the nodes of other tests from the port.
+    let held = tokio::net::TcpSocket::new_v4().expect("a socket");
+    held.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("bind");
+    let address = held.local_addr().expect("bound").to_string();
     let client = client(&node(2), 1, &address);
     let calls = (0..1_000).map(|_| {
         let mut client = client.clone();

@@ -71,5 +71,9 @@ kill_and_start_again() {
   echo "+ kill -9 everything"
   for number in "${!pids[@]}"; do kill -9 -- "-${pids[$number]}"; done
   wait || true
+  # Those were the shells; the node may still hold its folder and its port.
+  for number in "${!pids[@]}"; do
+    while [[ $(ps -A -L -o pgid=,stat= | awk -v group="${pids[$number]}" '$1 == group { print $2 }') =~ [DRS] ]]; do sleep 0.05; done
+  done
   for number in $(printf '%s\n' "${!pids[@]}" | sort -n); do start "$number"; done
 }
