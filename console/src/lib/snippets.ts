@@ -150,13 +150,20 @@ function java(call: Call): string {
   const { proto, streaming } = call;
   const json = quoted(literal(call.argument));
   const [input, output] = proto ? [nested(proto.input, "."), nested(proto.output, ".")] : [];
+  // Jackson reads decimals as doubles unless it is told.
+  const exact = /\d[.e]/i.test(json)
+    ? `
+    .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
+    .configure(com.fasterxml.jackson.databind.cfg.JsonNodeFeature.STRIP_TRAILING_BIGDECIMAL_ZEROES, false)
+    `
+    : "";
   const prepared = proto
     ? `var action = Action.protobuf(${quoted(call.action)}, ${input}.getDefaultInstance(), ${output}.getDefaultInstance());
 var builder = ${input}.newBuilder();
 JsonFormat.parser().merge(${call.argument ? json : '"{}"'}, builder);
 var argument = builder.build();`
     : `var action = Action.json(${quoted(call.action)}, ${call.argument ? "JsonNode" : "Void"}.class, JsonNode.class);
-${call.argument ? `var argument = new ObjectMapper().readTree(${json});` : "Void argument = null;"}`;
+${call.argument ? `var argument = new ObjectMapper()${exact}.readTree(${json});` : "Void argument = null;"}`;
   const used = streaming
     ? "try (var messages = client.stream(actor, action, argument)) {\n    messages.forEach(System.out::println);\n  }"
     : "System.out.println(client.call(actor, action, argument));";
