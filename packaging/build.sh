@@ -39,6 +39,12 @@ find_binary() {
     fail "objdump does not tell which glibc $binary needs"
 }
 
+# Every package that holds the program has them.
+write_notices() {
+  notices=$work/THIRD-PARTY-NOTICES
+  python3 "$root/packaging/notices.py" >"$notices"
+}
+
 # === the parts ===
 
 part_npm() {
@@ -52,10 +58,10 @@ part_npm() {
   local folder=$work/npm cpu
   cpu=$(node --print process.arch)
   install -D "$binary" "$folder/package/bin/callboard"
-  cp "$root/LICENSE" "$folder/package/"
+  cp "$root/LICENSE" "$notices" "$folder/package/"
   fill npm/package.json.in "VERSION=$version" "CPU=$cpu" >"$folder/package/package.json"
   # Not npm pack, which knows only the slowest compression.
-  tar --create --directory "$folder" --owner 0 --group 0 package/{package.json,LICENSE,bin/callboard} |
+  tar --create --directory "$folder" --owner 0 --group 0 package/{package.json,LICENSE,THIRD-PARTY-NOTICES,bin/callboard} |
     gzip "-$level" >"$made/callboard-$version-linux-$cpu.tgz"
 }
 
@@ -65,7 +71,8 @@ part_pypi() {
   # The wheel is made from the sdist, which shows that the sdist is whole.
   "$venv/bin/python" -m build --no-isolation --outdir "$made" "$source/sdks/python" >"$work/pypi.log" 2>&1 ||
     fail "$(cat "$work/pypi.log")"
-  python3 "$root/packaging/pypi/node_wheel.py" --binary "$binary" --licence "$root/LICENSE" --version "$version" \
+  { cat "$root/LICENSE" && echo && cat "$notices"; } >"$work/LICENSE"
+  python3 "$root/packaging/pypi/node_wheel.py" --binary "$binary" --licence "$work/LICENSE" --version "$version" \
     --glibc "$glibc" --level "$level" --out "$made"
 }
 
@@ -87,6 +94,8 @@ part_deb() {
   install -D -m 644 -t "$tree/usr/lib/systemd/system" "$own/callboard.service"
   install -D -m 644 -t "$tree/etc/callboard" "$own/callboard.toml"
   install -D -m 644 -t "$share/doc/callboard" "$own/copyright"
+  # In the file that even systems without documentation keep.
+  { echo && cat "$notices"; } >>"$share/doc/callboard/copyright"
   mkdir -p "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d,man/man1}
   "$binary" completions bash >"$share/bash-completion/completions/callboard"
   "$binary" completions zsh >"$share/zsh/vendor-completions/_callboard"
@@ -104,6 +113,9 @@ part_image() {
   local context=$work/image image=callboard:$version
   install -D "$binary" "$context/target/docker/callboard"
   cp -R "$source/docker" "$context/"
+  # This image is handed on, unlike the one that `make up` builds from the same file.
+  cp "$root/LICENSE" "$notices" "$context/"
+  echo 'COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/callboard/' >>"$context/docker/Dockerfile"
   DOCKER_BUILDKIT=1 docker build --quiet --file "$context/docker/Dockerfile" --tag "$image" --build-arg BINARY=given \
     ${CALLBOARD_BASE:+--build-arg "BASE=$CALLBOARD_BASE"} "$context" >/dev/null
   docker run --rm "$image" --version >/dev/null ||
@@ -135,6 +147,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 source=$work/source
 "$root/packaging/copy.sh" "$source"
+[ "${parts[*]}" = maven ] || write_notices
 mkdir -p "$out"
 for part in "${parts[@]}"; do
   began=$SECONDS

@@ -30,6 +30,14 @@ fail() {
 # Not grep -q, which may close the pipe before its writer is done.
 has() { grep -F -- "$1" >/dev/null || fail "missing: $1"; }
 
+# A file credits what the program holds: a crate with its licence, the text of a crate and of its C code, the console's libraries.
+has_notices() {
+  local text
+  for text in 'Third-party notices' ': MPL-2.0' 'Tokio Contributors' 'Microsoft Corporation, Daan Leijen' 'Svelte Contributors'; do
+    has "$text" <"$1"
+  done
+}
+
 # === a node, a host, a call ===
 
 # Every program leads a process group of its own, so that a check that fails can end what it started.
@@ -117,12 +125,13 @@ check_lint() {
   local venv
   venv=$(cd "$root" && tests/scripts/tools.sh venv python sdks/python)
   "$venv/bin/ruff" check --no-cache --config "$root/sdks/python/pyproject.toml" "$root/packaging"
-  "$venv/bin/mypy" --strict "$root/packaging/pypi/node_wheel.py"
+  "$venv/bin/mypy" --strict "$root/packaging/pypi/node_wheel.py" "$root/packaging/notices.py"
 }
 
 check_npm() {
   echo '{}' >package.json
   npm install --offline "$PACKAGES/callboard-$version-linux-"*.tgz
+  has_notices node_modules/callboard/THIRD-PARTY-NOTICES
   npm_config_offline=true npm_config_yes=false npx callboard dev --ephemeral -- callboard health --timeout ${WAIT_SECONDS_MAX}s
   use_program "$PWD/node_modules/.bin"
   new_project typescript callboard
@@ -165,6 +174,7 @@ check_pypi() {
   use_program "$PWD/.venv/bin"
   main_job "$dev_command" "" "$call_command"
   cmp "$root/LICENSE" .venv/lib/python*/site-packages/"callboard-$version.dist-info/licenses/LICENSE"
+  has_notices .venv/lib/python*/site-packages/"callboard_node-$version.dist-info/licenses/LICENSE"
   ls .venv/lib/python*/site-packages/callboard/py.typed
   tar -tzf "$PACKAGES/callboard-$version.tar.gz" | has "callboard-$version/LICENSE"
 }
@@ -202,6 +212,7 @@ check_deb() {
   "${dpkg[@]}" --install "$PACKAGES/callboard_${version}_"*.deb
   has "$(sed -n 's/^User=//p' "$unit"):" <"$system/etc/passwd"
   [ "$(stat -c %a "$system/etc/callboard")" = 750 ] || fail "everybody may read the settings"
+  has_notices "$system/usr/share/doc/callboard/copyright"
 
   use_program "$system/usr/bin"
   MANPATH=$system/usr/share/man man callboard | has invoke

@@ -1,0 +1,100 @@
+"""Prints the licences of what the program `callboard` holds of others' work.
+
+They are read from the sources of the crates, which cargo has on disk after any build.
+"""
+
+import os
+import re
+import subprocess
+import sys
+from collections import defaultdict
+from pathlib import Path
+
+import tomllib
+
+ROOT = Path(__file__).resolve().parents[1]
+PROGRAM = "callboard-cli"
+LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
+PREAMBLE = """Third-party notices
+
+The program callboard holds Rust's standard library (MIT OR Apache-2.0, Copyright The Rust Project
+Contributors), and the libraries that are listed here. The Rust crates are unchanged: the source of
+each is published under its name and version, and in its repository."""
+
+
+def tree() -> str:
+    """What is linked, without what only runs in the compiler."""
+    # The whole workspace: built together, its members switch on features for each other.
+    command = [os.environ.get("CARGO", "cargo"), "tree", "--locked", "--workspace"]
+    command += ["--edges=normal,no-proc-macro", "--prefix=depth", "--color=never"]
+    try:
+        return subprocess.check_output([*command, "--offline"], cwd=ROOT, text=True)
+    except subprocess.CalledProcessError:
+        # The program was built on another machine.
+        return subprocess.check_output(command, cwd=ROOT, text=True)
+
+
+def crates() -> list[str]:
+    """The crates of others below the program, each as NAME-VERSION."""
+    below: dict[str, set[str]] = defaultdict(set)
+    own: set[str] = set()
+    path: list[str] = []
+    for depth, name, version, rest in re.findall(r"^(\d+)(\S+) v(\S+)(.*)", tree(), re.MULTILINE):
+        crate = name if name == PROGRAM else f"{name}-{version}"
+        path[int(depth) :] = [crate]
+        if len(path) > 1:
+            below[path[-2]].add(crate)
+        if "(/" in rest:
+            own.add(crate)
+    found: set[str] = set()
+    new = {PROGRAM}
+    while new:
+        found |= new
+        new = {child for crate in new for child in below[crate]} - found
+    return sorted(found - own)
+
+
+def source_of(crate: str) -> Path:
+    home = Path(os.environ.get("CARGO_HOME") or Path.home() / ".cargo")
+    for registry in sorted(home.glob("registry/src/*")):
+        if (registry / crate).is_dir():
+            return registry / crate
+    sys.exit(f"notices: the source of {crate} is not in {home}")
+
+
+def licences_in(source: Path) -> list[str]:
+    """Also those in its folders: some crates bring others' C code or tables along."""
+    paths = [
+        Path(folder, name)
+        for folder, _, names in os.walk(source)
+        for name in names
+        if LICENCE_FILE.match(name) and not name.endswith(".rs")
+    ]
+    return [path.read_text("utf-8", "replace").strip("\n") for path in sorted(paths)]
+
+
+def main() -> None:
+    listed = []
+    # A text is printed once, however its lines are broken.
+    texts: dict[str, tuple[str, set[str]]] = {}
+    for crate in crates():
+        source = source_of(crate)
+        package = tomllib.loads((source / "Cargo.toml").read_text("utf-8"))["package"]
+        licences = licences_in(source)
+        # A crate that brings no text names no holder of its copyright elsewhere.
+        authors = [] if licences else package.get("authors", [])
+        facts = [package.get("license"), package.get("repository"), *authors]
+        listed.append(f"{crate}: {', '.join(filter(None, facts))}")
+        for text in licences:
+            texts.setdefault("".join(text.split()), (text, set()))[1].add(crate)
+    parts = [
+        PREAMBLE,
+        "The web console\n\n" + (ROOT / "console" / "NOTICE").read_text("utf-8").strip(),
+        "Rust crates\n\n" + "\n".join(listed),
+        *(f"In {', '.join(sorted(users))}:\n\n{text}" for text, users in texts.values()),
+    ]
+    sys.stdout.buffer.write((f"\n\n{'=' * 80}\n".join(parts) + "\n").encode())
+
+
+if __name__ == "__main__":
+    main()
