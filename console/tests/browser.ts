@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { type BrowserContextOptions, chromium, type Locator, type Page } from "playwright-core";
 
-import { atEnd, PATIENCE_MS, run } from "./stage.js";
+import { atEnd, PATIENCE_MS, run, until } from "./stage.js";
 
 const PICTURES = process.env.CALLBOARD_CONSOLE_PICTURES ?? "build/pictures";
 
@@ -55,10 +55,11 @@ export const sees = (within: Page | Locator, text: string | RegExp): Promise<voi
 
 /** Waits until there are exactly so many. */
 export async function counts(found: Locator, count: number): Promise<void> {
-  await found.nth(count).waitFor({ state: "detached" });
-  if (count) await found.nth(count - 1).waitFor();
-  assert.equal(await found.count(), count);
+  await until(`there are ${count} of ${found}`, async () => (await found.count()) === count);
 }
+
+/** For a link or a button in a list that still grows: a click is lost if its row moves between the mouse's down and up. */
+export const choose = (moving: Locator): Promise<void> => moving.press("Enter");
 
 /** Presses a button that asks back. */
 export async function confirm(within: Locator, name: string): Promise<void> {

@@ -7,7 +7,7 @@ import { to } from "@callboard/sdk";
 import type { Page } from "playwright-core";
 
 import { Cart, Mailer, Payment, shop, Stock, world } from "./actors.js";
-import { button, confirm, counts, open, panel, picture, rows, sees, story } from "./browser.js";
+import { button, choose, confirm, counts, open, panel, picture, rows, sees, story } from "./browser.js";
 import { cluster, membersOf, siteOf, until } from "./stage.js";
 
 const [first, , third] = await cluster();
@@ -18,7 +18,8 @@ const client = third.client();
 
 // A shard that moves takes its calls along, and leaves what its node has counted.
 await until("the shards are spread", async () => {
-  await first.cli("cluster", "rebalance");
+  // Refused while an election lasts.
+  await first.cli("cluster", "rebalance").catch(console.error);
   return (await membersOf(first)).every(({ shardsOwned, shardsLeaving }) => shardsOwned >= 80 && !shardsLeaving);
 });
 
@@ -72,7 +73,7 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
   ["traces", { type: "Cart", values: "yes" }, async (page) => {
     await rows(panel(page, "Live trace")).nth(7).waitFor();
     await button(page, "Pause").click();
-    await rows(panel(page, "Live trace"), "add").first().getByRole("button").press("Enter");
+    await choose(rows(panel(page, "Live trace"), "add").first().getByRole("button"));
     await sees(panel(page, "Turn").locator(".added"), '"jam"');
   }],
   ["schedules", {}, async (page) => {
@@ -81,7 +82,7 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
     await panel(page, "Calendar").getByRole("img", { name: /^3[12] in the next 24 hours/ }).waitFor();
   }],
   ["channels", { channel: "orders" }, async (page) => {
-    await rows(panel(page, "Messages"), '"cart": "guest-').nth(2).getByRole("button").press("Enter");
+    await choose(rows(panel(page, "Messages"), '"cart": "guest-').nth(2).getByRole("button"));
     await sees(panel(page, "Message"), '"items"');
   }],
   ["dead-letters", {}, async (page) => {
@@ -113,7 +114,8 @@ story("every page shows the cluster, in light and dark and on a phone", async (p
     await page.emulateMedia({ colorScheme: "light" });
     await page.setViewportSize({ width: 375, height: 700 });
     await picture(page, `${path}-phone`);
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${path} is wider than a phone`);
+    // Charts take their new width a frame later.
+    await until(`${path} fits a phone`, () => page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
     await page.setViewportSize({ width: 1280, height: 800 });
   }
 });
@@ -135,10 +137,10 @@ if (README_PICTURE) {
 story("an error in a host is found in three steps from the overview", async (page) => {
   await failing();
   await page.goto(`${site}/`);
-  await panel(page, "Alerts").getByRole("link", { name: /Payment.charge fails.*reading 'cents'/ }).click();
+  await choose(panel(page, "Alerts").getByRole("link", { name: /Payment.charge fails.*reading 'cents'/ }));
   await sees(panel(page, "Newest failures"), /TypeError: Cannot read properties of undefined[^]*at feeOf \(.*actors\.[jt]s:\d+/);
   await sees(panel(page, "Newest failures"), /1\.4\.0 · .*typescript/);
-  await panel(page, "Newest failures").getByRole("link", { name: /^Payment\/order-/ }).click();
+  await choose(panel(page, "Newest failures").getByRole("link", { name: /^Payment\/order-/ }));
   await sees(panel(page, "Now"), /node \d, shard \d+/);
   await sees(panel(page, "Newest failures"), "at feeOf");
 });
@@ -146,14 +148,15 @@ story("an error in a host is found in three steps from the overview", async (pag
 test("the same error is found in three steps on the command line", async () => {
   const top = () => first.cli("top", "--every", "1s", "--count", "1");
   await during(failing, () => until("top shows failures", async () => /Payment\s+charge\s+[\d.]+\s+[\d.]*[1-9]/.test(await top())));
-  const told = await first.cli("failures", "Payment", "--limit", "1");
+  // Empty if the actor's node has not answered in time.
+  const told = await until("a failure is told", () => first.cli("failures", "Payment", "--limit", "1"));
   assert.match(told, /Payment\/order-17[^]*reading 'cents'[^]*at feeOf \(.*actors\.[jt]s:\d+/);
   assert.match(await first.cli("actors", "get", "Payment/order-17"), /order-17/);
 });
 
 story("a stuck actor says what runs and what waits, and goes on when the call is cancelled", async (page) => {
   await open(page, site, "overview");
-  await page.getByRole("link", { name: /Payment is stuck/ }).click();
+  await choose(page.getByRole("link", { name: /Payment is stuck/ }));
   await rows(panel(page, "Actors"), /order-9.*stuck.*settle/).getByRole("link").click();
   await sees(panel(page, "Now"), /1\.4\.0 · .*typescript/);
   await rows(panel(page, "Calls"), /charge\s*waiting/).waitFor();
@@ -186,8 +189,14 @@ story("a call is traced with its trace id and its waterfall", async (page) => {
   const id = "4bf92f3577b34da6a3ce929d0e0e4736";
   await open(page, site, "traces", { type: "Cart", key: "traced" });
   const call = () => cart("traced").add({ item: "tea", count: 1 }, { metadata: { traceparent: `00-${id}-00f067aa0ba902b7-01` } });
-  await during(call, () => rows(panel(page, "Live trace")).first().waitFor());
-  await rows(panel(page, "Live trace")).last().getByRole("button").click();
+  const trace = panel(page, "Live trace");
+  const traced = async (): Promise<number> => {
+    // A node that is late for the beginning of a trace stays out of it.
+    if (await trace.getByText("No answer from node").count()) await page.reload();
+    return rows(trace).count();
+  };
+  await during(call, () => until("a turn is traced", traced));
+  await choose(rows(trace).last().getByRole("button"));
   await sees(panel(page, "Turn"), id);
   assert.match(await page.getByRole("group", { name: "Waterfall" }).innerText(), /wait.*\s+.*s\s+host\s+[1-9].*s\s+commit\s+[1-9].*s/);
 });
@@ -222,7 +231,8 @@ story("dead letters are tried again and dropped", async (page) => {
 story("the keyboard reaches pages, their search and the other theme", async (page) => {
   await open(page, site, "overview");
   await panel(page, "Alerts").waitFor();
-  await page.keyboard.type("gt");
+  // The page forgets the first key after five seconds.
+  await until("g t leads on", () => page.keyboard.type("gt").then(() => page.evaluate(() => location.hash === "#/types")));
   await page.locator("h1:focus", { hasText: "Types" }).waitFor();
   await page.keyboard.type("/stoc");
   await rows(panel(page, "Types"), "Stock").waitFor();
@@ -252,7 +262,8 @@ story("nothing on the overview moves when its figures come", async (page) => {
 });
 
 story("the map follows the shards of a node that is drained", async (page) => {
-  await open(page, site, "cluster");
+  // Events are told from the beginning of their stream on.
+  await Promise.all([page.waitForResponse(/WatchClusterStatus/), open(page, site, "cluster")]);
   const map = page.getByRole("group", { name: "Shards of Cart" });
   await map.getByRole("img", { name: /^Node 2: \d+, / }).waitFor();
   await confirm(rows(panel(page, "Nodes"), "Node 2"), "Drain");

@@ -57,18 +57,28 @@ async function started(program: string, words: string[], signal?: NodeJS.Signals
 }
 
 export class Node {
+  /** From its kill on, its port may be another program's. */
+  killed = false;
+
   private constructor(
     readonly address: string,
     readonly token: string | undefined,
-    readonly kill: () => Promise<void>,
+    private readonly end: () => Promise<void>,
   ) {}
 
   static async start(settings: Record<string, string> = {}, data = folder()): Promise<Node> {
     const any = "127.0.0.1:0";
-    const sets = Object.entries({ "node.workers": "1", ...settings }).flatMap(([name, value]) => ["--set", `${name}=${value}`]);
+    // The hosts are in this process, and answer no ping while it loads a compiler.
+    const usual = { "node.workers": "1", "node.host_ping_ms": String(PATIENCE_MS) };
+    const sets = Object.entries({ ...usual, ...settings }).flatMap(([name, value]) => ["--set", `${name}=${value}`]);
     const words = ["-o", "jsonl", "serve", "--listen", any, "--admin", any, "--peer-listen", any, "--data", data, ...sets];
-    const [line, kill] = await started("callboard", words, "SIGKILL");
-    return new Node(JSON.parse(line).address, settings["access.admin_key"], kill);
+    const [line, end] = await started("callboard", words, "SIGKILL");
+    return new Node(JSON.parse(line).address, settings["access.admin_key"], end);
+  }
+
+  kill(): Promise<void> {
+    this.killed = true;
+    return this.end();
   }
 
   get url(): string {
@@ -76,7 +86,8 @@ export class Node {
   }
 
   cli(...words: string[]): Promise<string> {
-    return run("callboard", "--server", this.address, ...(this.token ? ["--token", this.token] : []), ...words);
+    const token = this.token ? ["--token", this.token] : [];
+    return run("callboard", "--server", this.address, "--timeout", `${PATIENCE_MS}ms`, ...token, ...words);
   }
 
   client(system?: string): Client {
@@ -132,6 +143,7 @@ export async function proxy(node: () => Node, prefix = ""): Promise<string> {
     const path = request.url.slice(prefix.length);
     const file = FROM_DISK && FILES[path];
     if (file) return void response.writeHead(200, { "content-type": file[1] }).end(readFileSync(`dist/${file[0]}`));
+    if (node().killed) return void response.writeHead(502).end();
     const headers = { ...request.headers, host: node().address };
     const onward = forward(node().url + path, { method: request.method, headers, agent: false }, (answer) => {
       response.writeHead(answer.statusCode ?? 502, answer.headers).flushHeaders();
