@@ -26,6 +26,9 @@ function startHost(service: string, ...words: string[]): () => Promise<unknown> 
     OTEL_EXPORTER_OTLP_PROTOCOL: "http/protobuf",
     OTEL_TRACES_SAMPLER: "parentbased_always_off",
     OTEL_BSP_SCHEDULE_DELAY: "200",
+    // A span is lost after 10 s otherwise, and the first export of each host still has its code to load.
+    OTEL_EXPORTER_OTLP_TIMEOUT: "180000",
+    OTEL_BSP_EXPORT_TIMEOUT: "180000",
     OTEL_METRICS_EXPORTER: "none",
     OTEL_LOGS_EXPORTER: "none",
   };
