@@ -38,7 +38,7 @@ hosts_are_there() { [ "$(callboard_as admin hosts list -o jsonl | grep -c Increm
 ./compose.sh build
 ./compose.sh up --detach node1 node2 node3
 for node in node1 node2 node3; do
-  await 120 "$node does not serve; see: docker/compose.sh logs $node" serves $node
+  await 300 "$node does not serve; see: docker/compose.sh logs $node" serves $node
 done
 node1=$(./compose.sh ps -q node1)
 # Where a host was started before there was the file, Docker has put a folder.
@@ -46,7 +46,7 @@ rm -rf access/ca.pem
 docker cp "$node1:/certs/ca.pem" access/ca.pem >/dev/null
 make_hosts_key
 ./compose.sh up --detach
-await 60 "a host is missing; see: docker/compose.sh logs typescript python java" hosts_are_there
+await 300 "a host is missing; see: docker/compose.sh logs typescript python java" hosts_are_there
 
 cat >env.sh <<END
 export CALLBOARD_SERVER=https://127.0.0.1:7070

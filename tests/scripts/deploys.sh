@@ -24,10 +24,14 @@ if [ ! -d "$built" ] || [ -n "$(find "$java/pom.xml" "$java/src/main" "$java/gen
     package dependency:copy-dependencies >&2
   touch "$built"
 fi
-mkdir -p "$classes"
-javac -d "$classes" -cp "$java/target/*:$built/*" "$hosts/java/Accounts.java"
+# Other tiers build the SDK too: the host runs on copies, made under Maven's lock.
+jars=$target/deploys/jars
+rm -rf "$jars"
+mkdir -p "$classes" "$jars" ~/.m2
+flock ~/.m2/.callboard-tests.lock find "$java/target" "$built" -maxdepth 1 -name '*.jar' -exec cp -t "$jars" {} +
+javac -d "$classes" -cp "$jars/*" "$hosts/java/Accounts.java"
 
 exec "$target/debug/callboard-deploys" "$@" \
   --host "python:$hosts/python:$venv/bin/python main.py" \
   --host "typescript:$hosts/typescript:$(command -v node) build/main.js" \
-  --host "java:$hosts/java:java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp $classes:$java/target/*:$built/* Accounts"
+  --host "java:$hosts/java:java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp $classes:$jars/* Accounts"
