@@ -20,6 +20,11 @@ public final class HostLog extends Handler implements AutoCloseable {
     log.addHandler(this);
   }
 
+  /** The lines so far that nobody has taken. */
+  public BlockingQueue<String> lines() {
+    return lines;
+  }
+
   /** The next line, as somebody reads it. */
   public String next() throws InterruptedException {
     return FakeNode.patiently(lines, "a line of the log");
