@@ -295,7 +295,7 @@ impl Client {
 
     /// Sends a call until it is answered for good, and writes the answer down. `None` if no answer came in time.
     async fn settle(&mut self, call: &Call) -> Option<Reply> {
-        let give_up = super::now() + GIVE_UP;
+        let mut give_up = super::now() + GIVE_UP;
         let (mut backoff, mut attempts) = (BACKOFF_MS.0, 0);
         let mut last = "no node could be used".to_owned();
         let mut place = None;
@@ -327,6 +327,11 @@ impl Client {
             let pause = self.random.random_range(advised..=advised.max(backoff));
             tokio::time::sleep(Duration::from_millis(pause)).await;
             backoff = (backoff * 2).min(BACKOFF_MS.1);
+            // A node that is alone must answer every call, but on a slow machine it may be killed too often to follow a
+            // chain to its end: it is owed some time without faults.
+            if self.shared.links.len() == 1 && !self.shared.stopping.load(Ordering::Relaxed) {
+                give_up = give_up.max(super::now() + GIVE_UP / 2);
+            }
         }
         self.shared.recorder.note(Event::GaveUp { call: call.number, last });
         None
