@@ -15,3 +15,4 @@ mod quotas;
 mod requests;
 mod schedules;
 mod snapshots;
+mod stopwatch;

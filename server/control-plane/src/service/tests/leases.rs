@@ -1,12 +1,14 @@
-//! Who may serve, and who takes over. Times are the defaults, with room for a busy machine where a figure is only
-//! measured.
+//! Leases and takeovers on real nodes, with the default timings. `lease/tests.rs` checks the exact times.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard_types::{ErrorKind, NodeId, NodeState, Retry, Tick};
+use callboard_types::{ClusterView, ErrorKind, NodeId, NodeState, Retry, Tick};
 
-use super::fixture::{Node, cluster, counter, leading, measured};
+use super::{
+    fixture::{Node, cluster, counter, leading, measured},
+    stopwatch::Stopwatch,
+};
 
 /// Lets Counter live on the nodes.
 fn host(nodes: &[&Node]) {
@@ -18,71 +20,69 @@ fn host(nodes: &[&Node]) {
     }
 }
 
-/// Milliseconds until the node sees every shard of Counter owned by others than `gone`.
-fn taken_over(node: &Node, gone: NodeId, since: Tick) -> u64 {
-    node.view("every shard elsewhere", |view| {
+/// True if no shard of Counter is owned by `gone`.
+fn is_taken_over(view: &ClusterView, gone: NodeId) -> bool {
+    let counter = view.type_of("default", "Counter").expect("registered");
+    counter.shards.iter().all(|owner| owner.node != gone)
+}
+
+/// Lets Counter live on two nodes, and waits until its shards have settled on both.
+fn share(owner: &Node, other: &Node) {
+    host(&[owner, other]);
+    other.view("shards at rest on both nodes", |view| {
         let counter = view.type_of("default", "Counter").expect("registered");
-        counter.shards.iter().all(|owner| owner.node != gone)
+        let is_shared = [owner, other].iter().all(|node| !is_taken_over(view, node.id()));
+        is_shared && counter.shards.iter().all(|shard| !shard.is_moving())
     });
-    Tick::now().micros_since(since) / 1_000
 }
 
 #[test]
 fn a_killed_followers_shards_are_elsewhere_within_its_lease_and_a_second_and_not_before() {
-    // A machine that stalls makes one attempt late; a design that waits too long makes all of them so.
-    let mut attempts = (0..3).map(|_| lose_a_follower());
-    assert!(attempts.any(|took| (1_800..=3_000).contains(&took)), "see what was measured");
-}
-
-/// Milliseconds until the shards are elsewhere.
-fn lose_a_follower() -> u64 {
     let mut nodes = cluster(3, |_| {});
     let leader = leading(&nodes);
     let gone = (leader + 1) % 3;
     let stays = (leader + 2) % 3;
-    host(&[&nodes[gone], &nodes[stays]]);
+    share(&nodes[gone], &nodes[stays]);
+    nodes[gone].until_lease(true);
     let (gone_id, lease) = (nodes[gone].id(), nodes[gone].handle.lease());
-    let since = Tick::now();
+    let mut stopwatch = Stopwatch::start();
     nodes[gone].kill();
-    let took = taken_over(&nodes[stays], gone_id, since);
+    let took = stopwatch.until(&nodes[stays], "a takeover", |view| is_taken_over(view, gone_id));
     assert!(!lease.holds_at(Tick::now()), "nobody takes over while the owner may serve");
     measured(&format!("a killed follower's shards were taken over after {took} ms"));
+    assert!(took <= 2_000 + 1_000, "the takeover took {took} ms");
 
     nodes[gone].restart();
     nodes[gone].until_lease(true);
-    nodes[stays].view("it is back", |view| {
-        view.node_of(gone_id).is_some_and(|node| node.state == NodeState::Up)
-    });
-    took
+    nodes[stays].view("it is back", |view| is_up(view, gone_id));
 }
 
 #[test]
 fn a_killed_leaders_shards_are_elsewhere_within_election_lease_margin_and_a_second() {
-    // A machine that stalls makes one attempt late; a design that waits too long makes all of them so.
-    let mut attempts = (0..3).map(|_| lose_the_leader());
-    let in_time = |(elected, took, held): (u64, u64, bool)| {
-        elected < 2_000 && took <= 600 * 2 + 2_000 + 200 + 1_000 && held
-    };
-    assert!(attempts.any(in_time), "see what was measured");
-}
-
-/// Milliseconds until another leads and until the shards are elsewhere, and whether a third node's lease outlived that.
-fn lose_the_leader() -> (u64, u64, bool) {
     let mut nodes = cluster(3, |_| {});
     let leader = leading(&nodes);
     let stays = (leader + 1) % 3;
-    host(&[&nodes[leader], &nodes[stays]]);
+    let third = (leader + 2) % 3;
+    share(&nodes[leader], &nodes[stays]);
     let gone = nodes[leader].id();
-    let since = Tick::now();
+    let mut stopwatch = Stopwatch::start();
     nodes[leader].kill();
-    nodes[stays].view("another leader", |view| view.leader.is_some_and(|leader| leader != gone));
-    let elected = Tick::now().micros_since(since) / 1_000;
-    let took = taken_over(&nodes[stays], gone, since);
+    let elected = stopwatch.until(&nodes[stays], "another leader", |view| {
+        view.leader.is_some_and(|leader| leader != gone)
+    });
+    let took = stopwatch.until(&nodes[stays], "a takeover", |view| is_taken_over(view, gone));
     measured(&format!(
         "a new leader after {elected} ms, the old one's shards taken over after {took} ms"
     ));
-    let other = (leader + 2) % 3;
-    (elected, took, nodes[other].handle.lease().holds_at(Tick::now()))
+    assert!(elected < 2_000, "the election took {elected} ms");
+    assert!(took <= 600 * 2 + 2_000 + 200 + 1_000, "the takeover took {took} ms");
+    // The new leader began to wait for all nodes at the same moment. A node that is still up has renewed its lease.
+    assert!(is_up(&nodes[stays].handle.view().borrow(), nodes[third].id()));
+    nodes[third].until_lease(true);
+}
+
+fn is_up(view: &ClusterView, node: NodeId) -> bool {
+    view.node_of(node).is_some_and(|node| node.state == NodeState::Up)
 }
 
 #[test]
