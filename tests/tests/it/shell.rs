@@ -27,10 +27,10 @@ impl Shell {
         Self(Node::on(data))
     }
 
-    /// Starts a node on a data folder and a database.
-    pub(crate) fn on_database(data: TempDir, url: &str) -> Self {
+    /// Starts a node on a data folder, with settings given as environment variables.
+    pub(crate) fn on_with(data: TempDir, settings: &[(&str, &str)]) -> Self {
         Self(Node::begin(data, |command| {
-            command.env("CALLBOARD__STORE__URL", url);
+            command.envs(settings.iter().copied());
         }))
     }
 
