@@ -22,6 +22,7 @@ mod hard_values;
 mod host;
 mod insight;
 mod invoke;
+mod kill;
 mod memory;
 mod node;
 mod pools;
