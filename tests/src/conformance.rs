@@ -13,6 +13,7 @@ pub mod program;
 pub mod server;
 pub mod session;
 pub mod stage;
+pub mod summary;
 pub mod tools;
 
 mod alive;
@@ -38,10 +39,9 @@ mod values;
 mod versions;
 mod workflow;
 
-use std::fmt;
-
 use futures::{StreamExt as _, stream};
 use stage::{Playing, Stage};
+use summary::{Outcome, Summary};
 use tokio::time::Instant;
 
 /// One scenario.
@@ -108,21 +108,6 @@ pub fn all() -> Vec<Scenario> {
     .concat()
 }
 
-/// How many scenarios passed and failed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Summary {
-    /// Passed.
-    pub passed: usize,
-    /// Failed.
-    pub failed: usize,
-}
-
-impl fmt::Display for Summary {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed", self.passed, self.failed)
-    }
-}
-
 /// Plays the scenarios whose group or name contains `only` against `command`, `jobs` at a time, and hands `print` one line
 /// for each as it ends. Those that measure time come last, one by one.
 ///
@@ -144,18 +129,15 @@ pub async fn run(
     for (scenarios, jobs) in [(together, jobs), (alone, 1)] {
         let plays = scenarios.into_iter().map(|scenario| play(scenario, command));
         let mut plays = stream::iter(plays).buffer_unordered(jobs.max(1));
-        while let Some((passed, line)) = plays.next().await {
-            let count = if passed { &mut summary.passed } else { &mut summary.failed };
-            *count += 1;
-            print(&line);
+        while let Some(outcome) = plays.next().await {
+            print(&outcome.to_string());
+            summary.outcomes.push(outcome);
         }
     }
     Ok(summary)
 }
 
-/// Plays a scenario; whether it passed, and the line that says so.
-async fn play(scenario: Scenario, command: &[String]) -> (bool, String) {
-    let title = scenario.title();
+async fn play(scenario: Scenario, command: &[String]) -> Outcome {
     let start = Instant::now();
     let (outcome, log) = match Stage::new(command) {
         Ok(stage) => {
@@ -164,13 +146,8 @@ async fn play(scenario: Scenario, command: &[String]) -> (bool, String) {
         }
         Err(failure) => (Err(failure), program::Log::default()),
     };
-    let millis = start.elapsed().as_millis();
-    match outcome {
-        Ok(()) => (true, format!("ok      {title} ({millis} ms)")),
-        Err(failure) => {
-            (false, format!("FAILED  {title} ({millis} ms)\n        {failure}{}", log.tail()))
-        }
-    }
+    let failure = outcome.err().map(|failure| format!("{failure}{}", log.tail()));
+    Outcome { title: scenario.title(), took: start.elapsed(), failure }
 }
 
 #[cfg(test)]

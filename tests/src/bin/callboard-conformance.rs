@@ -9,7 +9,7 @@ use std::{
 use callboard_tests::conformance;
 
 const USAGE: &str =
-    "usage: callboard-conformance --lang NAME [--only TEXT] [--jobs N] -- COMMAND...
+    "usage: callboard-conformance --lang NAME [--only TEXT] [--jobs N] [--junit FILE] -- COMMAND...
        callboard-conformance --list";
 
 /// Scenarios that are played at a time for each processor: many wait, for a program to start or for time to pass.
@@ -19,24 +19,27 @@ struct Arguments {
     lang: String,
     only: String,
     jobs: usize,
+    junit: Option<String>,
     command: Vec<String>,
 }
 
 fn parse(arguments: impl Iterator<Item = String>) -> Option<Arguments> {
     let mut arguments = arguments.peekable();
-    let (mut lang, mut only) = (None, String::new());
+    let (mut lang, mut only, mut junit) = (None, String::new(), None);
     let mut jobs = thread::available_parallelism().map_or(1, usize::from) * JOBS_PER_PROCESSOR;
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--lang" => lang = Some(arguments.next()?),
             "--only" => only = arguments.next()?,
             "--jobs" => jobs = arguments.next()?.parse().ok()?,
+            "--junit" => junit = Some(arguments.next()?),
             "--" => {
                 let command: Vec<String> = arguments.collect();
                 return (!command.is_empty()).then_some(Arguments {
                     lang: lang?,
                     only,
                     jobs,
+                    junit,
                     command,
                 });
             }
@@ -66,11 +69,13 @@ async fn main() -> ExitCode {
     match conformance::run(&arguments.command, &arguments.only, arguments.jobs, say).await {
         Ok(summary) => {
             say(&summary.to_string());
-            if summary.failed == 0 && summary.passed > 0 {
-                ExitCode::SUCCESS
-            } else {
-                ExitCode::FAILURE
+            if let Some(path) = &arguments.junit
+                && let Err(error) = std::fs::write(path, summary.junit())
+            {
+                let _ = writeln!(io::stderr().lock(), "cannot write the report {path}: {error}");
+                return ExitCode::FAILURE;
             }
+            if summary.is_success() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(failure) => {
             let _ = writeln!(io::stderr().lock(), "{failure}");
