@@ -16,6 +16,10 @@ use callboard_tests::{
 use callboard_types::{Millis, planted::Bug};
 use clap::{Args, Parser, Subcommand};
 
+/// The test runner reports this exit code as a skip.
+const SKIP_EXIT_CODE: u8 = 77;
+const NO_POWER_CUTS: &str = "this machine cannot simulate power cuts";
+
 /// Runs a cluster in a network of its own, makes faults that overlap, and looks for broken promises.
 #[derive(Debug, Parser)]
 #[command(name = "callboard-chaos")]
@@ -101,6 +105,8 @@ enum Command {
     },
     /// Tests the tools of this test.
     SelfTest,
+    /// Checks that this machine can simulate power cuts. If not, prints the reason and exits with code 77.
+    ProbePowerCuts,
     /// Runs the actors of this test until SIGTERM.
     Host {
         /// The nodes' addresses, separated by commas.
@@ -131,6 +137,9 @@ fn main() -> ExitCode {
     let program = Program::parse();
     match start(&program) {
         Ok(true) => ExitCode::SUCCESS,
+        Ok(false) if matches!(program.command, Some(Command::ProbePowerCuts)) => {
+            ExitCode::from(SKIP_EXIT_CODE)
+        }
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             say(&error);
@@ -179,6 +188,10 @@ async fn command(program: &Program) -> Result<bool, Error> {
             }
             say(format_args!("{} passed, 0 failed", works.len()));
             Ok(true)
+        }
+        Some(Command::ProbePowerCuts) => {
+            let probed = Disk::try_power(temporary()?.path()).await;
+            Ok(probed.inspect_err(|why| say(format_args!("{NO_POWER_CUTS}: {why}"))).is_ok())
         }
         Some(Command::Rolling { old_binary }) => {
             in_folder(program, async |options| {
@@ -231,22 +244,25 @@ async fn command(program: &Program) -> Result<bool, Error> {
             })
             .await
         }
-        None => {
-            in_folder(program, async |options| {
-                let mut options = options.clone();
-                if options.kinds.contains(&Kind::PowerCut)
-                    && let Err(why) = Disk::try_power(&options.folder).await
-                {
-                    say(format_args!("POWER CUTS ARE NOT MADE: {why}"));
-                    options.kinds.retain(|kind| *kind != Kind::PowerCut);
-                }
-                let summary = run::run(&options).await?;
-                say(&summary);
-                Ok(summary.findings.is_empty())
-            })
-            .await
-        }
+        None => in_folder(program, async |options| run_faults(program, options).await).await,
     }
+}
+
+/// The default command. Power cuts are left out where they cannot be made, unless `--faults` names them.
+async fn run_faults(program: &Program, options: &Options) -> Result<bool, Error> {
+    let mut options = options.clone();
+    if options.kinds.contains(&Kind::PowerCut)
+        && let Err(why) = Disk::try_power(&options.folder).await
+    {
+        if program.faults.contains(&Kind::PowerCut) {
+            return Err(Error::failed(format!("{NO_POWER_CUTS}: {why}")));
+        }
+        say(format_args!("{NO_POWER_CUTS}, so this run makes none: {why}"));
+        options.kinds.retain(|kind| *kind != Kind::PowerCut);
+    }
+    let summary = run::run(&options).await?;
+    say(&summary);
+    Ok(summary.findings.is_empty())
 }
 
 /// Makes a run in a folder that is kept if it fails, with the command that repeats it.
