@@ -153,7 +153,7 @@ fn the_grpcurl_twin_does_the_same() {
     let output = crate::node::succeeds(
         std::process::Command::new("bash")
             .args(["-c", &twin])
-            .env("PATH", crate::node::tool_path()),
+            .env("PATH", crate::node::path_for(&twin)),
     );
     let answer: Value = serde_json::from_slice(&output.stdout).expect("grpcurl prints JSON");
     assert_eq!(answer["json"], json!({"total": 2}));

@@ -21,11 +21,14 @@ pub(crate) fn target() -> PathBuf {
     folder.to_owned()
 }
 
-/// The `callboard` binary, made from the present sources.
+/// The `callboard` binary that `CALLBOARD` names. Without that variable, it is built from the current sources.
 pub(crate) fn callboard() -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT
         .get_or_init(|| {
+            if let Some(named) = env::var_os("CALLBOARD") {
+                return named.into();
+            }
             // The same selection as `cargo test --workspace`, so that nothing is compiled twice with other features.
             // Selecting the command line's own tests makes the binary, too.
             let arguments =
@@ -55,13 +58,14 @@ pub(crate) fn grpcurl() -> PathBuf {
         .clone()
 }
 
-/// The search path of somebody who built the binary and has grpcurl.
-pub(crate) fn tool_path() -> OsString {
+/// A search path with the binary, and with grpcurl if the script uses it. Installing grpcurl takes minutes.
+pub(crate) fn path_for(script: &str) -> OsString {
+    let programs = [Some(callboard()), script.contains("grpcurl").then(grpcurl)];
     let folder =
         |program: PathBuf| program.parent().expect("a program lies in a folder").to_owned();
+    let folders = programs.into_iter().flatten().map(folder);
     let own = env::var_os("PATH").unwrap_or_default();
-    let folders = [folder(callboard()), folder(grpcurl())];
-    env::join_paths(folders.into_iter().chain(env::split_paths(&own))).expect("no colon in a path")
+    env::join_paths(folders.chain(env::split_paths(&own))).expect("no colon in a path")
 }
 
 /// Runs a program that must succeed.

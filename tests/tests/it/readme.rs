@@ -11,6 +11,11 @@ mod story;
 use story::Story;
 
 #[test]
+fn the_quickstart_works_without_the_tour() {
+    Story::quickstart("typescript").play();
+}
+
+#[test]
 fn the_quickstart_works_in_typescript() {
     Story::of("typescript").play();
 }

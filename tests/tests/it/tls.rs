@@ -15,7 +15,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use crate::{
     host::CounterHost,
-    node::{Node, callboard, succeeds, tool_path},
+    node::{Node, callboard, path_for, succeeds},
 };
 
 /// A folder of certificates.
@@ -91,7 +91,7 @@ fn hosts_the_command_line_and_grpcurl_call_over_tls() {
     }
     let twin = client(&node, &[&add[2..], &["--print-grpcurl"]].concat(), &me);
     let twin = String::from_utf8(twin.stdout).expect("a command is text");
-    let output = succeeds(Command::new("sh").args(["-c", &twin]).env("PATH", tool_path()));
+    let output = succeeds(Command::new("sh").args(["-c", &twin]).env("PATH", path_for(&twin)));
     assert!(String::from_utf8_lossy(&output.stdout).contains("\"total\": 3"), "{output:?}");
     // Beside the node, as in its container, nothing more need be said.
     let own = [("CALLBOARD__LISTEN__TLS_CERT", certs.file("server.pem"))];

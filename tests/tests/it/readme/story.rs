@@ -36,9 +36,19 @@ impl Story {
         Self::told_in("README.md", language)
     }
 
+    /// The same for the section "Quickstart" alone.
+    pub(super) fn quickstart(language: &'static str) -> Self {
+        let readme = fs::read_to_string(root().join("README.md")).expect("there is a README");
+        let section = readme.split("\n## ").find(|section| section.starts_with("Quickstart\n"));
+        Self::parse("README.md", language, section.expect("the README has a quickstart"))
+    }
+
     /// The same for a story on another page.
     pub(super) fn told_in(page: &'static str, name: &'static str) -> Self {
-        let text = fs::read_to_string(root().join(page)).expect("the page is there");
+        Self::parse(page, name, &fs::read_to_string(root().join(page)).expect("the page is there"))
+    }
+
+    fn parse(page: &'static str, name: &'static str, text: &str) -> Self {
         let mut lines = text.lines();
         let mut steps = Vec::new();
         while let Some(line) = lines.next() {
@@ -65,7 +75,7 @@ impl Story {
 
     /// Runs the steps. Fails with the transcript.
     pub(super) fn play(&self) {
-        let stage = Stage::prepare(self.name);
+        let stage = Stage::prepare(&format!("{}-{}-steps", self.name, self.steps.len()));
         let script = self.script();
         fs::write(stage.folder.join("story.sh"), script.replace("7070", &stage.port.to_string()))
             .expect("the stage can be written to");
@@ -75,7 +85,7 @@ impl Story {
             .env("CALLBOARD_SERVER", format!("127.0.0.1:{}", stage.port))
             .env("CALLBOARD__LISTEN__GATEWAY", format!("127.0.0.1:{}", stage.port))
             .env("CALLBOARD__LISTEN__ADMIN", "127.0.0.1:0")
-            .env("PATH", node::tool_path())
+            .env("PATH", node::path_for(&script))
             .stdin(Stdio::null())
             .output()
             .expect("bash runs");
