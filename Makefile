@@ -1,7 +1,7 @@
 # What there is to do with this repository. CI calls the same targets; `verify` never writes to a tracked file.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo up down test chaos failover planted packages sim hunt verify fix gen bench
+.PHONY: help demo up down test test-all suites chaos failover planted packages sim hunt verify fix gen bench
 
 help: ## Show this list
 	@grep -E '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -19,8 +19,14 @@ down: ## Stop the cluster of `make up` and throw its data, certificates and keys
 packages: ## Build what users install into target/packages: PARTS="npm pypi maven deb image", from BINARY=FILE if there is one
 	@packaging/build.sh $(if $(BINARY),--binary "$(BINARY)") $(if $(OUT),--out "$(OUT)") $(if $(FAST),--fast) $(PARTS)
 
-test: ## Run every test of every language; a list with times at the end
-	@tests/scripts/tiers.sh test $(TIER)
+test: ## Run the core test suites, or the suites in TIER="NAME ..."; the core needs no root, Docker or database server
+	@tests/run.py core $(TIER)
+
+test-all: ## Run every suite, including the heavy ones, which install Debian packages and need root
+	@tests/run.py all
+
+suites: ## List the test suites, and show which heavy suites are due
+	@tests/run.py list
 
 chaos: ## Torment a cluster for MINUTES=10 on DATABASE=postgres, mariadb or mysql (SEED=N repeats a run) and look for broken promises
 	@tests/scripts/chaos.sh run --minutes $(or $(MINUTES),10) --database $(or $(DATABASE),postgres) $(if $(SEED),--seed $(SEED))
@@ -28,11 +34,11 @@ chaos: ## Torment a cluster for MINUTES=10 on DATABASE=postgres, mariadb or mysq
 failover: ## Kill the primary of DATABASE=patroni or galera KILLS=5 times under load; a table of outages
 	@tests/scripts/failover.sh $(or $(DATABASE),patroni) --kills $(or $(KILLS),5)
 
-planted: ## Plant bugs one after the other, and see that the tests find each
+planted: ## Enable known bugs one at a time, and report which suites find each
 	@tests/scripts/planted.sh
 
 verify: ## Check format, lints, docs, protocol, generated code and house style; changes nothing
-	@tests/scripts/tiers.sh verify $(TIER)
+	@tests/run.py verify $(TIER)
 
 fix: ## Repair what can be repaired by program: format, lints, generated code
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged

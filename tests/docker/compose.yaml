@@ -5,7 +5,7 @@ services:
     entrypoint: ["/usr/local/bin/postgres.sh"]
     command: []
     volumes: ["../tests/docker/postgres.sh:/usr/local/bin/postgres.sh:ro"]
-    # The database is made on a disk that other tiers keep busy.
+    # The database is made on a disk that other suites keep busy.
     healthcheck:
       timeout: 30s
       retries: 600

@@ -6,6 +6,8 @@ set -uo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
+# shellcheck source=tests/scripts/report.sh
+source tests/scripts/report.sh
 cargo build --quiet --locked --bin callboard-conformance || exit 1
 suite=${CARGO_TARGET_DIR:-$root/target}/debug/callboard-conformance
 
@@ -13,6 +15,6 @@ languages=("$@")
 [ ${#languages[@]} -gt 0 ] || languages=(typescript python java)
 failed=0
 for language in "${languages[@]}"; do
-  "$suite" --lang "$language" -- "sdks/$language/conformance/run.sh" || failed=1
+  "$suite" --lang "$language" --junit "$(report_file)" -- "sdks/$language/conformance/run.sh" || failed=1
 done
 exit $failed

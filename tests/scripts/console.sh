@@ -9,6 +9,8 @@ set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
+# shellcheck source=tests/scripts/report.sh
+source tests/scripts/report.sh
 target=${CARGO_TARGET_DIR:-$root/target}
 tools=$root/tests/scripts/tools.sh
 mode=${1:-test}
@@ -38,4 +40,4 @@ if [ "$mode" = picture ]; then
   CALLBOARD_CONSOLE_README_PICTURE=$root/docs/console.png exec node --test --test-name-pattern README build/pages.test.js
 fi
 svelte-check --fail-on-warnings --output human
-exec node --test --test-concurrency=1 --test-timeout=1800000 build/*.test.js
+node_tests node --test --test-concurrency=1 --test-timeout=1800000 build/*.test.js

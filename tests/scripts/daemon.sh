@@ -5,6 +5,7 @@
 USER_NAME=callboard
 PASSWORD=callboard
 tools=$(dirname "$0")/tools.sh
+"$tools" heavy-only "a database server"
 
 die() { echo "$(basename "$0"): $*" >&2; exit 1; }
 

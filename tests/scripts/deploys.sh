@@ -24,7 +24,7 @@ if [ ! -d "$built" ] || [ -n "$(find "$java/pom.xml" "$java/src/main" "$java/gen
     package dependency:copy-dependencies >&2
   touch "$built"
 fi
-# Other tiers build the SDK too: the host runs on copies, made under Maven's lock.
+# Other suites build the SDK too: the host runs on copies, made under Maven's lock.
 jars=$target/deploys/jars
 rm -rf "$jars"
 mkdir -p "$classes" "$jars" ~/.m2

@@ -4,8 +4,7 @@
 # must be exact.
 #
 # No image is pulled: the base is made with debootstrap, and the images take what was built before. The engine lives in a
-# network namespace of its own and leaves nothing behind. Needs root, and says so
-# where no engine can be started.
+# network namespace of its own and leaves nothing behind. Needs root. Exits with code 77 if no engine can start.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -20,10 +19,10 @@ fail() {
 }
 say() { printf '\n%s\n' "$*"; }
 
-# Where no engine can run there is nothing to test. It is said aloud, so that nobody takes it for a success.
+# The test runner reports exit code 77 as a skip, with the last line as the reason.
 no_engine() {
-  echo "docker: NOT RUN: $*" >&2
-  exit 0
+  echo "no Docker engine can run here: $*" >&2
+  exit 77
 }
 
 [ "$(id -u)" -eq 0 ] || no_engine "only root can start an engine"
@@ -32,17 +31,10 @@ no_engine() {
 
 need() { command -v "$1" >/dev/null || [ -x "$1" ]; }
 
-install_tools() (
+install_tools() {
   if need /usr/bin/docker && need dockerd && need docker-compose && need debootstrap && need iptables; then return; fi
-  # The engine that the package would start is not wanted.
-  policy=/usr/sbin/policy-rc.d
-  if [ ! -e $policy ]; then
-    printf '#!/bin/sh\nexit 101\n' | install -m 755 /dev/stdin $policy
-    trap 'rm -f $policy' EXIT
-  fi
-  # Not apt-get itself: it fails at once while a tier of the other lane updates the lists or downloads.
   tests/scripts/tools.sh debian docker.io docker-compose debootstrap iptables iproute2
-)
+}
 
 # One image for everything that the official ones bring: PostgreSQL, Node, Python and Java.
 make_base() {

@@ -3,12 +3,13 @@
 #
 #   tests/scripts/gen.sh [--check]
 #
-# Rust makes its part at build time; what is committed is the output of `callboard gen`, and docs/reference/. --check also
-# checks the rest of the manual: its links, its examples, and the programs in manual/ themselves.
+# Rust makes its part at build time; what is committed is the output of `callboard gen`, and docs/reference/.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
+# shellcheck source=tests/scripts/report.sh
+source tests/scripts/report.sh
 
 cargo build --quiet --locked --bin callboard
 export CALLBOARD=${CARGO_TARGET_DIR:-$root/target}/debug/callboard
@@ -21,30 +22,14 @@ generate_java() { sdks/java/gen.sh "$@"; }
 
 generate_reference() { python3 -B tests/scripts/reference.py "$@"; }
 
-# The tier `console` compares these files with their source.
+# The suite `console` compares these files with their source.
 generate_console() { tests/scripts/console.sh build; }
 
-# manual/links.py
-check_links() { (cd tests/scripts && python3 -B -m manual.links); }
+steps=(typescript python java reference)
+[ "${1:-}" = --check ] || steps+=(console)
 
-check_manual() {
-  local venv
-  venv=$(tests/scripts/tools.sh venv python sdks/python) || return
-  (
-    cd tests/scripts &&
-      "$venv/bin/ruff" check --no-cache --config "$root/sdks/python/pyproject.toml" reference.py manual &&
-      "$venv/bin/mypy" --config-file= --strict --cache-dir "$venv/mypy-manual" reference.py manual &&
-      "$venv/bin/python" -B -m pytest -q -p no:cacheprovider manual/checks_tests.py manual/examples_tests.py
-  )
-}
-
-steps=(generate_typescript generate_python generate_java generate_reference)
-if [ "${1:-}" = --check ]; then steps+=(check_links check_manual); else steps+=(generate_console); fi
-
-passed=0
 failed=0
 for step in "${steps[@]}"; do
-  if "$step" "$@"; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
+  check "generated $step" "generate_$step" "$@" || failed=1
 done
-echo "$passed passed, $failed failed"
-[ "$failed" -eq 0 ]
+exit $failed

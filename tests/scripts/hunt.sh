@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Looks for what the short runs of `make test` are too short for: simulated clusters that nobody has seen before, then a
+# Looks for what the short runs of `make test-all` are too short for: simulated clusters that nobody has seen before, then a
 # long torment of real ones.
 #
 #   tests/scripts/hunt.sh MINUTES SEEDS

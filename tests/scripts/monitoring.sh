@@ -6,24 +6,11 @@ set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
+# shellcheck source=tests/scripts/report.sh
+source tests/scripts/report.sh
 target=${CARGO_TARGET_DIR:-$root/target}
 tests=$root/tests/monitoring
 PATH=$target/debug:$root/tests/scripts/path:$PATH
-
-# Debian's package would start a server that listens on all addresses, now and at every boot.
-install_prometheus() (
-  policy=/usr/sbin/policy-rc.d
-  as_root=(env)
-  [ "$(id -u)" -eq 0 ] || as_root=(sudo -n)
-  if [ ! -e $policy ]; then
-    printf '#!/bin/sh\n[ "${*#*prometheus}" = "$*" ] || exit 101\n' | "${as_root[@]}" install -m 755 /dev/stdin $policy
-    trap '"${as_root[@]}" rm -f $policy' EXIT
-  fi
-  tests/scripts/tools.sh debian prometheus
-  "${as_root[@]}" /usr/sbin/update-rc.d prometheus disable
-  # A policy that was there before may have let it start.
-  [ ! -d /run/systemd/system ] || "${as_root[@]}" systemctl stop prometheus
-)
 
 build_python() {
   local tools
@@ -47,7 +34,7 @@ build_java() {
     rm -rf "$own/otel"
     mvn --quiet --batch-mode -f "$tests/hosts/java/pom.xml" dependency:copy-dependencies -DoutputDirectory="$own/otel"
   fi
-  # Other tiers build the SDK too: the host runs on copies, made under Maven's lock.
+  # Other suites build the SDK too: the host runs on copies, made under Maven's lock.
   rm -rf "$own/sdk"
   mkdir -p "$own/sdk"
   flock ~/.m2/.callboard-tests.lock find "$sdk/target" "$built" -maxdepth 1 -name '*.jar' \
@@ -62,7 +49,7 @@ names=("$@")
 export PYTHONPATH=$root/sdks/python/src MONITORING_PYTHON MONITORING_CLASSPATH
 
 cargo build --quiet --locked --bin callboard
-command -v prometheus >/dev/null && command -v promtool >/dev/null || install_prometheus
+command -v prometheus >/dev/null && command -v promtool >/dev/null || tests/scripts/tools.sh debian prometheus
 tests/scripts/tools.sh node "$tests"
 [[ " ${names[*]} " != *" otlp "* && " ${names[*]} " != *" story "* ]] || build_python
 if [[ " ${names[*]} " == *" story "* ]]; then
@@ -72,4 +59,4 @@ fi
 
 cd "$tests"
 files=("${names[@]/#/build/}")
-exec node --test --test-timeout=1200000 "${files[@]/%/.test.js}"
+node_tests node --test --test-timeout=1200000 "${files[@]/%/.test.js}"

@@ -10,6 +10,8 @@ set -uo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root" || exit
+# shellcheck source=tests/scripts/report.sh
+source tests/scripts/report.sh
 target=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
 version=$(sed -nE 's/^version = "(.*)"/\1/p' Cargo.toml)
 WAIT_SECONDS_MAX=300
@@ -17,7 +19,7 @@ WAIT_SECONDS_MAX=300
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 PACKAGES=$(realpath -m "${CALLBOARD_PACKAGES:-$scratch/packages}")
-# Other tiers have nodes too: no default port is listened on.
+# Other suites have nodes too: no default port is listened on.
 export CALLBOARD__LISTEN__GATEWAY=127.0.0.1:0 CALLBOARD__LISTEN__ADMIN=127.0.0.1:0
 export npm_config_audit=false npm_config_fund=false PIP_DISABLE_PIP_VERSION_CHECK=1
 export MAVEN_OPTS="-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
@@ -287,12 +289,12 @@ for check in "${checks[@]}"; do
   # Not in a condition, where set -e would mean nothing.
   { time run "$check" >"$scratch/$check.log" 2>&1 </dev/null; } 2>"$scratch/time"
   code=$?
+  record "$check" $code
   if [ $code -eq 0 ]; then
     passed=$((passed + 1)) result=ok
     [ "$check" != build ] || sed -n '/[a-z]: [0-9]* s$/p; / KB  /p' "$scratch/build.log"
   else
     failed=$((failed + 1)) result=FAILED
-    # Indented: what the projects' own tests count is not this tier's.
     tail -n 60 "$scratch/$check.log" | sed 's/^/  | /'
   fi
   tail -n 1 "$scratch/time" | awk -v line="$(printf '%-7s %-14s' $result "$check")" '{ printf "%s %4.0f s %4.0f CPU\n", line, $1, $2 + $3 }'

@@ -6,10 +6,12 @@
 #   tests/scripts/tools.sh node FOLDER        the packages of a Node program there, and the program built; prints nothing
 #   tests/scripts/tools.sh debian PACKAGE...  packages of the system unless they are there, which takes root or sudo; prints nothing
 #   tests/scripts/tools.sh mysql              the programs of MySQL 8, which Debian does not have; takes micromamba
+#   tests/scripts/tools.sh heavy-only WHAT    fails if a core suite or a check of `make verify` is running
 set -euo pipefail
 
 GRPCURL_VERSION=v1.9.3
 MYSQL_VERSION=8.4
+SERVICE_POLICY=/usr/sbin/policy-rc.d
 root=$(cd "$(dirname "$0")/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 tools=$target/tools
@@ -19,7 +21,7 @@ fail() {
   exit 1
 }
 
-# Tiers run side by side: one installs, the others wait for it and find it done. The lock ends with this script.
+# Suites run side by side: one installs, the others wait for it and find it done. The lock ends with this script.
 one_at_a_time() {
   mkdir -p "$tools"
   exec 9>"$tools/$1.lock"
@@ -45,7 +47,8 @@ venv() {
   shift
   local folder=$tools/venv-$name inputs
   inputs=$(for path in "$@"; do
-    if [ -d "$path" ]; then cat "$path/pyproject.toml"; else cat "$path"; fi
+    # An editable install points to its source folder, which differs between clones that share a target folder.
+    if [ -d "$path" ]; then realpath "$path" && cat "$path/pyproject.toml"; else cat "$path"; fi
   done | sha256sum)
   one_at_a_time "venv-$name"
   if [ ! -f "$folder/inputs" ] || [ "$(cat "$folder/inputs")" != "$inputs" ]; then
@@ -82,24 +85,44 @@ mysql() {
   echo "$folder/bin"
 }
 
+# Fails in a core suite even if the package is installed, so that a misplaced test fails on every machine.
+heavy_only() {
+  [[ ! ${CALLBOARD_SUITE_GROUP:-} =~ ^(core|verify)$ ]] ||
+    fail "a $CALLBOARD_SUITE_GROUP suite may not use $*: move this test to a heavy suite in tests/suites.toml"
+}
+
 debian() {
+  heavy_only "the Debian packages $*"
   [ "$(dpkg-query -W -f '${db:Status-Status}\n' "$@" 2>/dev/null | grep -cx installed)" -lt $# ] || return 0
-  local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o DPkg::Lock::Timeout=600)
-  command -v apt-get >/dev/null || fail "install what Debian calls $*"
+  command -v apt-get >/dev/null || fail "install the equivalent of the Debian packages $*"
+  as_root=(env DEBIAN_FRONTEND=noninteractive)
   if [ "$(id -u)" -ne 0 ]; then
-    command -v sudo >/dev/null || fail "there is no $*, and installing it takes root or sudo"
-    apt=(sudo -n "${apt[@]}")
+    command -v sudo >/dev/null || fail "installing the Debian packages $* takes root or sudo"
+    as_root=(sudo -n "${as_root[@]}")
   fi
+  local apt=("${as_root[@]}" apt-get -y -qq -o DPkg::Lock::Timeout=600) had_prometheus
   one_at_a_time debian
+  # Tests start their own servers. This policy keeps the packages from starting theirs.
+  if [ ! -e $SERVICE_POLICY ]; then
+    printf '#!/bin/sh\nexit 101\n' | "${as_root[@]}" install -m 755 /dev/stdin $SERVICE_POLICY
+    trap '"${as_root[@]}" rm -f $SERVICE_POLICY' EXIT
+  fi
+  had_prometheus=$(command -v prometheus || true)
   "${apt[@]}" update || true
   "${apt[@]}" install --no-install-recommends "$@" || fail "installing $* failed"
+  # Prometheus would listen on all addresses at every boot. A policy that existed before may also have let it start.
+  if [ -z "$had_prometheus" ] && [[ " $* " == *" prometheus "* ]]; then
+    "${as_root[@]}" /usr/sbin/update-rc.d prometheus disable
+    [ ! -d /run/systemd/system ] || "${as_root[@]}" systemctl stop prometheus
+  fi
 }
 
 case ${1:-} in
   debian) [ $# -ge 2 ] || fail "usage: $0 debian PACKAGE..."; debian "${@:2}" >&2 ;;
+  heavy-only) heavy_only "${@:2}" ;;
   mysql) mysql ;;
   grpcurl) grpcurl ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | heavy-only WHAT" ;;
 esac

@@ -7,6 +7,8 @@ set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
+# shellcheck source=tests/scripts/report.sh
+source tests/scripts/report.sh
 cargo build --quiet --locked --bin callboard
 grpcurl=$(tests/scripts/tools.sh grpcurl)
 PATH=${CARGO_TARGET_DIR:-$root/target}/debug:$(dirname "$grpcurl"):$PATH
@@ -14,4 +16,4 @@ tests/scripts/tools.sh node tests/web
 [ "${1:-}" != connect ] || exec tests/web/connect/run.sh "${@:2}"
 command -v chromium >/dev/null || tests/scripts/tools.sh debian chromium
 cd tests/web
-exec node --test --test-timeout=600000 ./*.test.mjs
+node_tests node --test --test-timeout=600000 ./*.test.mjs

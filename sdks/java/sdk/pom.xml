@@ -198,6 +198,8 @@
             </goals>
             <configuration>
               <test>JsonTest</test>
+              <!-- Without it, this run would overwrite the report of the first. -->
+              <reportNameSuffix>oldest-jackson</reportNameSuffix>
               <classpathDependencyExcludes>
                 <classpathDependencyExclude>com.fasterxml.jackson.core:*</classpathDependencyExclude>
                 <classpathDependencyExclude>com.fasterxml.jackson.datatype:*</classpathDependencyExclude>

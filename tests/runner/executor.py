@@ -1,0 +1,96 @@
+"""Runs the commands of one job, and collects its log and its reports."""
+
+import math
+import os
+import shlex
+import shutil
+import threading
+import time
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import junit, machine, process
+from .manifest import Job
+from .results import Case, Result, Status, judge
+
+_SCRIPTS = Path(__file__).resolve().parent.parent / "scripts"
+
+
+@dataclass(frozen=True)
+class Executor:
+    """Runs jobs in the current folder. Logs and reports go to `output`."""
+
+    output: Path
+    # How many times slower this machine is than the one that the manifest's times are from.
+    slowdown: float = 1.0
+    # The `time.monotonic()` at which running jobs are stopped and deferred.
+    stop_at: float = math.inf
+    interrupted: threading.Event = field(default_factory=threading.Event)
+
+    def log_path(self, job: Job) -> Path:
+        return self.output / f"{job.name}.log"
+
+    def run(self, job: Job) -> Result:
+        """Runs every command of the job, even after one has failed."""
+        started = time.monotonic()
+        timeout = job.timeout_seconds * max(self.slowdown, 1.0)
+        deadline = min(started + timeout, self.stop_at)
+        shutil.rmtree(self.output / job.name, ignore_errors=True)
+        self.output.mkdir(parents=True, exist_ok=True)
+        cases: list[Case] = []
+        cpu_seconds = 0.0
+        with self.log_path(job).open("wb", buffering=0) as log:
+            for index, command in enumerate(job.commands):
+                reports = self.output / job.name / str(index)
+                reports.mkdir(parents=True)
+                log.write(f"$ {command}\n".encode())
+                environment = _environment(job, reports)
+                end = process.run(
+                    _shell(job, command), environment, log, deadline, self.interrupted
+                )
+                cpu_seconds += end.cpu_seconds
+                if end.code is None:
+                    cases += [*_finished_cases(reports), self._stopped(command, deadline, timeout)]
+                    break
+                is_prepared = job.is_setup and end.code == 0
+                reported = [Case(command, Status.PASSED)] if is_prepared else []
+                reported += junit.read_folder(reports)
+                cases += judge(command, end.code, reported, self._last_line(job))
+        return Result(job.name, cases, time.monotonic() - started, cpu_seconds)
+
+    def _stopped(self, command: str, deadline: float, timeout: float) -> Case:
+        if self.interrupted.is_set():
+            return Case(command, Status.FAILED, "interrupted")
+        if deadline == self.stop_at:
+            return Case(command, Status.DEFERRED, "stopped, because CI's time was up")
+        return Case(command, Status.FAILED, f"timed out after {timeout:.0f} s")
+
+    def _last_line(self, job: Job) -> str:
+        return self.log_path(job).read_text("utf-8", "replace").rstrip().rpartition("\n")[2]
+
+
+def _finished_cases(reports: Path) -> list[Case]:
+    """The results of a stopped command. Its last report may be cut off, which is no failure."""
+    return [case for case in junit.read_folder(reports) if not case.name.endswith(".xml")]
+
+
+def _shell(job: Job, command: str) -> list[str]:
+    lines = [f"source {shlex.quote(str(_SCRIPTS / 'report.sh'))}", command]
+    if packages := machine.installable_packages(job):
+        lines.insert(0, shlex.join([str(_SCRIPTS / "tools.sh"), "debian", *packages]))
+    return ["bash", "-euo", "pipefail", "-c", "\n".join(lines)]
+
+
+def _environment(job: Job, reports: Path) -> dict[str, str]:
+    return {
+        # Many tests wait for leases or processes, so more of them run than there are processors.
+        "RUST_TEST_THREADS": str(2 * machine.processors()),
+        **os.environ,
+        "PATH": f"{_SCRIPTS / 'path'}:{os.environ['PATH']}",
+        # Tests that start a node use this binary, and do not wait for cargo's lock.
+        "CALLBOARD": f"{os.environ['CARGO_TARGET_DIR']}/debug/callboard",
+        # Tests start Python hundreds of times. Without bytecode files, each start compiles the SDK.
+        "PYTHONDONTWRITEBYTECODE": "",
+        "CALLBOARD_REPORTS": str(reports),
+        "CALLBOARD_SUITE_GROUP": job.group,
+    }

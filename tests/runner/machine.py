@@ -1,0 +1,51 @@
+"""What this machine can run, and how fast it is."""
+
+import os
+import shutil
+import subprocess
+import timeit
+
+from .manifest import Job
+
+
+def unmet_need(suite: Job) -> str | None:
+    """Returns the reason why the suite cannot run here, or None if it can."""
+    is_root = os.geteuid() == 0
+    if "root" in suite.needs and not is_root:
+        return "it needs root"
+    if "micromamba" in suite.needs and not shutil.which("micromamba"):
+        return "it needs micromamba, which is not on the PATH"
+    if "namespaces" in suite.needs:
+        user = [] if is_root else ["--user", "--map-root-user"]
+        if not _succeeds("unshare", *user, "--net", "--mount", "true"):
+            return "it needs network and mount namespaces, which this user may not create"
+    missing = [package for package in installable_packages(suite) if not _is_installed(package)]
+    if missing and not is_root and not _succeeds("sudo", "-n", "true"):
+        return f"it needs the Debian packages {' '.join(missing)}; installing them takes root"
+    return None
+
+
+def installable_packages(suite: Job) -> tuple[str, ...]:
+    """The suite's Debian packages. On other systems, its scripts look for programs themselves."""
+    return suite.packages if shutil.which("dpkg-query") else ()
+
+
+def processors() -> int:
+    return len(os.sched_getaffinity(0))
+
+
+def calibration_seconds() -> float:
+    """The time to add up 30 million squares, from a sample. Machines differ fourfold."""
+    times = timeit.repeat("sum(n * n for n in range(300_000))", number=1, repeat=5)
+    return 100 * min(times)
+
+
+def _is_installed(package: str) -> bool:
+    query = ["dpkg-query", "-W", "-f", "${db:Status-Status}", package]
+    return subprocess.run(query, capture_output=True, check=False).stdout == b"installed"
+
+
+def _succeeds(*command: str) -> bool:
+    if not shutil.which(command[0]):
+        return False
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0

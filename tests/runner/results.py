@@ -1,0 +1,60 @@
+"""The results of tests and suites, and the rules that turn one into the other."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+# The exit code with which a command says that it cannot run on this machine, as in Automake.
+SKIP_EXIT_CODE = 77
+
+
+class Status(StrEnum):
+    PASSED = "passed"
+    FAILED = "failed"
+    SKIPPED = "skipped"
+    DEFERRED = "deferred"
+
+
+@dataclass(frozen=True)
+class Case:
+    """One test. The message is the reason for a failure or a skip."""
+
+    name: str
+    status: Status
+    message: str = ""
+
+
+@dataclass(frozen=True)
+class Result:
+    """One suite. A suite that did not run has a single case, which gives the reason."""
+
+    name: str
+    cases: Sequence[Case]
+    seconds: float = 0.0
+    cpu_seconds: float = 0.0
+
+    @classmethod
+    def not_run(cls, name: str, status: Status, reason: str) -> "Result":
+        return cls(name, [Case(name, status, reason)])
+
+    def count(self, status: Status) -> int:
+        return sum(case.status is status for case in self.cases)
+
+    @property
+    def status(self) -> Status:
+        for status in (Status.FAILED, Status.DEFERRED, Status.PASSED, Status.SKIPPED):
+            if self.count(status):
+                return status
+        return Status.FAILED
+
+
+def judge(command: str, exit_code: int, reported: Sequence[Case], last_line: str) -> list[Case]:
+    """Combines what a command reported with its exit code. Each can fail it alone."""
+    cases = list(reported)
+    if any(case.status is Status.FAILED for case in cases):
+        return cases
+    if exit_code == SKIP_EXIT_CODE:
+        return [*cases, Case(command, Status.SKIPPED, last_line)]
+    if exit_code != 0:
+        return [*cases, Case(command, Status.FAILED, f"exit code {exit_code}")]
+    return cases or [Case(command, Status.FAILED, "it ran no test")]

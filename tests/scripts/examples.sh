@@ -1,0 +1,30 @@
+#!/usr/bin/env bash
+# Runs the tests of every example in one language. Maven runs the Java examples together with the SDK.
+#
+#   tests/scripts/examples.sh typescript|python
+set -uo pipefail
+
+root=$(cd "$(dirname "$0")/../.." && pwd)
+cd "$root" || exit
+# shellcheck source=tests/scripts/report.sh
+source tests/scripts/report.sh
+
+test_typescript() { npm ci --no-audit --no-fund && node_tests npm test; }
+
+test_python() { python_tool mypy && python_tests; }
+
+case ${1:-} in
+  typescript) manifest=package.json ;;
+  python) manifest=pyproject.toml ;;
+  *) echo "usage: $0 typescript|python" >&2 && exit 2 ;;
+esac
+
+# Examples that need a node start the `callboard` that is on the PATH.
+cargo build --quiet --locked --bin callboard || exit
+PATH=$(realpath "${CARGO_TARGET_DIR:-target}/debug"):$PATH
+
+failed=0
+for path in $(git ls-files "examples/*$manifest"); do
+  (cd "$(dirname "$path")" && "test_$1") || { echo "FAILED $path" && failed=1; }
+done
+exit $failed
