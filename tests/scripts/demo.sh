@@ -95,11 +95,22 @@ bits = bits & ~(0xF << 76) & ~(3 << 62) | 7 << 76 | 2 << 62
 print(uuid.UUID(int=bits))'
 }
 
+# Scales a measured clean run by this machine's speed and processors. Only part of the work is parallel.
+clean_run_minutes() {
+  (cd tests && python3 -B -c '
+from runner import machine
+serial, parallel, calibration = 200, 950, 3.5
+seconds = (serial + parallel / machine.processors()) * machine.calibration_seconds() / calibration
+print(max(2, round(seconds / 60)))')
+}
+
 # === the story ===
 
 began=$SECONDS
-if [ ! -x "$target/debug/callboard" ]; then
-  say "The first time everything is fetched and compiled: about six minutes on two fast cores"
+if [ -x "$target/debug/callboard" ]; then
+  echo "The node has been built before. The demo takes one to three minutes, plus the time to compile what has changed."
+else
+  echo "The first run downloads and compiles everything. On this machine, that takes about $(clean_run_minutes) minutes."
 fi
 build() {
   local what=$1 start=$SECONDS
