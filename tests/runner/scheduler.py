@@ -67,9 +67,9 @@ class Scheduler:
 
     def _reason_not_to_run(self, suite: Job, steps: list[Job], now: float) -> Result | None:
         for step in steps:
-            if self._finished.get(step.name) is Status.FAILED:
-                reason = f'the setup step "{step.name}" failed'
-                return Result.not_run(suite.name, Status.FAILED, reason)
+            if status := self._finished.get(step.name):
+                reason = f'its setup step "{step.name}" ended as {status}'
+                return Result.not_run(suite.name, status, reason)
         if self._budget is None:
             return None
         estimate = sum(self._budget.estimates[job.name] for job in (*steps, suite))

@@ -7,7 +7,7 @@ venv=${CALLBOARD_PYTHON_VENV:-$sdk/.venv}
 if [ ! -x "$venv/bin/python" ]; then
     python3 -m venv "$venv" >&2
 fi
-if ! cmp -s "$sdk/pyproject.toml" "$venv/callboard.installed"; then
+if [ -z "${CALLBOARD_CONFORMANCE_BUILT:-}" ] && ! cmp -s "$sdk/pyproject.toml" "$venv/callboard.installed"; then
     "$venv/bin/pip" install --quiet --disable-pip-version-check -e "$sdk" >&2
     cp "$sdk/pyproject.toml" "$venv/callboard.installed"
 fi
