@@ -4,7 +4,7 @@
 .PHONY: help demo up down test test-all suites chaos failover planted packages sim hunt verify fix gen bench
 
 help: ## Show this list
-	@grep -E '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 18
 
 demo: ## Three languages add to the same durable actors; everything is killed; nothing is lost
 	@tests/scripts/demo.sh
@@ -28,7 +28,7 @@ test-all: ## Run every suite, including the heavy ones, which install Debian pac
 suites: ## List the test suites, and show which heavy suites are due
 	@tests/run.py list
 
-chaos: ## Torment a cluster for MINUTES=10 on DATABASE=postgres, mariadb or mysql (SEED=N repeats a run) and look for broken promises
+chaos: ## Inject faults into a cluster for MINUTES=10 on DATABASE=postgres, mariadb or mysql, and check its guarantees; SEED=N repeats a run
 	@tests/scripts/chaos.sh run --minutes $(or $(MINUTES),10) --database $(or $(DATABASE),postgres) $(if $(SEED),--seed $(SEED))
 
 failover: ## Kill the primary of DATABASE=patroni or galera KILLS=5 times under load; a table of outages
@@ -37,15 +37,15 @@ failover: ## Kill the primary of DATABASE=patroni or galera KILLS=5 times under 
 planted: ## Enable known bugs one at a time, and report which suites find each
 	@tests/scripts/planted.sh
 
-verify: ## Check format, lints, docs, protocol, generated code and house style; changes nothing
+verify: ## Check format, lints, docs, protocol, generated code and house style; changes no tracked file
 	@tests/run.py verify $(TIER)
 
-fix: ## Repair what can be repaired by program: format, lints, generated code
+fix: ## Fix format, lints and generated code automatically
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 	tests/scripts/gen.sh
 
-gen: ## Write all generated code anew
+gen: ## Regenerate all generated code
 	tests/scripts/gen.sh
 
 bench: ## Measure throughput, latency and memory in a release build: ARGS="--quick", or "--only ROW,ROW"
@@ -55,5 +55,5 @@ bench: ## Measure throughput, latency and memory in a release build: ARGS="--qui
 sim: ## Simulate clusters under faults: SEEDS=20000 of them, or one with ARGS="--seed N --trace"
 	cargo run --locked --bin callboard-sim -- --seeds $(or $(SEEDS),20000) $(ARGS)
 
-hunt: ## Look for broken promises at length: MINUTES=60 of chaos, and SEEDS=200000 simulated clusters with other seeds each time
+hunt: ## Run MINUTES=60 of chaos and SEEDS=200000 simulated clusters, with new seeds each time
 	@tests/scripts/hunt.sh $(or $(MINUTES),60) $(or $(SEEDS),200000)

@@ -66,7 +66,10 @@ def choose(
             unused.discard(match[1])
     unused.update(word for word in words if not any(word in test_id for test_id in chosen))
     if unused:
-        raise FilterError(f'"{min(unused)}" matches no test of the Rust filter "{name}"')
+        raise FilterError(
+            f'"{min(unused)}" matches no test of the Rust filter "{name}"; '
+            "correct the argument, or the pattern in tests/suites.toml"
+        )
     return [test_id for test_id in chosen if not words or any(word in test_id for word in words)]
 
 
@@ -90,7 +93,8 @@ def interpret(label: str, tests: Sequence[str], output: str, exit_code: int) -> 
     statuses = [case.status for case in cases]
     counts = [statuses.count(status) for status in (Status.PASSED, Status.FAILED, Status.SKIPPED)]
     if counts != [*map(int, summaries[-1].groups())] or (exit_code != 0) != bool(failed):
-        message = f'{len(tests)} tests ended with code {exit_code} and "{summaries[-1].group()}"'
+        reported = f'exit code {exit_code} and "{summaries[-1].group()}"'
+        message = f"{reported} do not match the results of the {len(tests)} selected tests"
         return [Case(label, Status.FAILED, message)]
     return cases
 

@@ -21,7 +21,7 @@ from .scheduler import Budget
 from .selection import Candidate, select
 
 # CI has 90 minutes. No heavy suite starts if it is expected to end after the first limit.
-# One that still runs at the second limit is stopped, so that CI can report its results.
+# One that still runs at the second limit has hung. It fails, so that CI can report its results.
 CI_START_MINUTES_MAX = 70
 CI_RUN_MINUTES_MAX = 85
 
@@ -61,8 +61,10 @@ def _parser() -> argparse.ArgumentParser:
     due.add_argument("--elapsed", type=float, default=0, help="seconds that CI has already used")
     commands.add_parser("list", help="list the suites, and show which are due")
     commands.add_parser("check-inputs", help="check that every file belongs to a suite")
-    total = commands.add_parser("total", help="add up the results of earlier commands")
-    total.add_argument("runs", nargs="+", choices=("verify", "core", "all", "due"))
+    total = commands.add_parser("total", help="print the combined results of earlier runs")
+    total.add_argument(
+        "runs", nargs="+", choices=("verify", "core", "all", "due"), help="their commands"
+    )
     cargo = commands.add_parser("cargo-tests", help="run the Rust tests of one filter")
     cargo.add_argument("filter", help="a key of [rust_filters]")
     cargo.add_argument("words", nargs="*", help="run only tests whose ids contain one of these")
@@ -154,7 +156,8 @@ def _estimates(suites: Manifest, slowdown: float) -> dict[str, float]:
     for job in (*suites.setups.values(), *suites.group("heavy")):
         passes = _cache().passes(job.name)
         scaled = job.expected_seconds * max(slowdown, 1.0)
-        estimates[job.name] = passes[-1].seconds if passes else scaled
+        # The cap keeps one long run, such as an hour of chaos, from deferring a suite for good.
+        estimates[job.name] = min(passes[-1].seconds, 2 * scaled) if passes else scaled
     # CI has run the core suites already, so their setup steps have nothing left to do.
     return estimates | {step: 0.0 for suite in suites.group("core") for step in suite.setup}
 

@@ -23,7 +23,7 @@ class Executor:
     output: Path
     # How many times slower this machine is than the one that the manifest's times are from.
     slowdown: float = 1.0
-    # The `time.monotonic()` at which running jobs are stopped and deferred.
+    # The `time.monotonic()` at which running jobs are stopped and fail.
     stop_at: float = math.inf
     interrupted: threading.Event = field(default_factory=threading.Event)
 
@@ -50,7 +50,10 @@ class Executor:
                 )
                 cpu_seconds += end.cpu_seconds
                 if end.code is None:
-                    cases += [*_finished_cases(reports), self._stopped(command, deadline, timeout)]
+                    cases += [
+                        *junit.read_folder(reports),
+                        self._stopped(command, deadline, timeout),
+                    ]
                     break
                 is_prepared = job.is_setup and end.code == 0
                 reported = [Case(command, Status.PASSED)] if is_prepared else []
@@ -60,18 +63,15 @@ class Executor:
 
     def _stopped(self, command: str, deadline: float, timeout: float) -> Case:
         if self.interrupted.is_set():
-            return Case(command, Status.FAILED, "interrupted")
-        if deadline == self.stop_at:
-            return Case(command, Status.DEFERRED, "stopped, because CI's time was up")
-        return Case(command, Status.FAILED, f"timed out after {timeout:.0f} s")
+            reason = "interrupted"
+        elif deadline == self.stop_at:
+            reason = "it ran far longer than expected, until CI's time was up"
+        else:
+            reason = f"timed out after {timeout:.0f} s"
+        return Case(command, Status.FAILED, reason)
 
     def _last_line(self, job: Job) -> str:
         return self.log_path(job).read_text("utf-8", "replace").rstrip().rpartition("\n")[2]
-
-
-def _finished_cases(reports: Path) -> list[Case]:
-    """The results of a stopped command. Its last report may be cut off, which is no failure."""
-    return [case for case in junit.read_folder(reports) if not case.name.endswith(".xml")]
 
 
 def _shell(job: Job, command: str) -> list[str]:

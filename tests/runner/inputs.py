@@ -25,7 +25,8 @@ class Repository:
 
     def input_hash(self, suite: Job, context: str) -> str:
         """Hashes everything that a pass of the suite is valid for."""
-        digest = hashlib.sha256(repr((suite.commands, suite.inputs, context)).encode())
+        definition = (suite.commands, suite.inputs, suite.packages, suite.rust_filters)
+        digest = hashlib.sha256(repr((definition, context)).encode())
         for path in self.files(suite.inputs):
             file = self.root / path
             content = hashlib.sha256(file.read_bytes()).hexdigest()

@@ -3,7 +3,7 @@
 import re
 import tomllib
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 GROUPS = ("verify", "core", "heavy")
@@ -33,6 +33,8 @@ class Job:
     packages: tuple[str, ...] = ()
     setup: tuple[str, ...] = ()
     locks: tuple[str, ...] = ()
+    # The manifest's Rust filters, if the job runs Rust tests. They decide which tests those are.
+    rust_filters: str = ""
 
     @property
     def is_setup(self) -> bool:
@@ -86,9 +88,14 @@ def parse(text: str) -> Manifest:
 
     filters = {name: tuple(globs) for name, globs in document.get("rust_filters", {}).items()}
     commands = "\n".join(command for suite in suites.values() for command in suite.commands)
+    for name, suite in suites.items():
+        if any("cargo_tests" in command for command in suite.commands):
+            suites[name] = replace(suite, rust_filters=repr(filters))
     for name in filters:
         if not re.search(rf"\bcargo_tests {name}$", commands, re.MULTILINE):
-            raise ManifestError(f'no suite runs all tests of the Rust filter "{name}"')
+            raise ManifestError(
+                f'no suite runs the Rust filter "{name}"; add the command `cargo_tests {name}`'
+            )
     return Manifest(setups, suites, filters, document["calibration_seconds"])
 
 

@@ -57,4 +57,6 @@ def judge(command: str, exit_code: int, reported: Sequence[Case], last_line: str
         return [*cases, Case(command, Status.SKIPPED, last_line)]
     if exit_code != 0:
         return [*cases, Case(command, Status.FAILED, f"exit code {exit_code}")]
-    return cases or [Case(command, Status.FAILED, "it ran no test")]
+    if not any(case.status is Status.PASSED for case in cases):
+        return [*cases, Case(command, Status.FAILED, "it ran no test")]
+    return cases

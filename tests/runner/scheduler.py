@@ -68,7 +68,7 @@ class Scheduler:
     def _reason_not_to_run(self, suite: Job, steps: list[Job], now: float) -> Result | None:
         for step in steps:
             if status := self._finished.get(step.name):
-                reason = f'its setup step "{step.name}" ended as {status}'
+                reason = f'its setup step "{step.name}" did not succeed; see {step.name}.log'
                 return Result.not_run(suite.name, status, reason)
         if self._budget is None:
             return None

@@ -15,8 +15,8 @@ source tests/scripts/report.sh
 target=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
 planted=$target/planted
 
-# The simulation and the chaos test must find each bug within these limits.
-SEEDS=${CALLBOARD_PLANTED_SEEDS:-2000}
+# The simulation and the chaos test must find each bug within these limits. The core suite `sim` runs the same seeds.
+SEEDS=${CALLBOARD_PLANTED_SEEDS:-200}
 MINUTES=${CALLBOARD_PLANTED_MINUTES:-5}
 
 # The unit tests that must fail with each bug: bug, crate, test filter.
@@ -62,7 +62,8 @@ plant_build() {
   mkdir -p "$planted"
   cargo build --quiet --locked --workspace --bins --tests &&
     cargo_planted test --no-run --lib --message-format=json-render-diagnostics -p callboard-data-plane \
-      -p callboard-control-plane -p callboard-cli -p callboard-statestore-sql >"$planted/artifacts.json" &&
+      -p callboard-control-plane -p callboard-cli -p callboard-statestore-sql >"$planted/artifacts.$$" &&
+    mv "$planted/artifacts.$$" "$planted/artifacts.json" &&
     cargo_planted build --workspace --bin callboard
 }
 

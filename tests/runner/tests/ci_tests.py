@@ -36,6 +36,14 @@ def test_a_suite_is_due_until_it_passes_with_the_same_inputs(project):
     assert started(project.runner("due")) == ["store"]
 
 
+def test_moving_rust_tests_into_a_suite_makes_it_due(project):
+    project.manifest(scale={"command": "check it true # cargo_tests scale"})
+    manifest = (project.root / "tests/suites.toml").read_text()
+    for pattern in ("a::*", "b::*"):
+        project.write("tests/suites.toml", f'{manifest}\n[rust_filters]\nscale = ["{pattern}"]')
+        assert started(project.runner("due")) == ["scale"]
+
+
 def test_a_failure_revokes_the_pass(project):
     project.runner("due")
     project.runner("core", "store", BROKEN="Makefile", code=1)

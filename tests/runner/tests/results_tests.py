@@ -21,6 +21,7 @@ def is_alive(pid):
 def test_each_way_to_fail_fails_and_later_commands_still_run(project):
     project.manifest(
         silent=core("true"),
+        all_skipped=core("echo '<testcase name=\"a\"><skipped/></testcase>' >$(report_file)"),
         half_silent=core(["check a true", "true"]),
         exit_code=core("check a true; exit 3"),
         hidden=core("check 'a <b> & \"c\"' false || true"),
@@ -33,7 +34,7 @@ def test_each_way_to_fail_fails_and_later_commands_still_run(project):
     assert "failed: exit_code: check a true; exit 3: exit code 3" in output
     assert 'failed: hidden: a <b> & "c": exit code 1' in output
     assert "the report is not valid XML" in output
-    assert output.endswith("failed 6, skipped 0, deferred 0\n4 passed, 6 failed, 0 skipped\n")
+    assert output.endswith("failed 7, skipped 0, deferred 0\n4 passed, 7 failed, 1 skipped\n")
 
 
 def test_a_skipped_suite_gives_its_reason_and_stays_due(project):
