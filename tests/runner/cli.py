@@ -32,7 +32,9 @@ def main(root: Path) -> int:
     """Runs the command in `sys.argv` on the repository at `root`. Returns the exit code."""
     arguments = _parser().parse_args()
     os.chdir(root)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # SIGINT is set too, because a shell starts background jobs with it ignored.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
     # Commands in the manifest use this variable, also after they change the folder.
     target = Path(os.environ.get("CARGO_TARGET_DIR") or "target").absolute()
     os.environ["CARGO_TARGET_DIR"] = str(target)
