@@ -290,6 +290,10 @@ class FakeNode:
         tasks: dict[int, asyncio.Task[None]] = {}
         writing = asyncio.Lock()
 
+        async def write(response: InvokeStreamResponse) -> None:
+            async with writing:
+                await context.write(response)
+
         async def one(stream_id: int, request: InvokeRequest) -> None:
             assert self.answer is not None
             if self._takes(token):
@@ -302,8 +306,8 @@ class FakeNode:
                 reply.error.CopyFrom(outcome)
             else:
                 reply.response.CopyFrom(outcome)
-            async with writing:
-                await context.write(response)
+            # A cancelled call must not release the lock while gRPC is still writing.
+            await asyncio.shield(write(response))
 
         async def read() -> None:
             message = first
@@ -320,9 +324,12 @@ class FakeNode:
         reading, ending = asyncio.create_task(read()), asyncio.create_task(self.expired.wait())
         try:
             await asyncio.wait({reading, ending}, return_when=asyncio.FIRST_COMPLETED)
-            if ending.done():
-                self.expired.clear()
-                await context.abort(grpc.StatusCode.UNAUTHENTICATED, "it has expired")
+            # A client can read a reply and close before the write has returned here. If the
+            # handler ends during a write, gRPC fails to send the status and the stream hangs.
+            async with writing:
+                if ending.done():
+                    self.expired.clear()
+                    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "it has expired")
         finally:
             # Those that were left waiting would be logged in whatever test collects them.
             for task in (reading, ending, *tasks.values()):
