@@ -16,7 +16,7 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
 planted=$target/planted
 
 # The simulation and the chaos test must find each bug within these limits. The core suite `sim` runs the same seeds.
-SEEDS=${CALLBOARD_PLANTED_SEEDS:-200}
+SEEDS=${CALLBOARD_PLANTED_SEEDS:-400}
 MINUTES=${CALLBOARD_PLANTED_MINUTES:-5}
 
 # The unit tests that must fail with each bug: bug, crate, test filter.

@@ -3,7 +3,7 @@
 use callboard_host::{Context, Done, Host, definition};
 use callboard_proto::{
     host::v1::Turn,
-    types::v1::{ActorTypeDefinition, CallError, Durability, Payload},
+    types::v1::{ActorTypeDefinition, CallError, Durability, Payload, Retry},
 };
 use rand::Rng;
 use serde_json::{Value, json};
@@ -26,6 +26,10 @@ pub const SAVE_MS: u64 = 1_000;
 
 /// Lives are drawn below this number, which every language can hold.
 const LIVES: u64 = 1 << 52;
+
+/// One in this many attempts at a one-way call fails with an error that asks for a retry. Deliveries wait out the faults of
+/// a run, so without these errors their retries would not be tested.
+const DELIVERIES_PER_FAILURE: u32 = 32;
 
 /// Runs the chaos actors for the nodes at these addresses, until SIGTERM. Ledgers of the given durability: anything but
 /// durable is for showing that the chaos test notices.
@@ -63,6 +67,17 @@ fn types(ledgers: Durability) -> Vec<ActorTypeDefinition> {
 
 fn run_turn(turn: &Turn, context: Context<'_>) -> Done {
     let kind = context.actor.r#type.as_str();
+    let is_delivery = kind == TELLER && turn.action == "add";
+    if is_delivery && rand::rng().random_ratio(1, DELIVERIES_PER_FAILURE) {
+        return Done::error(CallError {
+            code: 14,
+            reason: "TRY_AGAIN".into(),
+            message: "this attempt fails on purpose".into(),
+            retry: Retry::Safe.into(),
+            from_actor: true,
+            ..CallError::default()
+        });
+    }
     let argument = turn.payload.as_ref().map(|payload| payload.data.as_ref()).unwrap_or_default();
     let argument = serde_json::from_slice(argument).unwrap_or_default();
     let state = context.state.map(|state| state.data.as_ref()).unwrap_or_default();

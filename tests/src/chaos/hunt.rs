@@ -52,11 +52,20 @@ const fn talk(bug: Bug) -> Option<u32> {
         | Bug::LinkNotStored
         | Bug::WalkDoneEarly
         | Bug::FiringEndedEarly => Some(80),
+        Bug::ReadUncommitted => Some(0),
         Bug::ReplyBeforeCommit
         | Bug::NoStoredOutcome
-        | Bug::ReadUncommitted
         | Bug::LeaseNotChecked
         | Bug::NoTakeoverWait => None,
+    }
+}
+
+/// The number of clients that the bug needs, if the default is too low.
+const fn clients(bug: Bug) -> Option<u32> {
+    match bug {
+        // A client stops at its first write that cannot commit, and others must remain to read that write.
+        Bug::ReadUncommitted => Some(128),
+        _ => None,
     }
 }
 
@@ -77,6 +86,7 @@ pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Found>, Error> {
             kinds: faults(bug).to_vec(),
             planted: Some(bug.name().into()),
             talk: talk(bug).unwrap_or(options.talk),
+            clients: clients(bug).unwrap_or(options.clients),
             ..options.clone()
         };
         let summary = run::run(&options).await?;
