@@ -79,13 +79,17 @@ final class HostProgram {
   static final Channel<JsonNode> ALERTS_CHANNEL = Channel.json("alerts", JsonNode.class);
 
   static void run() {
+    builder().start().awaitShutdown();
+  }
+
+  static Host.Builder builder() {
     Host.Builder host =
         Host.builder().actor(conformance()).actor(pool()).actor(TypedActor.actor()).actor(MovedActor.actor());
     host.actor(StreamActor.actor());
     if ("sidecar".equals(System.getenv("CALLBOARD_CONFORMANCE_MODE"))) {
       host.mode(HostMode.SIDECAR);
     }
-    host.start().awaitShutdown();
+    return host;
   }
 
   private static JsonActor<Void> pool() {

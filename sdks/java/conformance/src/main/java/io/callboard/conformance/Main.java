@@ -14,6 +14,8 @@ public final class Main {
     if ("client".equals(System.getenv("CALLBOARD_CONFORMANCE"))) {
       ClientProgram.run();
     } else if ("archive".equals(System.getenv("CALLBOARD_CONFORMANCE"))) {
+      // Most scenarios start the host, so the classes and lambdas of its actors belong in the archive too.
+      HostProgram.builder();
       ClientProgram.loadClasses();
     } else {
       HostProgram.run();
