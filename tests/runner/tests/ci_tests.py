@@ -91,6 +91,7 @@ def test_a_fresh_clone_reuses_the_cache_and_rewrites_only_changed_files(project)
 
     shutil.rmtree(checkout / ".git/objects")
     assert started(project.run("bash", ".ci/run")) == ["lint", "unit"]
+    assert (checkout / "target/compiled").exists()
 
 
 def test_ci_fails_if_any_part_fails_or_writes_no_results(project):
