@@ -101,6 +101,6 @@ impl HostCommand {
 /// How long the cluster may take until it serves, once everything is healed.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
-/// How long a client tries to get an answer for one call: longer than a run of `make test-all` breaks things. Where a node needs
+/// How long a client tries to get an answer for one call: longer than the faults of a test suite last. Where a node needs
 /// seconds to start, it may not live long enough for a chain of calls until then.
 pub const GIVE_UP: Duration = Duration::from_secs(120);
