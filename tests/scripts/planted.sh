@@ -32,8 +32,8 @@ declare -A UNIT_TESTS=(
   [walk-done-early]="data_plane channels::machine_walk"
   [firing-ended-early]="data_plane scheduler::machine"
 )
-# The bugs that a lone node shows when it is killed.
-KILL_BUGS=(reply-before-commit no-stored-outcome)
+# The bugs that a lone node always shows when it is killed. reply-before-commit shows only if a kill interrupts a commit.
+KILL_BUGS=(no-stored-outcome)
 
 table=()
 missed=0
