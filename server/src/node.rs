@@ -39,14 +39,14 @@ pub(crate) use secrets::Secrets;
 
 use certificates::Certificates;
 use keeper::Keeper;
-use leaving::while_heard;
+use leaving::unless_isolated;
 use observers::Observers;
 use peers::LateForwarding;
 
-/// Silence of the cluster after which a node that stops no longer asks others to take its shards.
-const SHARDS_SILENCE: Duration = Duration::from_millis(100);
+/// How long the lease of a stopping node may be expired before the node checks whether others can still take its shards.
+const SHARDS_GRACE: Duration = Duration::from_millis(100);
 /// The same for the end of running calls: some may still be answered without the others.
-const CALLS_SILENCE: Duration = Duration::from_millis(300);
+const CALLS_GRACE: Duration = Duration::from_millis(300);
 
 /// Why a node did not start, or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -295,9 +295,10 @@ impl Node {
         let _ = self.keeper.await;
         self.data.start_draining();
         let lease = self.control_handle.lease();
+        let majority_answers = || self.control_handle.majority_answers();
         // Half of the time is left for what cannot move.
         let moving = Box::pin(self.control_handle.drain_self(patience / 2));
-        match while_heard(&lease, SHARDS_SILENCE, moving).await {
+        match unless_isolated(&lease, SHARDS_GRACE, majority_answers, moving).await {
             Some(true) => {}
             Some(false) => {
                 tracing::info!("some shards stay with this node until others take them over");
@@ -309,7 +310,7 @@ impl Node {
         // Callers go to other nodes, or a busy gateway would never be idle.
         self.closing.cancel();
         let ending = Box::pin(self.data.drain(patience.saturating_sub(begun.elapsed())));
-        let drained = match while_heard(&lease, CALLS_SILENCE, ending).await {
+        let drained = match unless_isolated(&lease, CALLS_GRACE, majority_answers, ending).await {
             Some(drained) => drained,
             // Hosts and callers are cut off.
             None => self.data.drain(Duration::ZERO).await,

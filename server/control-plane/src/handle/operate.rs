@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use callboard_proto::peer::v1::NodeLease;
 use callboard_types::{CallError, ClusterView, ErrorKind, NodeId, NodeState, Tick};
+use futures::{StreamExt, stream::FuturesUnordered};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Handle;
@@ -22,6 +23,8 @@ use crate::{
 
 /// How long the leader may take to say what it knows of the leases. A status without it is better than none.
 const LEASES_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a voter may take to answer before a stopping node counts it as unreachable.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long another leader may take to be seen.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a removed node may stay in the consensus group: three changes of it, each of which may meet an election.
@@ -86,6 +89,29 @@ impl Handle {
             tracing::warn!(%error, "this node ends as the leader; the others elect another one");
         }
         drained
+    }
+
+    /// True if a majority of the voters, this node included, answers a request. The cluster need not have a leader.
+    #[boxed]
+    pub async fn majority_answers(&self) -> bool {
+        let view = self.proposer.publisher.current();
+        let peers = &self.proposer.peers;
+        let voters = view.nodes.iter().filter(|node| node.voter);
+        let mut answers: FuturesUnordered<_> = voters
+            .map(|voter| async move {
+                // Every member answers this request at once, and so do older releases.
+                let asked =
+                    peers.list_leases(voter.id.0, &voter.peer_address, false, PROBE_TIMEOUT);
+                voter.id == self.node || asked.await.is_ok()
+            })
+            .collect();
+        let mut missing = answers.len() / 2 + 1;
+        while missing > 0
+            && let Some(answered) = answers.next().await
+        {
+            missing -= usize::from(answered);
+        }
+        missing == 0
     }
 
     /// Waits until a node owns nothing, or nobody else can take what it owns. True if it owns nothing.

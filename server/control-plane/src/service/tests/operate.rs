@@ -195,3 +195,15 @@ fn a_node_that_ends_gives_its_shards_and_the_leadership_away() {
     let other = nodes.iter().find(|node| node.id() != leader.id()).expect("others");
     other.view("another leader", |view| view.leader.is_some_and(|now| now != leader.id()));
 }
+
+#[test]
+fn a_majority_answers_until_most_voters_are_gone() {
+    let mut nodes = cluster(3, calm);
+    let answers = |node: &Node| node.run(node.handle.majority_answers());
+    let leader = leading(&nodes);
+    let (asking, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    nodes[leader].kill();
+    assert!(answers(&nodes[asking]), "two of three answer, although neither leads yet");
+    nodes[other].kill();
+    assert!(!answers(&nodes[asking]));
+}
