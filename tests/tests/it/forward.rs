@@ -2,6 +2,7 @@
 
 mod faults;
 mod hosts;
+mod load;
 mod peers;
 
 use std::{sync::atomic::Ordering, time::Duration};
@@ -23,7 +24,8 @@ use callboard_tests::{
     mesh::Mesh,
 };
 use callboard_types::{ErrorKind, shard_of};
-use tokio::task::JoinHandle;
+
+use self::load::Load;
 
 /// A counter whose hosts are at every node of a mesh.
 async fn counters(mesh: &Mesh, nodes: u64, durability: Durability) {
@@ -230,10 +232,10 @@ async fn shards_move_under_load_without_a_failed_call_or_a_wrong_total() {
     let mesh = Mesh::start(3).await;
     counters(&mesh, 3, Durability::Durable).await;
     let keys: Vec<String> = (1..=3).map(|node| mesh.key_on("Counter", node, 0)).collect();
-    let callers = load(&mesh, &keys).await;
+    let load = Load::start(&mesh, &keys).await;
     let shards: Vec<u32> = keys.iter().map(|key| shard_of(key, 64)).collect();
     let mut moves = 0;
-    while callers.iter().any(|caller| !caller.is_finished()) {
+    while moves < 3 || !load.is_enough() {
         for shard in &shards {
             let to = mesh.script().owner("Counter", *shard).node.0 % 3 + 1;
             mesh.script().begin_move("Counter", *shard, to);
@@ -243,43 +245,7 @@ async fn shards_move_under_load_without_a_failed_call_or_a_wrong_total() {
             moves += 1;
         }
     }
-    assert!(moves >= 3, "{moves} moves");
-    check_totals(&mesh, &keys, callers).await;
-}
-
-/// Callers at three nodes, each with 40 rounds of five adds to each of three actors.
-async fn load(mesh: &Mesh, keys: &[String]) -> Vec<JoinHandle<()>> {
-    let mut callers = Vec::new();
-    for node in 1..=3 {
-        let mut stream = mesh.caller(node).await.stream().await;
-        let keys = keys.to_vec();
-        callers.push(tokio::spawn(async move {
-            for round in 0..40_u64 {
-                let calls = (0..15_u64).map(|at| {
-                    let key = &keys[usize::try_from(at % 3).expect("small")];
-                    (round * 15 + at, call("Counter", key, "add", "1"))
-                });
-                stream.send(calls.collect()).await;
-                for _ in 0..15 {
-                    let (id, reply) = stream.reply().await;
-                    reply.unwrap_or_else(|error| panic!("call {id} of round {round}: {error}"));
-                }
-            }
-        }));
-    }
-    callers
-}
-
-/// Every call of [`load`] was answered, and counted once.
-async fn check_totals(mesh: &Mesh, keys: &[String], callers: Vec<JoinHandle<()>>) {
-    for caller in callers {
-        caller.await.expect("no call failed");
-    }
-    let caller = mesh.caller(1).await;
-    for key in keys {
-        let total = caller.invoke(call("Counter", key, "total", "")).await.expect("read");
-        assert_eq!(text(&total), "600", "3 callers, 40 rounds, 5 calls each");
-    }
+    load.stop_and_check(&mesh).await;
 }
 
 #[tokio::test]

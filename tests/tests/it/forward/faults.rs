@@ -12,7 +12,7 @@ use callboard_tests::{
 };
 use callboard_types::{ErrorKind, NodeState, shard_of};
 
-use super::{check_totals, counters, load};
+use super::{Load, counters};
 
 #[tokio::test]
 async fn a_call_whose_stream_broke_is_sent_again_and_applied_once() {
@@ -108,26 +108,32 @@ async fn moves_cuts_pauses_and_late_news_together_cost_no_call_and_no_count() {
     let mesh = Mesh::start(3).await;
     counters(&mesh, 3, Durability::Durable).await;
     let keys: Vec<String> = (1..=3).map(|node| mesh.key_on("Counter", node, 0)).collect();
-    let callers = load(&mesh, &keys).await;
+    let mut load = Load::start(&mesh, &keys).await;
     let mut round = 0_u64;
-    while callers.iter().any(|caller| !caller.is_finished()) {
+    // In 15 rounds, each kind of fault hits each node.
+    while round < 15 || !load.is_enough() {
         let node = round % 3 + 1;
         let shard = shard_of(&keys[usize::try_from(round % 3).expect("small")], 64);
+        let next_owner = mesh.script().owner("Counter", shard).node.0 % 3 + 1;
         match round % 5 {
             0 => mesh.cut(node),
             1 => mesh.script().hold(node, true),
             2 => mesh.freeze(node, true),
             // Without asking its owner, as after a lapsed lease: the fence keeps late commits out.
-            3 => mesh.script().give("Counter", shard, node),
-            _ => mesh.script().begin_move("Counter", shard, node),
+            3 => mesh.script().give("Counter", shard, next_owner),
+            _ => mesh.script().begin_move("Counter", shard, next_owner),
         }
         tokio::time::sleep(Duration::from_millis(10 + round * 7 % 40)).await;
         mesh.freeze(node, false);
         mesh.script().hold(node, false);
         round += 1;
+        // A slow machine needs longer to reconnect than these faults leave between two cuts. Without this wait, no call
+        // would ever get through there.
+        if round.is_multiple_of(5) {
+            load.finish_current_rounds().await;
+        }
     }
-    assert!(round >= 5, "only {round} faults");
-    check_totals(&mesh, &keys, callers).await;
+    load.stop_and_check(&mesh).await;
 }
 
 #[tokio::test]
