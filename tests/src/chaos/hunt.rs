@@ -21,51 +21,26 @@ pub struct Found {
     pub finding: String,
 }
 
-/// The faults that bring a bug to light.
-#[must_use]
-pub fn faults(bug: Bug) -> &'static [Kind] {
+/// The faults and the load that expose a bug.
+fn exposing(bug: Bug, options: &Options) -> Options {
+    // Commits wait for an unreachable database, and then the node dies: whatever it released too early is lost.
+    let lost_commits = [Kind::IsolateDatabase, Kind::KillNode, Kind::KillDatabase];
+    let with = |kinds: &[Kind]| Options { kinds: kinds.to_vec(), ..options.clone() };
+    let with_workflows = |kinds: &[Kind]| Options { talk: 80, ..with(kinds) };
     match bug {
-        Bug::NoStoredOutcome => &[Kind::KillHost, Kind::Reset],
-        // What is answered too early must then be lost: commits wait for a database that nobody reaches, and the node
-        // that answered dies.
-        Bug::ReplyBeforeCommit | Bug::ReadUncommitted => {
-            &[Kind::IsolateDatabase, Kind::KillNode, Kind::KillDatabase]
-        }
-        // Whether an attempt ran is in doubt for whoever made it.
-        Bug::DeliveryNotKept => &[Kind::Reset, Kind::KillNode, Kind::PairPartition],
-        // What was let go too early is lost with the node that has not committed the rest.
-        Bug::RowGoneEarly | Bug::WalkDoneEarly | Bug::FiringEndedEarly => {
-            &[Kind::IsolateDatabase, Kind::KillNode, Kind::KillDatabase]
-        }
-        Bug::LinkNotStored => &[Kind::Reset],
-        Bug::LeaseNotChecked | Bug::NoTakeoverWait => {
-            &[Kind::Minority, Kind::IsolateOwner, Kind::IsolateLeader]
-        }
-    }
-}
-
-/// Of a hundred calls, how many set something going, if the bug has to do with that.
-const fn talk(bug: Bug) -> Option<u32> {
-    match bug {
-        Bug::RowGoneEarly
-        | Bug::DeliveryNotKept
-        | Bug::LinkNotStored
-        | Bug::WalkDoneEarly
-        | Bug::FiringEndedEarly => Some(80),
-        Bug::ReadUncommitted => Some(0),
-        Bug::ReplyBeforeCommit
-        | Bug::NoStoredOutcome
-        | Bug::LeaseNotChecked
-        | Bug::NoTakeoverWait => None,
-    }
-}
-
-/// The number of clients that the bug needs, if the default is too low.
-const fn clients(bug: Bug) -> Option<u32> {
-    match bug {
+        Bug::NoStoredOutcome => with(&[Kind::KillHost, Kind::Reset]),
+        Bug::ReplyBeforeCommit => with(&lost_commits),
         // A client stops at its first write that cannot commit, and others must remain to read that write.
-        Bug::ReadUncommitted => Some(128),
-        _ => None,
+        Bug::ReadUncommitted => Options { talk: 0, clients: 128, ..with(&lost_commits) },
+        // The sender cannot know whether an attempt ran.
+        Bug::DeliveryNotKept => with_workflows(&[Kind::Reset, Kind::KillNode, Kind::PairPartition]),
+        Bug::RowGoneEarly | Bug::WalkDoneEarly | Bug::FiringEndedEarly => {
+            with_workflows(&lost_commits)
+        }
+        Bug::LinkNotStored => with_workflows(&[Kind::Reset]),
+        Bug::LeaseNotChecked | Bug::NoTakeoverWait => {
+            with(&[Kind::Minority, Kind::IsolateOwner, Kind::IsolateLeader])
+        }
     }
 }
 
@@ -83,11 +58,8 @@ pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Found>, Error> {
             folder,
             seed: options.seed + runs,
             duration: ATTEMPT,
-            kinds: faults(bug).to_vec(),
             planted: Some(bug.name().into()),
-            talk: talk(bug).unwrap_or(options.talk),
-            clients: clients(bug).unwrap_or(options.clients),
-            ..options.clone()
+            ..exposing(bug, options)
         };
         let summary = run::run(&options).await?;
         if let Some(finding) = summary.broken_promises().first() {

@@ -172,11 +172,12 @@ pub(super) async fn under(
         }
     };
     let letters = letters::retry_until(reading, options, &shared, &recorder).await;
-    findings.extend(letters.findings);
     entries.extend(recorder.finish()?);
     let (found, recoveries) = nemesis.report().await;
     findings.extend(found);
-    let verdict = verdict::judge(&entries);
+    let mut verdict = verdict::judge(&entries);
+    // The run retries dead letters, so the history does not show that a delivery was given up too early.
+    verdict.findings.extend(letters.findings);
     judge_coverage(options, &verdict, &mut findings);
     findings.extend(verdict.findings.iter().cloned());
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
