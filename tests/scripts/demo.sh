@@ -96,12 +96,13 @@ print(uuid.UUID(int=bits))'
 }
 
 # Scales a measured clean run by this machine's speed and processors. Only part of the work is parallel.
+# The result is a range, because the speed of a shared machine can halve or double during the run.
 clean_run_minutes() {
   (cd tests && python3 -B -c '
 from runner import machine
 serial, parallel, calibration = 200, 950, 3.5
 seconds = (serial + parallel / machine.processors()) * machine.calibration_seconds() / calibration
-print(max(2, round(seconds / 60)))')
+print(max(1, round(0.6 * seconds / 60)), "to", max(3, round(1.4 * seconds / 60)))')
 }
 
 # === the story ===
@@ -110,7 +111,7 @@ began=$SECONDS
 if [ -x "$target/debug/callboard" ]; then
   echo "The node has been built before. The demo takes one to three minutes, plus the time to compile what has changed."
 else
-  echo "The first run downloads and compiles everything. On this machine, that takes about $(clean_run_minutes) minutes."
+  echo "The first run downloads and compiles everything. On this machine, that takes $(clean_run_minutes) minutes."
 fi
 build() {
   local what=$1 start=$SECONDS
