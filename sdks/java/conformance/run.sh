@@ -7,7 +7,8 @@ java_root=$(dirname "$here")
 jar="$here/target/conformance.jar"
 stamp="$here/target/built-from"
 classes="$here/target/conformance.jsa"
-options="-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xlog:cds=off"
+# Each process runs one scenario. Compiling code that is only warm costs more CPU time than it saves.
+options="-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:CompileThresholdScaling=20 -XX:-UsePerfData -Xlog:cds=off"
 sources() {
   cd "$java_root"
   find conformance/src conformance/pom.xml pom.xml sdk/pom.xml sdk/src/main sdk/gen ../../proto/callboard -type f |
