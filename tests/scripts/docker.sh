@@ -111,7 +111,7 @@ start_engine() {
   until inside docker version >/dev/null 2>&1; do
     if ! kill -0 "$engine" 2>/dev/null; then
       engine=
-      no_engine "it does not start; see $target/dockerd.log"
+      no_engine "dockerd exited: $(tail -n 1 "$target/dockerd.log")"
     fi
     sleep 0.2
   done
