@@ -19,8 +19,17 @@ while [ $# -gt 0 ]; do
     --test) ;;
     --test-run-directory | --test-args) shift ;;
     --test-run-directory=* | --test-args=*) ;;
+    --crate-name) crate=$2 arguments+=("$1") ;;
     *) arguments+=("$1") ;;
   esac
   shift
 done
-exec rustdoc "${arguments[@]}" -D warnings --document-private-items --out-dir "${CARGO_TARGET_DIR:-target}/doc"
+
+# Cargo rewrites the crate's library whenever its sources, its dependencies or the toolchain change.
+for argument in "${arguments[@]}"; do
+  case $argument in "$crate"=*.rlib) library=${argument#*=} ;; esac
+done
+passed=$library.documented
+if [ "$passed" -nt "$library" ] && [ "$passed" -nt "$0" ]; then exit; fi
+rustdoc "${arguments[@]}" -D warnings --document-private-items --out-dir "${CARGO_TARGET_DIR:-target}/doc"
+touch "$passed"
