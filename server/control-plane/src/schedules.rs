@@ -6,6 +6,7 @@
 mod batch;
 mod check;
 mod late;
+mod set_back;
 mod times;
 pub(crate) mod zones;
 

@@ -15,6 +15,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::{
     Schedules,
+    set_back::SetBackScans,
     times::{self, Times},
     zones,
 };
@@ -80,7 +81,8 @@ impl Latecomers {
         metrics::time_zones(zones::version(), true);
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut after, mut checked) = (DueCursor::default(), None);
+        let (mut after, mut led) = (DueCursor::default(), false);
+        let mut scans = SetBackScans::default();
         // Up to which schedule times were compared with the rules of today; None once all were.
         let (mut compared, mut zones_after) = (None, Tick::now().plus_millis(ZONES_MS));
         loop {
@@ -88,21 +90,21 @@ impl Latecomers {
             self.tidy();
             let Ok(now) = self.0.proposer.now() else { continue };
             let mut changes = self.look(&mut after, now).await;
-            // Whoever begins to lead does not know what the clock did before.
-            let leads = self.0.proposer.leadership().is_some();
-            if leads && checked.is_none_or(|checked| now < checked) {
-                changes.extend(self.set_back(now).await);
+            let (leads, tick) = (self.0.proposer.leadership().is_some(), Tick::now());
+            if scans.is_due(now, tick, leads) {
+                let corrections = self.set_back(now).await;
+                scans.scanned(corrections.len());
+                changes.extend(corrections);
             }
-            let tick = Tick::now();
             let mut has_news = false;
             if tick >= zones_after {
                 zones_after = tick.plus_millis(ZONES_MS);
                 has_news = look_for_zones();
             }
-            if has_news || checked.is_none() {
+            if has_news || !led {
                 compared = Some(0);
             }
-            checked = leads.then_some(now);
+            led = leads;
             compared = compared.filter(|_| leads);
             if let Some(above) = compared {
                 compared = self.compare(above, now, &mut changes);

@@ -465,3 +465,29 @@ fn a_clock_that_is_set_back_stops_no_schedule() {
     );
     assert_eq!(next(spec(When::Every(1_000)), wrong.plus(500)), None);
 }
+
+#[test]
+fn a_second_scan_corrects_a_firing_that_ended_after_the_clock_was_set_back() {
+    let wrong = utc("2026-03-02T10:00:00Z");
+    let right = wrong.plus(-3_600_000);
+    let scan = |kept: &Kept, now| {
+        let schedule = kept.schedule();
+        let (number, generation) = (schedule.next()?.number, schedule.generation());
+        let next = Some(after_set_back(&schedule, now)?);
+        let missed = Missed { schedule: schedule.number(), generation, number, missed: 0, next };
+        was_set_back(&schedule, now).then_some(Change::Missed(missed))
+    };
+    let nominal = |kept: &Kept| kept.schedule().next().map(|next| next.nominal);
+    let mut kept = Kept::new(spec(When::Every(1_000)), wrong, wrong);
+    let stale = scan(&kept, right).expect("a correction");
+    kept.end(Some(Next { nominal: wrong.plus(2_000), jitter_ms: 0 }));
+    kept.change(right, stale);
+    assert_eq!(nominal(&kept), Some(wrong.plus(2_000)), "the first correction came too late");
+    kept.change(right, scan(&kept, right).expect("another correction"));
+    assert_eq!(nominal(&kept), Some(right.plus(1_000)));
+    assert!(scan(&kept, right.plus(500)).is_none());
+
+    let mut kept = Kept::new(spec(When::After(5_000)), wrong, wrong);
+    kept.change(right, scan(&kept, right).expect("a correction"));
+    assert!(scan(&kept, right.plus(500)).is_none(), "further scans do not restart a delay");
+}
