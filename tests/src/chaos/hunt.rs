@@ -38,9 +38,12 @@ fn exposing(bug: Bug, options: &Options) -> Options {
             with_workflows(&lost_commits)
         }
         Bug::LinkNotStored => with_workflows(&[Kind::Reset]),
-        Bug::LeaseNotChecked | Bug::NoTakeoverWait => {
-            with(&[Kind::Minority, Kind::IsolateOwner, Kind::IsolateLeader])
-        }
+        // The old and the new owner must both answer soon after the partition. A few clients would all be blocked by then.
+        Bug::LeaseNotChecked | Bug::NoTakeoverWait => Options {
+            talk: 0,
+            clients: 512,
+            ..with(&[Kind::Minority, Kind::IsolateOwner, Kind::IsolateLeader])
+        },
     }
 }
 
