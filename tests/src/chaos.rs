@@ -63,6 +63,8 @@ pub struct Options {
     pub rate: u32,
     /// Of a hundred calls, how many set something going.
     pub talk: u32,
+    /// True if the other calls all go to counters, which show two owners of one actor most directly.
+    pub counters_only: bool,
     /// The faults that may be made.
     pub kinds: Vec<plan::Kind>,
     /// The planted bug that the nodes are to have, if any.

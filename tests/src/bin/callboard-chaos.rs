@@ -336,6 +336,7 @@ fn options(program: &Program, folder: PathBuf) -> Result<Options, Error> {
         rate: cluster.rate,
         talk: cluster.talk,
         kinds: if program.faults.is_empty() { Kind::ALL.to_vec() } else { program.faults.clone() },
+        counters_only: false,
         planted: None,
     })
 }

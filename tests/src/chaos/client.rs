@@ -54,6 +54,9 @@ const LEDGERS: u32 = 32;
 const REGISTERS: u32 = 12;
 const COUNTERS: u32 = 16;
 
+/// The random draws that choose a call to a counter.
+const COUNTER_DRAWS: std::ops::Range<u32> = 64..82;
+
 /// What the clients of one run share.
 pub struct Shared {
     links: Vec<(Port, Link)>,
@@ -70,6 +73,7 @@ pub struct Shared {
     pause: Duration,
     /// Of a hundred calls, how many set something going.
     pub talk: u32,
+    counters_only: bool,
 }
 
 impl Shared {
@@ -89,6 +93,7 @@ impl Shared {
             stopping: AtomicBool::new(false),
             pause: Duration::from_secs(1) * options.clients / options.rate.max(1),
             talk: options.talk,
+            counters_only: options.counters_only,
         })
     }
 
@@ -251,6 +256,7 @@ impl Client {
         let random = &mut self.random;
         let drawn = match random.random_ratio(self.shared.talk, 100) {
             true => None,
+            false if self.shared.counters_only => Some(COUNTER_DRAWS.start),
             false => Some(random.random_range(0..90)),
         };
         let (kind, key, act) = match drawn {
@@ -273,7 +279,9 @@ impl Client {
                 };
                 (REGISTER, key, act)
             }
-            Some(64..82) => (COUNTER, format!("c{}", random.random_range(0..COUNTERS)), Act::Count),
+            Some(drawn) if COUNTER_DRAWS.contains(&drawn) => {
+                (COUNTER, format!("c{}", random.random_range(0..COUNTERS)), Act::Count)
+            }
             _ => (TALLY, format!("t{}", random.random_range(0..COUNTERS)), Act::Count),
         };
         let asynchronous = matches!(act, Act::Add { .. }) && random.random_ratio(1, 10);

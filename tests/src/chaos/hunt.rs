@@ -5,10 +5,14 @@ use std::time::Duration;
 
 use callboard_types::planted::Bug;
 
-use super::{Error, Options, plan::Kind, run};
+use super::{
+    Error, Options,
+    plan::{Kind, Plan},
+    run,
+};
 
-/// How long faults are made in one attempt.
-const ATTEMPT: Duration = Duration::from_secs(25);
+/// How long faults are made in one attempt, in milliseconds. The cluster's start does not count.
+const ATTEMPT_MS: u64 = 25_000;
 
 /// A bug that was found.
 #[derive(Debug)]
@@ -41,6 +45,7 @@ fn exposing(bug: Bug, options: &Options) -> Options {
         // The old and the new owner must both answer soon after the partition. A few clients would all be blocked by then.
         Bug::LeaseNotChecked | Bug::NoTakeoverWait => Options {
             talk: 0,
+            counters_only: true,
             clients: 512,
             ..with(&[Kind::Minority, Kind::IsolateOwner, Kind::IsolateLeader])
         },
@@ -60,11 +65,16 @@ pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Found>, Error> {
         let options = Options {
             folder,
             seed: options.seed + runs,
-            duration: ATTEMPT,
             planted: Some(bug.name().into()),
             ..exposing(bug, options)
         };
-        let summary = run::run(&options).await?;
+        let mut round = Plan::new(options.seed, options.nodes, &options.kinds).round(ATTEMPT_MS);
+        if matches!(bug, Bug::LeaseNotChecked | Bug::NoTakeoverWait) {
+            // Two partitions at once leave no majority, and without one no shard gets a second owner.
+            round.lanes[1..].iter_mut().for_each(Vec::clear);
+        }
+        let summary =
+            run::under(&options, async |_, _, nemesis| nemesis.round(&round).await).await?;
         if let Some(finding) = summary.broken_promises().first() {
             return Ok(Some(Found { runs, took: begun.elapsed(), finding: finding.clone() }));
         }

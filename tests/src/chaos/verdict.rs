@@ -39,6 +39,8 @@ pub struct Verdict {
     pub doubled: usize,
     /// Broken promises, in words.
     pub findings: Vec<String>,
+    /// Checks that gave up. They fail a run, but are no evidence of a bug.
+    pub undecided: Vec<String>,
 }
 
 /// What actors and schedules were seen to set going.
@@ -217,7 +219,7 @@ fn check_registers(calls: &BTreeMap<u64, Call<'_>>, verdict: &mut Verdict) {
             Err(Finding::NotLinearizable { operation }) => verdict.findings.push(format!(
                 "{actor} is not linearizable: no order explains its operations up to call {operation}"
             )),
-            Err(Finding::Undecided) => verdict.findings.push(format!(
+            Err(Finding::Undecided) => verdict.undecided.push(format!(
                 "{actor}: no order was found for its {} operations within the budget",
                 operations.len()
             )),
