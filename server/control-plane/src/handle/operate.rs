@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use callboard_proto::peer::v1::NodeLease;
-use callboard_types::{CallError, ClusterView, ErrorKind, NodeId, NodeState, Tick};
+use callboard_types::{CallError, ClusterView, ErrorKind, NodeId, NodeState, Retry, Tick};
 use futures::{StreamExt, stream::FuturesUnordered};
 use openraft::async_runtime::watch::WatchReceiver;
 
@@ -230,35 +230,49 @@ impl Handle {
     #[boxed]
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(NodeId, u64), CallError> {
         let unavailable = |text: &str| CallError::new(ErrorKind::StoreUnavailable, text);
-        let (leader, address) = self
-            .proposer
-            .leader()
-            .ok_or_else(|| unavailable("nobody leads the control plane now; try again"))?;
-        if to.0 == leader {
-            return Ok((to, self.proposer.term()));
+        let no_leader = || unavailable("nobody leads the control plane now; try again");
+        let first = self.proposer.leader().map(|(leader, _)| NodeId(leader));
+        if first.is_none() && to == NodeId::ZERO {
+            return Err(no_leader());
         }
-        if leader == self.node.0 {
-            hand_over(&self.proposer, to.0).await?;
-        } else {
-            let peers = &self.proposer.peers;
-            let asked = peers.hand_over(leader, &address, to.0, TRANSFER_TIMEOUT).await?;
-            if !asked.leading {
-                return Err(unavailable("the leader has just changed; try again"));
-            }
-        }
+        let is_wanted =
+            |leader: NodeId| if to == NodeId::ZERO { Some(leader) != first } else { leader == to };
         let mut view = self.view();
-        let changed = view.wait_for(|view| {
-            view.leader
-                .is_some_and(|now| if to == NodeId::ZERO { now.0 != leader } else { now == to })
-        });
-        let changed = tokio::time::timeout(TRANSFER_TIMEOUT, changed).await;
-        let late = || {
-            unavailable(
-                "no other node has taken over yet; `callboard cluster status` shows who leads",
-            )
+        // Raft sends a transfer once. If it is lost or late, the same or a third node wins the election.
+        let attempts = async {
+            loop {
+                let leader = self.proposer.leader().filter(|(now, _)| !is_wanted(NodeId(*now)));
+                if let Some((leader, address)) = leader
+                    && let Err(error) = self.request_transfer(leader, &address, to).await
+                    && error.retry() == Retry::Never
+                {
+                    return Err(error);
+                }
+                let changed = view.wait_for(|view| view.leader.is_some_and(is_wanted));
+                let changed = tokio::time::timeout(2 * self.timings.election_max, changed).await;
+                if let Ok(changed) = changed {
+                    let view = changed.map_err(|_| stopped())?;
+                    return Ok((view.leader.unwrap_or_default(), view.term));
+                }
+            }
         };
-        let view = changed.map_err(|_| late())?.map_err(|_| stopped())?;
-        Ok((view.leader.unwrap_or_default(), view.term))
+        let late = "no other node has taken over yet; `callboard cluster status` shows who leads";
+        tokio::time::timeout(TRANSFER_TIMEOUT, attempts).await.unwrap_or_else(|_| {
+            Err(if self.proposer.leader().is_some() { unavailable(late) } else { no_leader() })
+        })
+    }
+
+    /// Asks the leader to start a transfer. It ignores the request if it no longer leads.
+    async fn request_transfer(
+        &self,
+        leader: u64,
+        address: &str,
+        to: NodeId,
+    ) -> Result<(), CallError> {
+        if leader == self.node.0 {
+            return hand_over(&self.proposer, to.0).await.map(drop);
+        }
+        self.proposer.peers.hand_over(leader, address, to.0, TRANSFER_TIMEOUT).await.map(drop)
     }
 
     /// What the cluster agreed on, as one piece of bytes with a checksum, for [`crate::FirstStart::Recover`]. It contains
