@@ -45,20 +45,23 @@ async fn a_chain_whose_middle_and_end_move_answers_its_caller() {
     let mesh = Mesh::start(3).await;
     talkers(&mesh, 3, "Log", Durability::Durable).await;
     let keys: Vec<String> = (1..=3).map(|node| mesh.key_on("Log", node, 0)).collect();
-    let mut answers = Vec::new();
-    for number in 0..40_u64 {
-        let stations = [station(&keys[1], "pipe"), station(&keys[2], "note")];
-        let request = piped(&keys[0], &stations);
-        let caller = mesh.caller(number % 3 + 1).await;
-        answers.push(tokio::spawn(async move { caller.invoke(request).await }));
-        if number % 8 == 3 {
-            mesh.script().give("Log", shard_of(&keys[1], 64), number / 8 % 3 + 1);
-            mesh.script().begin_move("Log", shard_of(&keys[2], 64), number / 8 % 3 + 1);
+    // Each group ends before the next begins. Otherwise the first calls' deadlines would cover the work of all groups.
+    for group in 0..5_u64 {
+        let mut answers = Vec::new();
+        for number in 0..8 {
+            let stations = [station(&keys[1], "pipe"), station(&keys[2], "note")];
+            let request = piped(&keys[0], &stations);
+            let caller = mesh.caller((group + number) % 3 + 1).await;
+            answers.push(tokio::spawn(async move { caller.invoke(request).await }));
+            if number == 3 {
+                mesh.script().give("Log", shard_of(&keys[1], 64), group % 3 + 1);
+                mesh.script().begin_move("Log", shard_of(&keys[2], 64), group % 3 + 1);
+            }
         }
-    }
-    for answer in answers {
-        let reply = answer.await.expect("no panic").expect("answered");
-        assert!(text(&reply).ends_with("end,"), "{}", text(&reply));
+        for answer in answers {
+            let reply = answer.await.expect("no panic").expect("answered");
+            assert!(text(&reply).ends_with("end,"), "{}", text(&reply));
+        }
     }
     let caller = mesh.caller(1).await;
     assert_eq!(noted(&caller, "Log", &keys[2]).await, "end,".repeat(40), "once per call");

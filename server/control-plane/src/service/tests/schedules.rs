@@ -16,7 +16,7 @@ use callboard_types::{
 };
 use futures::future::join_all;
 
-use super::fixture::{Node, PATIENCE, cluster, counter, leading, measured};
+use super::fixture::{Node, PATIENCE, calm, cluster, counter, leading, measured};
 use crate::{
     grpc::{self, trusted},
     machine::schedules::{Argument, Counters, Overlap, Spec, When},
@@ -379,7 +379,8 @@ fn the_service_reads_and_writes_what_the_proto_says() {
 /// Fails only if registrations stop to travel together: each would then cost a write to disk.
 #[test]
 fn registrations_travel_together() {
-    let nodes = cluster(3, |_| {});
+    // Each test node has one thread, which applying a batch blocks. Elections would repeat batches and add log entries.
+    let nodes = cluster(3, calm);
     let follower = nodes.iter().find(|node| !node.handle.is_leader()).expect("two do not lead");
     let schedules = follower.handle.schedules().clone();
     let count = 5_000_u32;
