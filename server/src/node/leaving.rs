@@ -7,7 +7,8 @@ use callboard_types::{Lease, Tick};
 /// How often the lease is checked.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs `work`, or returns `None` once the node is isolated: its lease has been expired for `grace`, and no majority answers.
+/// Runs `work`. Returns `None` once the node is isolated: its lease has been expired for `grace`, and no majority
+/// answers.
 ///
 /// An expired lease alone does not show isolation. On slow machines an election can outlast the lease, and the cluster
 /// then takes over the shards and calls a moment later.
