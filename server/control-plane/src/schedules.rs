@@ -403,7 +403,14 @@ impl Schedules {
             }
             match self.change(Change::Resume(resume)).await {
                 Err(error) if error.metadata.contains_key(RACED) => {}
-                resumed => return resumed?.ok_or_else(|| vanished(name)),
+                resumed => {
+                    let resumed = resumed?.ok_or_else(|| vanished(name))?;
+                    let Some(correction) = late::set_back_correction(&resumed, now) else {
+                        return Ok(resumed);
+                    };
+                    self.change(Change::Missed(correction)).await?;
+                    return self.get(system, name).ok_or_else(|| vanished(name));
+                }
             }
         }
         let text = "the schedule changes all the time; nothing was done. Try again";

@@ -171,10 +171,7 @@ impl Latecomers {
                 let some: Vec<Arc<Schedule>> = some.copied().cloned().collect();
                 (page.last().map(|last| last.number()), some)
             };
-            found.extend(some.iter().filter_map(|one| {
-                let next = times::after_set_back(one, now)?;
-                Some(moved(one, next))
-            }));
+            found.extend(some.iter().filter_map(|one| set_back_correction(one, now)));
             let Some(last) = last else { return found };
             after = last;
             tokio::task::yield_now().await;
@@ -237,6 +234,13 @@ fn look_for_zones() -> bool {
         metrics::time_zones(version, true);
     }
     has_news
+}
+
+/// The change that moves a schedule's next time earlier, if the clock was set back to `now` after that time was computed.
+pub(super) fn set_back_correction(schedule: &Schedule, now: Millis) -> Option<Missed> {
+    let next =
+        times::was_set_back(schedule, now).then(|| times::after_set_back(schedule, now))??;
+    Some(moved(schedule, next))
 }
 
 /// Another time for what comes next of a schedule. Nothing was missed.

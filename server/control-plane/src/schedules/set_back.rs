@@ -1,20 +1,22 @@
 //! Decides when the leader scans for due times that lie too far ahead because the clock was set back. Pure.
 //!
-//! One scan is not enough. A proposal that was computed before the clock changed can commit after the scan, and then
-//! stores such a time again or makes the scan's correction stale. A correction can also fail to commit.
+//! One scan is not enough. A firing that ended just before the clock changed can commit after the scan. It then stores a
+//! due time by the old clock, and the scan's correction no longer applies. A correction can also fail to commit.
 
 use callboard_types::{Millis, Tick};
 
 use crate::propose::PROPOSAL_TIMEOUT;
 
-/// How long scans continue after the clock was set back, in milliseconds. A change may wait for one proposal before its own.
+/// How long scans continue after the clock was set back, in milliseconds. A change can queue behind another batch, so this
+/// covers two proposals.
 const SCAN_PERIOD_MS: u64 = 2 * 1_000 * PROPOSAL_TIMEOUT.as_secs();
 
 /// The state of one node's scans.
 #[derive(Debug, Default)]
 pub(super) struct SetBackScans {
     last_seen: Millis,
-    scan_until: Tick,
+    /// When the clock was set back and when the next scan for that is due, until the last of those scans.
+    repeating: Option<(Tick, Tick)>,
     /// True if this node's latest scan as the leader found nothing to correct.
     clean: bool,
 }
@@ -23,12 +25,17 @@ impl SetBackScans {
     /// Takes the cluster's time and the monotonic time. True if this node must scan now.
     pub(super) fn is_due(&mut self, now: Millis, tick: Tick, leads: bool) -> bool {
         if now < std::mem::replace(&mut self.last_seen, now) {
-            self.scan_until = tick.plus_millis(SCAN_PERIOD_MS);
+            self.repeating = Some((tick, tick));
+        }
+        if let Some((since, _)) = self.repeating.filter(|(_, next)| *next <= tick) {
+            // The pauses double, because a scan reads every schedule.
+            let elapsed = tick.millis_after(since);
+            self.repeating = (elapsed < SCAN_PERIOD_MS).then(|| (since, tick.plus_millis(elapsed)));
             self.clean = false;
         }
         // A new leader does not know what the previous one corrected.
         self.clean &= leads;
-        leads && (!self.clean || tick < self.scan_until)
+        leads && !self.clean
     }
 
     /// Records a scan. The scan after one with corrections checks that they were applied.
@@ -65,10 +72,13 @@ mod tests {
         let mut scans = SetBackScans::default();
         assert!(scans.is_due(Millis(HOUR), at(0), true));
         scans.scanned(0);
-        for elapsed in [500, 1_000, SCAN_PERIOD_MS] {
-            assert!(scans.is_due(Millis(0), at(elapsed), true), "after {elapsed} ms");
-            scans.scanned(0);
+        let mut scanned = Vec::new();
+        for elapsed in (0..120_000).step_by(500) {
+            if scans.is_due(Millis(0), at(elapsed), true) {
+                scans.scanned(0);
+                scanned.push(elapsed);
+            }
         }
-        assert!(!scans.is_due(Millis(1), at(SCAN_PERIOD_MS + 500), true));
+        assert_eq!(scanned, [0, 500, 1_000, 2_000, 4_000, 8_000, 16_000, 32_000]);
     }
 }

@@ -266,7 +266,9 @@ pub(crate) fn was_set_back(schedule: &Schedule, now: Millis) -> bool {
 
 /// What comes next of a schedule that was there when the clock was set back to `now`; None if that stays as it is.
 pub(crate) fn after_set_back(schedule: &Schedule, now: Millis) -> Option<Next> {
-    let pending = schedule.next().filter(|next| next.due() > now)?;
+    // An earlier time would lie before the pause began, and so would fire. It is corrected when the schedule resumes.
+    let pending =
+        schedule.next().filter(|next| next.due() > now && schedule.paused_at().is_none())?;
     let (spec, times) = Times::of_schedule(schedule)?;
     times.again_after(&spec, pending.nominal, now).map(|next| times.put_off(next))
 }
@@ -274,7 +276,8 @@ pub(crate) fn after_set_back(schedule: &Schedule, now: Millis) -> Option<Next> {
 /// What comes next of a schedule that goes by the clocks of a zone, if its rules are others by now than when that was
 /// computed; None if nothing changes.
 pub(crate) fn after_new_rules(schedule: &Schedule, now: Millis) -> Option<Next> {
-    let pending = schedule.next().filter(|next| next.nominal > now)?;
+    // A time before the last change or firing was corrected after the clock was set back, and must stay.
+    let pending = schedule.next().filter(|next| next.nominal > now.max(schedule.seen()))?;
     let (_, times) = Times::of_schedule(schedule)?;
     if !matches!(times.rule, Rule::Months(_) | Rule::Cron { .. }) {
         return None;
@@ -291,7 +294,14 @@ pub(crate) fn after_end(schedule: &Arc<Schedule>, number: u64, now: Millis) -> S
     let (Some(own), Some((spec, times))) = (own, Times::of_schedule(schedule)) else {
         return none;
     };
-    if spec.is_one_shot() { none } else { times.after_end(spec.overlap, own.nominal, now) }
+    if spec.is_one_shot() {
+        return none;
+    }
+    let step = times.after_end(spec.overlap, own.nominal, now);
+    // If the clock was set back during a long call, the leader's scans may be over by now.
+    let ahead = step.next.filter(|_| own.nominal > now.plus(SET_BACK_MS));
+    let earlier = ahead.and_then(|next| times.again_after(&spec, next.nominal, now));
+    Step { next: earlier.map(|next| times.put_off(next)).or(step.next), ..step }
 }
 
 #[cfg(test)]

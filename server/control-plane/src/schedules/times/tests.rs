@@ -1,3 +1,5 @@
+mod set_back;
+
 use callboard_types::ErrorKind;
 use chrono::DateTime;
 use proptest::prelude::*;
@@ -441,53 +443,4 @@ fn a_preview_after_a_time_that_no_calendar_reaches_is_refused() {
     }
     assert_eq!(preview(LAST).expect("in range"), []);
     assert_eq!(preview(Millis(0)).expect("in range").len(), 2);
-}
-
-#[test]
-fn a_clock_that_is_set_back_stops_no_schedule() {
-    const HOUR: i64 = 3_600_000;
-    let wrong = utc("2026-03-02T10:00:00Z");
-    let right = wrong.plus(-HOUR);
-    let next = |spec: Spec, now| {
-        let schedule = Kept::new(spec, wrong, wrong).schedule();
-        let next = was_set_back(&schedule, now).then(|| after_set_back(&schedule, now));
-        next.flatten().map(|next| next.nominal.0 - right.0)
-    };
-    assert_eq!(next(spec(When::Every(1_000)), right), Some(1_000));
-    assert_eq!(next(spec(When::After(5_000)), right), Some(5_000));
-    assert_eq!(next(cron("* * * * *", ""), right), Some(60_000));
-    assert_eq!(next(cron("0 9 * * *", ""), right), None, "it comes when it would have come");
-    assert_eq!(next(spec(When::At(wrong.plus(5_000))), right), None, "a time is a time");
-    assert_eq!(
-        next(spec(When::Every(1_000)), wrong.plus(-1_000)),
-        None,
-        "small steps are waited out"
-    );
-    assert_eq!(next(spec(When::Every(1_000)), wrong.plus(500)), None);
-}
-
-#[test]
-fn a_second_scan_corrects_a_firing_that_ended_after_the_clock_was_set_back() {
-    let wrong = utc("2026-03-02T10:00:00Z");
-    let right = wrong.plus(-3_600_000);
-    let scan = |kept: &Kept, now| {
-        let schedule = kept.schedule();
-        let (number, generation) = (schedule.next()?.number, schedule.generation());
-        let next = Some(after_set_back(&schedule, now)?);
-        let missed = Missed { schedule: schedule.number(), generation, number, missed: 0, next };
-        was_set_back(&schedule, now).then_some(Change::Missed(missed))
-    };
-    let nominal = |kept: &Kept| kept.schedule().next().map(|next| next.nominal);
-    let mut kept = Kept::new(spec(When::Every(1_000)), wrong, wrong);
-    let stale = scan(&kept, right).expect("a correction");
-    kept.end(Some(Next { nominal: wrong.plus(2_000), jitter_ms: 0 }));
-    kept.change(right, stale);
-    assert_eq!(nominal(&kept), Some(wrong.plus(2_000)), "the first correction came too late");
-    kept.change(right, scan(&kept, right).expect("another correction"));
-    assert_eq!(nominal(&kept), Some(right.plus(1_000)));
-    assert!(scan(&kept, right.plus(500)).is_none());
-
-    let mut kept = Kept::new(spec(When::After(5_000)), wrong, wrong);
-    kept.change(right, scan(&kept, right).expect("a correction"));
-    assert!(scan(&kept, right.plus(500)).is_none(), "further scans do not restart a delay");
 }
