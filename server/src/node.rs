@@ -39,13 +39,13 @@ pub(crate) use secrets::Secrets;
 
 use certificates::Certificates;
 use keeper::Keeper;
-use leaving::unless_isolated;
+use leaving::Isolation;
 use observers::Observers;
 use peers::LateForwarding;
 
 /// How long the lease of a stopping node may be expired before the node checks whether others can still take its shards.
 const SHARDS_GRACE: Duration = Duration::from_millis(100);
-/// The same for the end of running calls: some may still be answered without the others.
+/// How long the lease may be expired before an isolated node cancels its calls. Some can end without the other nodes.
 const CALLS_GRACE: Duration = Duration::from_millis(300);
 
 /// Why a node did not start, or stopped.
@@ -294,11 +294,11 @@ impl Node {
         self.leaving.cancel();
         let _ = self.keeper.await;
         self.data.start_draining();
-        let lease = self.control_handle.lease();
-        let majority_answers = || self.control_handle.majority_answers();
+        let control = &self.control_handle;
+        let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
         // Half of the time is left for what cannot move.
         let moving = Box::pin(self.control_handle.drain_self(patience / 2));
-        match unless_isolated(&lease, SHARDS_GRACE, majority_answers, moving).await {
+        match isolation.interrupts(SHARDS_GRACE, moving).await {
             Some(true) => {}
             Some(false) => {
                 tracing::info!("some shards stay with this node until others take them over");
@@ -310,7 +310,7 @@ impl Node {
         // Callers go to other nodes, or a busy gateway would never be idle.
         self.closing.cancel();
         let ending = Box::pin(self.data.drain(patience.saturating_sub(begun.elapsed())));
-        let drained = match unless_isolated(&lease, CALLS_GRACE, majority_answers, ending).await {
+        let drained = match isolation.interrupts(CALLS_GRACE, ending).await {
             Some(drained) => drained,
             // Hosts and callers are cut off.
             None => self.data.drain(Duration::ZERO).await,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use callboard_proto::peer::v1::NodeLease;
-use callboard_types::{CallError, ClusterView, ErrorKind, NodeId, NodeState, Retry, Tick};
+use callboard_types::{CallError, ClusterView, ErrorKind, NodeId, NodeState, Tick};
 use futures::{StreamExt, stream::FuturesUnordered};
 use openraft::async_runtime::watch::WatchReceiver;
 
@@ -27,6 +27,8 @@ const LEASES_TIMEOUT: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long another leader may take to be seen.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Requests for one transfer. Each costs an election, during which the cluster agrees on nothing.
+const TRANSFER_ATTEMPTS: u32 = 3;
 /// How long a removed node may stay in the consensus group: three changes of it, each of which may meet an election.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Moves in one command.
@@ -91,20 +93,16 @@ impl Handle {
         drained
     }
 
-    /// True if a majority of the voters, this node included, answers a request. The cluster need not have a leader.
+    /// True if an expired lease can return: the control plane has not failed, and a majority of the voters answers a
+    /// request. The cluster need not have a leader.
     #[boxed]
-    pub async fn majority_answers(&self) -> bool {
+    pub async fn can_renew_lease(&self) -> bool {
+        if self.fatal.borrow().is_some() {
+            return false;
+        }
         let view = self.proposer.publisher.current();
-        let peers = &self.proposer.peers;
         let voters = view.nodes.iter().filter(|node| node.voter);
-        let mut answers: FuturesUnordered<_> = voters
-            .map(|voter| async move {
-                // Every member answers this request at once, and so do older releases.
-                let asked =
-                    peers.list_leases(voter.id.0, &voter.peer_address, false, PROBE_TIMEOUT);
-                voter.id == self.node || asked.await.is_ok()
-            })
-            .collect();
+        let mut answers: FuturesUnordered<_> = voters.map(|voter| self.answers(voter.id)).collect();
         let mut missing = answers.len() / 2 + 1;
         while missing > 0
             && let Some(answered) = answers.next().await
@@ -112,6 +110,15 @@ impl Handle {
             missing -= usize::from(answered);
         }
         missing == 0
+    }
+
+    async fn answers(&self, node: NodeId) -> bool {
+        let view = self.proposer.publisher.current();
+        let Some(known) = view.node_of(node) else { return false };
+        // Every member answers this request at once, and so do older releases.
+        let peers = &self.proposer.peers;
+        let asked = peers.list_leases(node.0, &known.peer_address, false, PROBE_TIMEOUT);
+        node == self.node || asked.await.is_ok()
     }
 
     /// Waits until a node owns nothing, or nobody else can take what it owns. True if it owns nothing.
@@ -230,36 +237,39 @@ impl Handle {
     #[boxed]
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(NodeId, u64), CallError> {
         let unavailable = |text: &str| CallError::new(ErrorKind::StoreUnavailable, text);
-        let no_leader = || unavailable("nobody leads the control plane now; try again");
-        let first = self.proposer.leader().map(|(leader, _)| NodeId(leader));
-        if first.is_none() && to == NodeId::ZERO {
-            return Err(no_leader());
-        }
+        let (first, _) = self
+            .proposer
+            .leader()
+            .ok_or_else(|| unavailable("nobody leads the control plane now; try again"))?;
         let is_wanted =
-            |leader: NodeId| if to == NodeId::ZERO { Some(leader) != first } else { leader == to };
-        let mut view = self.view();
-        // Raft sends a transfer once. If it is lost or late, the same or a third node wins the election.
-        let attempts = async {
-            loop {
+            |leader: NodeId| if to == NodeId::ZERO { leader.0 != first } else { leader == to };
+        // Raft sends a transfer once. If it is lost or late, the old leader or another voter wins the election.
+        let requests = async {
+            for attempt in 0..TRANSFER_ATTEMPTS {
+                let may_ask = attempt == 0 || to == NodeId::ZERO || self.answers(to).await;
                 let leader = self.proposer.leader().filter(|(now, _)| !is_wanted(NodeId(*now)));
-                if let Some((leader, address)) = leader
+                if let Some((leader, address)) = leader.filter(|_| may_ask)
                     && let Err(error) = self.request_transfer(leader, &address, to).await
-                    && error.retry() == Retry::Never
+                    && error.kind != ErrorKind::NotOwner
                 {
-                    return Err(error);
+                    return error;
                 }
-                let changed = view.wait_for(|view| view.leader.is_some_and(is_wanted));
-                let changed = tokio::time::timeout(2 * self.timings.election_max, changed).await;
-                if let Ok(changed) = changed {
-                    let view = changed.map_err(|_| stopped())?;
-                    return Ok((view.leader.unwrap_or_default(), view.term));
-                }
+                tokio::time::sleep(2 * self.timings.election_max).await;
             }
+            std::future::pending().await
         };
-        let late = "no other node has taken over yet; `callboard cluster status` shows who leads";
-        tokio::time::timeout(TRANSFER_TIMEOUT, attempts).await.unwrap_or_else(|_| {
-            Err(if self.proposer.leader().is_some() { unavailable(late) } else { no_leader() })
-        })
+        let mut view = self.view();
+        let changed = view.wait_for(|view| view.leader.is_some_and(is_wanted));
+        let changed =
+            async { changed.await.map(|view| (view.leader.unwrap_or_default(), view.term)) };
+        tokio::select! {
+            biased;
+            changed = changed => changed.map_err(|_| stopped()),
+            error = requests => Err(error),
+            () = tokio::time::sleep(TRANSFER_TIMEOUT) => Err(unavailable(
+                "no other node has taken over yet; `callboard cluster status` shows who leads",
+            )),
+        }
     }
 
     /// Asks the leader to start a transfer. It ignores the request if it no longer leads.

@@ -197,9 +197,9 @@ fn a_node_that_ends_gives_its_shards_and_the_leadership_away() {
 }
 
 #[test]
-fn a_majority_answers_until_most_voters_are_gone() {
+fn a_lease_can_return_until_most_voters_are_gone() {
     let mut nodes = cluster(3, calm);
-    let answers = |node: &Node| node.run(node.handle.majority_answers());
+    let answers = |node: &Node| node.run(node.handle.can_renew_lease());
     let leader = leading(&nodes);
     let (asking, other) = ((leader + 1) % 3, (leader + 2) % 3);
     nodes[leader].kill();
