@@ -63,7 +63,7 @@ pub struct Options {
     pub rate: u32,
     /// Of a hundred calls, how many set something going.
     pub talk: u32,
-    /// True if the other calls all go to counters, which show two owners of one actor most directly.
+    /// True if all calls without side effects go to counters, which show two owners of one actor most directly.
     pub counters_only: bool,
     /// The faults that may be made.
     pub kinds: Vec<plan::Kind>,

@@ -42,7 +42,7 @@ fn exposing(bug: Bug, options: &Options) -> Options {
             with_workflows(&lost_commits)
         }
         Bug::LinkNotStored => with_workflows(&[Kind::Reset]),
-        // The old and the new owner must both answer soon after the partition. A few clients would all be blocked by then.
+        // The old and the new owner must both answer soon after the partition. With few clients, all are blocked by then.
         Bug::LeaseNotChecked | Bug::NoTakeoverWait => Options {
             talk: 0,
             counters_only: true,

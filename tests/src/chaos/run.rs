@@ -176,7 +176,7 @@ pub(super) async fn under(
     let (found, recoveries) = nemesis.report().await;
     findings.extend(found);
     let mut verdict = verdict::judge(&entries);
-    // The run retries dead letters, so the history does not show that a delivery was given up too early.
+    // The run retries dead letters, so the history hides a delivery that was given up too early. Add those here.
     verdict.findings.extend(letters.findings);
     judge_coverage(options, &verdict, &mut findings);
     findings.extend(verdict.findings.iter().chain(&verdict.undecided).cloned());

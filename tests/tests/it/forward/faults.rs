@@ -109,13 +109,13 @@ async fn moves_cuts_pauses_and_late_news_together_cost_no_call_and_no_count() {
     counters(&mesh, 3, Durability::Durable).await;
     let keys: Vec<String> = (1..=3).map(|node| mesh.key_on("Counter", node, 0)).collect();
     let mut load = Load::start(&mesh, &keys).await;
-    let mut round = 0_u64;
-    // In 15 rounds, each kind of fault hits each node.
-    while round < 15 || !load.is_enough() {
-        let node = round % 3 + 1;
-        let shard = shard_of(&keys[usize::try_from(round % 3).expect("small")], 64);
+    let mut step = 0_u64;
+    // In 15 steps, each kind of fault hits each node.
+    while step < 15 || !load.is_enough() {
+        let node = step % 3 + 1;
+        let shard = shard_of(&keys[usize::try_from(step % 3).expect("small")], 64);
         let next_owner = mesh.script().owner("Counter", shard).node.0 % 3 + 1;
-        match round % 5 {
+        match step % 5 {
             0 => mesh.cut(node),
             1 => mesh.script().hold(node, true),
             2 => mesh.freeze(node, true),
@@ -123,13 +123,13 @@ async fn moves_cuts_pauses_and_late_news_together_cost_no_call_and_no_count() {
             3 => mesh.script().give("Counter", shard, next_owner),
             _ => mesh.script().begin_move("Counter", shard, next_owner),
         }
-        tokio::time::sleep(Duration::from_millis(10 + round * 7 % 40)).await;
+        tokio::time::sleep(Duration::from_millis(10 + step * 7 % 40)).await;
         mesh.freeze(node, false);
         mesh.script().hold(node, false);
-        round += 1;
+        step += 1;
         // A slow machine needs longer to reconnect than these faults leave between two cuts. Without this wait, no call
         // would ever get through there.
-        if round.is_multiple_of(5) {
+        if step.is_multiple_of(5) {
             load.finish_current_rounds().await;
         }
     }

@@ -53,9 +53,10 @@ async fn a_chain_whose_middle_and_end_move_answers_its_caller() {
             let request = piped(&keys[0], &stations);
             let caller = mesh.caller((group + number) % 3 + 1).await;
             answers.push(tokio::spawn(async move { caller.invoke(request).await }));
-            if number == 3 {
-                mesh.script().give("Log", shard_of(&keys[1], 64), group % 3 + 1);
-                mesh.script().begin_move("Log", shard_of(&keys[2], 64), group % 3 + 1);
+            if number % 3 == 2 {
+                let node = (2 * group + number / 3) % 3 + 1;
+                mesh.script().give("Log", shard_of(&keys[1], 64), node);
+                mesh.script().begin_move("Log", shard_of(&keys[2], 64), node);
             }
         }
         for answer in answers {
