@@ -5,6 +5,7 @@
 //! the touched actors start over from their rows. A discarded commit takes along those that were computed on top of it,
 //! up to the word of the worker that the actor has started over.
 
+mod causes;
 mod failures;
 mod group;
 mod parts;
@@ -27,6 +28,7 @@ use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::{mpsc, watch};
 
 use self::{
+    causes::Causes,
     failures::{Failures, UNCONFIRMED},
     group::Group,
 };
@@ -143,8 +145,10 @@ struct Shared {
     waiting: AtomicUsize,
     /// A bit per lane whose commits fail; lanes beyond the last bit share it.
     down: AtomicU64,
-    /// Why the latest of them failed.
-    cause: ArcSwap<String>,
+    /// Commits that have failed and are still being repeated. An outage lasts until there is none.
+    failing: AtomicUsize,
+    /// The causes of the current or last outage. Only the writer's task changes them.
+    causes: ArcSwap<Causes>,
     starved: AtomicBool,
 }
 
@@ -199,10 +203,10 @@ impl WriteQueue {
         self.shared.down.load(Ordering::Relaxed) != 0
     }
 
-    /// Why, in a few words.
+    /// The latest cause of failed commits, followed by the earlier causes of the same outage.
     #[must_use]
     pub fn cause(&self) -> Arc<String> {
-        self.shared.cause.load_full()
+        Arc::new(self.shared.causes.load().to_string())
     }
 }
 
@@ -502,6 +506,9 @@ impl Committer {
                 Err(error) => {
                     tracing::warn!(%error, failures = failures.count + 1,
                         "claiming shards again after a lost commit");
+                    if let Error::Unavailable(why) = &error {
+                        failures.add_cause(why);
+                    }
                     failures.one_more(UNCONFIRMED).await;
                 }
             }
@@ -510,6 +517,7 @@ impl Committer {
 
     fn give_up(&self, error: &Error) {
         tracing::error!(%error, "the state store failed");
+        self.shared.causes.store(Arc::new(Causes::of("the state store failed")));
         self.shared.down.store(u64::MAX, Ordering::Relaxed);
         self.fatal.send_replace(Some(error.to_string()));
     }

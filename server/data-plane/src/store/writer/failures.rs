@@ -1,8 +1,11 @@
 //! When a commit is repeated, and when the store counts as down.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use super::Shared;
+use super::{Shared, causes::Causes};
 use crate::metrics;
 
 /// First and longest pause before a failed batch is repeated, in milliseconds.
@@ -20,16 +23,17 @@ pub(super) struct Failures<'a> {
     lane: usize,
     pub(super) count: u32,
     pause: u64,
+    /// True if this commit is counted in [`Shared::failing`].
+    failing: bool,
 }
 
 impl<'a> Failures<'a> {
     pub(super) fn none(shared: &'a Shared, lane: usize) -> Self {
-        Self { shared, lane, count: 0, pause: RETRY_MS.0 }
+        Self { shared, lane, count: 0, pause: RETRY_MS.0, failing: false }
     }
 
     pub(super) async fn one_more(&mut self, why: &str) {
-        // The details may name hosts and users of the database, which are none of a caller's business.
-        self.shared.cause.store(Arc::new(why.split(':').next().unwrap_or(why).to_owned()));
+        self.add_cause(why);
         self.count += 1;
         if self.count >= FAILURES_UNTIL_DOWN {
             self.shared.set_down(self.lane, true);
@@ -40,17 +44,32 @@ impl<'a> Failures<'a> {
     }
 
     /// Waits for a commit. One whose answer was lost neither fails nor ends while the store looks it up.
-    pub(super) async fn watch<T>(&self, mut commit: impl Future<Output = T> + Unpin) -> T {
+    pub(super) async fn watch<T>(&mut self, mut commit: impl Future<Output = T> + Unpin) -> T {
         if let Ok(answer) = tokio::time::timeout(SILENCE_UNTIL_DOWN, &mut commit).await {
             return answer;
         }
         tracing::warn!("{UNCONFIRMED}; calls wait for it");
-        self.shared.cause.store(Arc::new(UNCONFIRMED.to_owned()));
+        self.add_cause(UNCONFIRMED);
         self.shared.set_down(self.lane, true);
         commit.await
     }
 
     pub(super) fn over(self) {
         self.shared.set_down(self.lane, false);
+        if self.failing {
+            self.shared.failing.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn add_cause(&mut self, why: &str) {
+        let begins_outage = !std::mem::replace(&mut self.failing, true)
+            && self.shared.failing.fetch_add(1, Ordering::Relaxed) == 0;
+        let mut causes = if begins_outage {
+            Causes::default()
+        } else {
+            Causes::clone(&self.shared.causes.load())
+        };
+        causes.add(why);
+        self.shared.causes.store(Arc::new(causes));
     }
 }

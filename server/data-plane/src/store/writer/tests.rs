@@ -95,6 +95,14 @@ impl Bench {
         soon(self.store.attempts.acquire_many(count)).await.expect("never closed").forget();
     }
 
+    /// Makes the first lane's commits fail with this error, and returns the reported cause once one has.
+    async fn cause_after(&self, error: fn() -> Error) -> String {
+        *self.store.commits_fail.lock() = Some(error);
+        self.store.attempts.forget_permits(usize::MAX);
+        self.attempts(1).await;
+        self.queue.cause().to_string()
+    }
+
     async fn verdicts(&mut self) -> Vec<(u32, Option<Verdict>)> {
         let message = soon(self.told.recv()).await.expect("the writer runs");
         let Message::Written(verdicts) = message else { panic!("not verdicts: {message:?}") };
@@ -191,9 +199,36 @@ async fn a_store_that_goes_away_after_a_lost_answer_is_down_until_it_comes_back(
     // The commit, then as many claims as make it down, and one more.
     bench.attempts(1 + FAILURES_UNTIL_DOWN + 1).await;
     assert!(bench.queue.is_down(), "new calls must not wait for it");
+    assert_eq!(*bench.queue.cause(), format!("{UNCONFIRMED}; earlier: nobody answers"));
     bench.store.claims_fail.store(false, Ordering::Release);
     assert_eq!(bench.verdicts().await, [(1, None)]);
     assert!(!bench.queue.is_down());
+}
+
+#[tokio::test]
+async fn the_first_cause_of_an_outage_is_reported_until_the_outage_ends() {
+    let mut bench = Bench::new(9).await;
+    let full = || Error::Unavailable("the disk is full: at db:3306".into());
+    bench.send([turns(1, ("a", 0), (0, 1))]);
+    assert_eq!(bench.cause_after(full).await, "the disk is full");
+    bench.send([turns(2, ("b", 1), (0, 1))]);
+    assert_eq!(bench.verdicts().await, [(2, DONE)]);
+    assert_eq!(bench.cause_after(unavailable).await, "nobody answers; earlier: the disk is full");
+    *bench.store.commits_fail.lock() = None;
+    assert_eq!(bench.verdicts().await, [(1, DONE)]);
+    bench.send([turns(1, ("a", 0), (1, 2))]);
+    assert_eq!(bench.cause_after(unavailable).await, "nobody answers");
+}
+
+#[test]
+fn an_outage_lasts_until_its_last_failing_commit_ends() {
+    let shared = Shared::default();
+    let [mut first, mut second, mut third] = [0, 1, 0].map(|lane| Failures::none(&shared, lane));
+    first.add_cause("full");
+    second.add_cause("busy");
+    first.over();
+    third.add_cause("gone");
+    assert_eq!(shared.causes.load().to_string(), "gone; earlier: full; busy");
 }
 
 #[tokio::test]
