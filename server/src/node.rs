@@ -4,6 +4,7 @@
 //! says how a node becomes part of its cluster, `peers` and `gateway` what its ports serve, `certificates` how they are
 //! renewed, `keeper` when it is ready.
 
+mod access;
 mod certificates;
 mod files;
 mod gateway;
@@ -11,6 +12,7 @@ mod issuer;
 mod join_token;
 mod keeper;
 mod leaving;
+mod listeners;
 mod membership;
 mod observers;
 mod peer_certificates;
@@ -25,21 +27,17 @@ use callboard_api::Front;
 use callboard_control_plane::{ControlPlane, Handle as ControlHandle};
 use callboard_data_plane::plane::{DataPlane, Handle as DataHandle, Options as DataOptions};
 use callboard_statestore_sql::SqlStore;
-use callboard_transport::{
-    accept,
-    door::{Door, Keys, secret::hash_of},
-    peer::{PeerDialer, PeerIdentity},
-};
+use callboard_transport::peer::{PeerDialer, PeerIdentity};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Config, VERSION, adapters::ControlDirectory, admin, telemetry};
+use crate::{Config, VERSION, adapters::ControlDirectory, telemetry};
 pub(crate) use membership::{encryption_keys, open_store, timings};
 pub(crate) use secrets::Secrets;
 
-use certificates::Certificates;
 use keeper::Keeper;
 use leaving::Isolation;
+use listeners::{Addresses, Listeners};
 use observers::Observers;
 use peers::LateForwarding;
 
@@ -204,7 +202,7 @@ impl Node {
         forwarding.open(data.forward_service());
 
         let process = process::Process::new(&config.log.filter, control_handle.view(), identity);
-        let door = door_of(config, &control_handle, background).await?;
+        let door = access::door_of(config, &control_handle, background).await?;
         let (health, routes) = gateway::routes(&data, &control_handle, &door, store, process).await;
         let origins = config.origins().map_err(|error| settings(&error))?;
         let front = Front::new(data.gateway.clone(), door, routes, origins);
@@ -375,81 +373,6 @@ impl Parts {
     }
 }
 
-/// The bound ports of a node.
-struct Listeners {
-    gateway: (accept::Acceptor, Vec<accept::Incoming>),
-    /// The gateway's, if it speaks TLS.
-    certificates: Option<Certificates>,
-    admin: std::net::TcpListener,
-    admin_address: SocketAddr,
-    peer: Option<(accept::Acceptor, accept::Incoming)>,
-    /// What this node proves to others, if it has any.
-    secrets: Option<Secrets>,
-}
-
-/// The real addresses of the ports.
-#[derive(Clone, Copy)]
-struct Addresses {
-    gateway: SocketAddr,
-    admin: SocketAddr,
-    peer: Option<SocketAddr>,
-}
-
-impl Listeners {
-    fn bind(config: &Config) -> Result<Self, Error> {
-        let certificates = Certificates::load(&config.listen).map_err(Error::Certificate)?;
-        let limits = accept::Options {
-            connections_max: config.listen.connections_max,
-            connections_per_ip_max: config.listen.connections_per_ip_max,
-            tls: certificates.as_ref().map(Certificates::tls),
-            http1: true,
-            ..accept::Options::default()
-        };
-        let wrong = |address| move |error| Error::Listen { address, error };
-        let address = config.listen.gateway;
-        let gateway =
-            accept::listen(address, limits, config.worker_count()).map_err(wrong(address))?;
-        let admin = admin::bind(config.listen.admin).map_err(wrong(config.listen.admin))?;
-        let admin_address = admin.local_addr().map_err(wrong(config.listen.admin))?;
-        let secrets = Secrets::load(config).map_err(|error| settings(&error))?;
-        let mut peer = None;
-        if let Some(secrets) = &secrets {
-            let limits = accept::Options {
-                connections_max: peers::LIMITS.0,
-                connections_per_ip_max: peers::LIMITS.1,
-                tls: Some(secrets.identity().tls()),
-                ..accept::Options::default()
-            };
-            let address = config.listen.peer;
-            let (acceptor, mut lanes) =
-                accept::listen(address, limits, 1).map_err(wrong(address))?;
-            peer = lanes.pop().map(|lane| (acceptor, lane));
-        }
-        Ok(Self { gateway, certificates, admin, admin_address, peer, secrets })
-    }
-
-    fn addresses(&self) -> Addresses {
-        Addresses {
-            gateway: self.gateway.0.local_address(),
-            admin: self.admin_address,
-            peer: self.peer.as_ref().map(|(acceptor, _)| acceptor.local_address()),
-        }
-    }
-}
-
-impl Addresses {
-    /// What others are told: the gateway's address, and the one for nodes.
-    fn advertised(&self, config: &Config) -> (String, String) {
-        let advertised = |given: &str, bound: SocketAddr| match given {
-            "" => bound.to_string(),
-            given => given.to_owned(),
-        };
-        let gateway = advertised(&config.listen.advertise, self.gateway);
-        let peer = self.peer.map(|bound| advertised(&config.listen.advertise_peer, bound));
-        (gateway, peer.unwrap_or_default())
-    }
-}
-
 fn data_options(config: &Config, identity: Option<PeerIdentity>) -> DataOptions {
     DataOptions {
         workers: config.worker_count(),
@@ -458,40 +381,6 @@ fn data_options(config: &Config, identity: Option<PeerIdentity>) -> DataOptions 
         memory: config.limits.memory.bytes(),
         peers: identity.map(PeerDialer::new),
     }
-}
-
-/// Who asks callers and hosts who they are.
-async fn door_of(
-    config: &Config,
-    control: &ControlHandle,
-    background: &mut Background,
-) -> Result<Door, Error> {
-    let (view, clock) = (control.view(), control.lease().clock().clone());
-    if !config.access.required {
-        if view.borrow().access.keys().next().is_some() {
-            tracing::warn!(
-                "the cluster has API keys, and this node asks for none: everybody who reaches it may do everything; set \
-                 access.required or access.admin_key_file"
-            );
-        }
-        return Ok(Door::open(view, clock));
-    }
-    let root = config.access.read_admin_key().map_err(|error| settings(&error))?;
-    if root.is_none() && view.borrow().access.rules().next().is_none() {
-        tracing::warn!(
-            "no rule lets anybody in, and there is no admin key to make one with: set access.admin_key_file"
-        );
-    }
-    let issuer = issuer::of(&config.access)?;
-    let tokens = issuer.as_ref().map(|issuer| Arc::clone(&issuer.tokens));
-    if let Some(issuer) = issuer {
-        // Callers do not repeat a call whose token was refused.
-        issuer.refresh().await;
-        background.spawn(issuer.follow());
-    }
-    let door = Door::asking(Keys { root: root.map(|key| hash_of(&key)), tokens }, view, clock);
-    background.spawn(door.clone().follow());
-    Ok(door)
 }
 
 pub(crate) fn settings(error: &crate::config::Error) -> Error {

@@ -1,0 +1,83 @@
+//! Binds the ports of a node.
+
+use std::net::SocketAddr;
+
+use callboard_transport::accept;
+
+use super::{Error, Secrets, certificates::Certificates, peers, settings};
+use crate::{Config, admin};
+
+/// The bound ports of a node.
+pub(super) struct Listeners {
+    pub(super) gateway: (accept::Acceptor, Vec<accept::Incoming>),
+    /// The gateway's, if it speaks TLS.
+    pub(super) certificates: Option<Certificates>,
+    pub(super) admin: std::net::TcpListener,
+    admin_address: SocketAddr,
+    pub(super) peer: Option<(accept::Acceptor, accept::Incoming)>,
+    /// What this node proves to others, if it has any.
+    pub(super) secrets: Option<Secrets>,
+}
+
+/// The real addresses of the ports.
+#[derive(Clone, Copy)]
+pub(super) struct Addresses {
+    pub(super) gateway: SocketAddr,
+    pub(super) admin: SocketAddr,
+    pub(super) peer: Option<SocketAddr>,
+}
+
+impl Listeners {
+    pub(super) fn bind(config: &Config) -> Result<Self, Error> {
+        let certificates = Certificates::load(&config.listen).map_err(Error::Certificate)?;
+        let limits = accept::Options {
+            connections_max: config.listen.connections_max,
+            connections_per_ip_max: config.listen.connections_per_ip_max,
+            tls: certificates.as_ref().map(Certificates::tls),
+            http1: true,
+            ..accept::Options::default()
+        };
+        let wrong = |address| move |error| Error::Listen { address, error };
+        let address = config.listen.gateway;
+        let gateway =
+            accept::listen(address, limits, config.worker_count()).map_err(wrong(address))?;
+        let admin = admin::bind(config.listen.admin).map_err(wrong(config.listen.admin))?;
+        let admin_address = admin.local_addr().map_err(wrong(config.listen.admin))?;
+        let secrets = Secrets::load(config).map_err(|error| settings(&error))?;
+        let mut peer = None;
+        if let Some(secrets) = &secrets {
+            let limits = accept::Options {
+                connections_max: peers::LIMITS.0,
+                connections_per_ip_max: peers::LIMITS.1,
+                tls: Some(secrets.identity().tls()),
+                ..accept::Options::default()
+            };
+            let address = config.listen.peer;
+            let (acceptor, mut lanes) =
+                accept::listen(address, limits, 1).map_err(wrong(address))?;
+            peer = lanes.pop().map(|lane| (acceptor, lane));
+        }
+        Ok(Self { gateway, certificates, admin, admin_address, peer, secrets })
+    }
+
+    pub(super) fn addresses(&self) -> Addresses {
+        Addresses {
+            gateway: self.gateway.0.local_address(),
+            admin: self.admin_address,
+            peer: self.peer.as_ref().map(|(acceptor, _)| acceptor.local_address()),
+        }
+    }
+}
+
+impl Addresses {
+    /// What others are told: the gateway's address, and the one for nodes.
+    pub(super) fn advertised(&self, config: &Config) -> (String, String) {
+        let advertised = |given: &str, bound: SocketAddr| match given {
+            "" => bound.to_string(),
+            given => given.to_owned(),
+        };
+        let gateway = advertised(&config.listen.advertise, self.gateway);
+        let peer = self.peer.map(|bound| advertised(&config.listen.advertise_peer, bound));
+        (gateway, peer.unwrap_or_default())
+    }
+}
