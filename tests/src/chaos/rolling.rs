@@ -101,7 +101,7 @@ pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, E
     findings.extend(ledgers::read(&shared, &recorder, &entries).await);
     entries.extend(recorder.finish()?);
     let verdict = verdict::judge(&entries);
-    findings.extend(verdict.findings.into_iter().chain(verdict.undecided));
+    findings.extend(verdict.failures());
     let refused: usize = verdict.refused.values().sum();
     if refused + verdict.unknown > 0 {
         let reasons = verdict.refused.keys().cloned().collect::<Vec<_>>().join(", ");

@@ -179,7 +179,7 @@ pub(super) async fn under(
     // The run retries dead letters, so the history hides a delivery that was given up too early. Add those here.
     verdict.findings.extend(letters.findings);
     judge_coverage(options, &verdict, &mut findings);
-    findings.extend(verdict.findings.iter().chain(&verdict.undecided).cloned());
+    findings.extend(verdict.failures());
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let counters = cast.switch.counters();
     let frames = Frames {
@@ -201,7 +201,7 @@ pub fn judge_again(path: &Path) -> Result<Summary, Error> {
     let entries = history::read(path)?;
     let verdict = verdict::judge(&entries);
     let took = Duration::from_nanos(entries.last().map_or(0, |entry| entry.at_ns));
-    let findings = verdict.findings.iter().chain(&verdict.undecided).cloned().collect();
+    let findings = verdict.failures().collect();
     Ok(Summary { verdict, took, findings, ..Summary::default() })
 }
 

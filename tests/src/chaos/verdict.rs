@@ -43,6 +43,13 @@ pub struct Verdict {
     pub undecided: Vec<String>,
 }
 
+impl Verdict {
+    /// Everything in the history that fails a run.
+    pub fn failures(&self) -> impl Iterator<Item = String> {
+        self.findings.iter().chain(&self.undecided).cloned()
+    }
+}
+
 /// What actors and schedules were seen to set going.
 #[derive(Debug, Default)]
 pub struct Talk {

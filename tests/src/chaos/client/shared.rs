@@ -1,0 +1,155 @@
+//! The state that all clients of a run share: connections to the nodes, the history, and counters.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use callboard_proto::{gateway::v1::GetStateRequest, types::v1::ActorId};
+use callboard_types::CallError;
+use rand::{Rng, rngs::StdRng};
+
+use crate::{
+    chaos::{Error, Options, history::Recorder, node},
+    link::Link,
+    net::Port,
+};
+
+/// Pause before another node is asked for a state.
+const READ_AGAIN: Duration = Duration::from_millis(20);
+
+/// What the clients of one run share.
+pub struct Shared {
+    pub(super) links: Vec<(Port, Link)>,
+    /// Ports of nodes that clients may use now.
+    usable: AtomicU64,
+    pub(super) recorder: Arc<Recorder>,
+    next_call: AtomicU64,
+    /// What registers were last seen to hold, so that swaps have a chance.
+    registers: Mutex<HashMap<String, u64>>,
+    /// Calls answered so far.
+    pub answered: AtomicU64,
+    /// Set when no new calls are to be made.
+    pub stopping: AtomicBool,
+    pub(super) pause: Duration,
+    /// Of a hundred calls, how many set something going.
+    pub talk: u32,
+    pub(super) counters_only: bool,
+}
+
+impl Shared {
+    /// What the clients of a run share, with ways to the nodes at these ports.
+    ///
+    /// # Errors
+    /// If an address is none.
+    pub fn new(options: &Options, ports: &[Port], recorder: Arc<Recorder>) -> Result<Self, Error> {
+        let link = |port: &Port| Ok::<_, Error>((*port, Link::new(&node::gateway(*port))?));
+        Ok(Self {
+            links: ports.iter().map(link).collect::<Result<_, _>>()?,
+            usable: AtomicU64::new(0),
+            recorder,
+            next_call: AtomicU64::new(1),
+            registers: Mutex::new(HashMap::new()),
+            answered: AtomicU64::new(0),
+            stopping: AtomicBool::new(false),
+            pause: Duration::from_secs(1) * options.clients / options.rate.max(1),
+            talk: options.talk,
+            counters_only: options.counters_only,
+        })
+    }
+
+    /// The history.
+    #[must_use]
+    pub fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
+    /// The port of a node that clients may use now.
+    pub fn pick_port(&self, random: &mut StdRng) -> Option<Port> {
+        self.pick(random).map(|(port, _)| port)
+    }
+
+    /// A number that no other call has.
+    pub fn next_call(&self) -> u64 {
+        self.next_call.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Lets clients use a node, or tells them not to.
+    pub fn use_node(&self, port: Port, usable: bool) {
+        if usable {
+            self.usable.fetch_or(1 << port, Ordering::Relaxed);
+        } else {
+            self.usable.fetch_and(!(1 << port), Ordering::Relaxed);
+        }
+    }
+
+    /// The way to a node.
+    #[must_use]
+    pub fn link(&self, port: Port) -> Option<&Link> {
+        self.links.iter().find(|(at, _)| *at == port).map(|(_, link)| link)
+    }
+
+    /// The way to a node that clients may use now.
+    #[must_use]
+    pub fn usable_link(&self, port: Port) -> Option<&Link> {
+        let usable = self.usable.load(Ordering::Relaxed) >> port & 1 == 1;
+        self.link(port).filter(|_| usable)
+    }
+
+    /// The committed state of an actor, from whichever node answers first.
+    ///
+    /// # Errors
+    /// If none does in time.
+    pub async fn read(&self, actor: ActorId, give_up: Instant) -> Result<Bytes, Error> {
+        let mut last = "no node could be used".to_owned();
+        for (port, _) in self.links.iter().cycle() {
+            if crate::now() > give_up {
+                break;
+            }
+            if let Some(link) = self.usable_link(*port) {
+                match state_of(link, actor.clone()).await {
+                    Ok(data) => return Ok(data),
+                    Err(error) => last = error.to_string(),
+                }
+            }
+            tokio::time::sleep(READ_AGAIN).await;
+        }
+        let (kind, key) = (&actor.r#type, &actor.key);
+        Err(Error::failed(format!("{kind}/{key} cannot be read at the end: {last}")))
+    }
+
+    pub(super) fn pick(&self, random: &mut StdRng) -> Option<(Port, Link)> {
+        let usable = self.usable.load(Ordering::Relaxed);
+        let links = self.links.iter().filter(|(port, _)| usable >> port & 1 == 1);
+        let links: Vec<_> = links.collect();
+        let index = random.random_range(0..links.len().max(1));
+        links.get(index).map(|(port, link)| (*port, link.clone()))
+    }
+
+    pub(super) fn expected(&self, actor: &str) -> u64 {
+        let registers = self.registers.lock().unwrap_or_else(PoisonError::into_inner);
+        registers.get(actor).copied().unwrap_or(0)
+    }
+
+    pub(super) fn remember(&self, actor: &str, value: u64) {
+        let mut registers = self.registers.lock().unwrap_or_else(PoisonError::into_inner);
+        registers.insert(actor.to_owned(), value);
+    }
+}
+
+/// The committed state of an actor as a node has it; nothing if nobody ever called it.
+pub(super) async fn state_of(link: &Link, actor: ActorId) -> Result<Bytes, CallError> {
+    match link
+        .get_state(GetStateRequest { actor: Some(actor), as_json: false, as_json_text: false })
+        .await
+    {
+        Ok(response) => Ok(response.state.unwrap_or_default().data),
+        Err(error) if error.reason() == "UNKNOWN_ACTOR" => Ok(Bytes::new()),
+        Err(error) => Err(error),
+    }
+}
