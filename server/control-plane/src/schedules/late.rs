@@ -167,6 +167,7 @@ impl Latecomers {
                 let state = self.0.proposer.replicated.read();
                 let page = state.machine.schedules().by_numbers(after).take(STRIDE);
                 let page: Vec<&Arc<Schedule>> = page.collect();
+                // Only this cheap check runs under the lock: a correction may have to parse a cron line.
                 let some = page.iter().filter(|one| times::was_set_back(one, now));
                 let some: Vec<Arc<Schedule>> = some.copied().cloned().collect();
                 (page.last().map(|last| last.number()), some)

@@ -14,5 +14,6 @@ mod peer;
 mod quotas;
 mod requests;
 mod schedules;
+mod set_back;
 mod snapshots;
 mod stopwatch;

@@ -14,8 +14,7 @@ fn a_clock_that_is_set_back_stops_no_schedule() {
     let right = wrong.plus(-HOUR);
     let next = |spec: Spec, now| {
         let schedule = Kept::new(spec, wrong, wrong).schedule();
-        let next = was_set_back(&schedule, now).then(|| after_set_back(&schedule, now));
-        next.flatten().map(|next| next.nominal.0 - right.0)
+        set_back_correction(&schedule, now)?.next.map(|next| next.nominal.0 - right.0)
     };
     assert_eq!(next(spec(When::Every(1_000)), right), Some(1_000));
     assert_eq!(next(spec(When::After(5_000)), right), Some(5_000));
