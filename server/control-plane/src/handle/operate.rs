@@ -243,18 +243,25 @@ impl Handle {
             .ok_or_else(|| unavailable("nobody leads the control plane now; try again"))?;
         let is_wanted =
             |leader: NodeId| if to == NodeId::ZERO { leader.0 != first } else { leader == to };
-        // Raft sends a transfer once. If it is lost or late, the old leader or another voter wins the election.
+        // Raft sends a transfer once, and the leader stops its heartbeats even if that message is lost. Another voter can
+        // win the election that follows, so the request is retried with each new leader.
         let requests = async {
+            let mut view = self.view();
             for attempt in 0..TRANSFER_ATTEMPTS {
-                let may_ask = attempt == 0 || to == NodeId::ZERO || self.answers(to).await;
-                let leader = self.proposer.leader().filter(|(now, _)| !is_wanted(NodeId(*now)));
-                if let Some((leader, address)) = leader.filter(|_| may_ask)
-                    && let Err(error) = self.request_transfer(leader, &address, to).await
-                    && error.kind != ErrorKind::NotOwner
-                {
-                    return error;
+                if attempt > 0 {
+                    self.until_transfer_retry(to).await;
                 }
-                tokio::time::sleep(2 * self.timings.election_max).await;
+                let mut term = self.proposer.term();
+                let leader = self.proposer.leader().filter(|(now, _)| !is_wanted(NodeId(*now)));
+                if let Some((leader, address)) = leader {
+                    match self.request_transfer(leader, &address, to).await {
+                        Err(error) if error.kind != ErrorKind::NotOwner => return error,
+                        _ => term += 1,
+                    }
+                }
+                if view.wait_for(|view| view.term >= term && view.leader.is_some()).await.is_err() {
+                    return stopped();
+                }
             }
             std::future::pending().await
         };
@@ -269,6 +276,16 @@ impl Handle {
             () = tokio::time::sleep(TRANSFER_TIMEOUT) => Err(unavailable(
                 "no other node has taken over yet; `callboard cluster status` shows who leads",
             )),
+        }
+    }
+
+    /// Waits until another election is worth its cost: every node has had time to renew its lease, and the target answers.
+    async fn until_transfer_retry(&self, to: NodeId) {
+        loop {
+            tokio::time::sleep(2 * self.timings.renewal).await;
+            if to == NodeId::ZERO || self.answers(to).await {
+                return;
+            }
         }
     }
 

@@ -7,6 +7,7 @@ mod copies;
 mod evolution;
 mod fixture;
 mod leases;
+mod lossy;
 mod membership;
 mod one_node;
 mod operate;

@@ -20,6 +20,7 @@ use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
+use super::lossy::Lossy;
 use crate::{ControlPlane, Error, FirstStart, Handle, Options, Seeds};
 
 /// Longer than any election on a busy machine.
@@ -288,7 +289,10 @@ fn try_launch(
         let serving = server::configure(Server::builder())
             .layer(PeerGuard::new(options.peer.clone()))
             .add_service(options.peer.handshake_service())
-            .add_service(opened.peer_service().into_server())
+            .add_service(Lossy {
+                address: peer_address,
+                service: opened.peer_service().into_server(),
+            })
             .add_service(opened.membership_service().into_server())
             .serve_with_incoming(lane);
         tokio::spawn(serving);

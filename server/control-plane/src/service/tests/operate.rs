@@ -13,14 +13,16 @@ use callboard_types::{
 };
 use futures::StreamExt;
 
-use super::fixture::{
-    Node, PATIENCE, calm, cluster, counter, leading, measured, prepare, together,
+use super::{
+    fixture::{Node, PATIENCE, calm, cluster, counter, leading, measured, prepare, together},
+    lossy::lose_next_transfer,
 };
 use crate::{
     Error, FirstStart,
     grpc::{cluster::Cluster, trusted},
     machine::{COMMAND_VERSIONS, command::AccessChange},
     recover,
+    steward::hand_over,
 };
 
 #[test]
@@ -36,6 +38,23 @@ fn the_leadership_goes_where_it_is_sent_asked_of_any_node() {
     assert_ne!(moved.0, follower.id());
     let error = follower.run(follower.handle.transfer_leader(NodeId(9))).expect_err("nobody");
     assert!(error.message.contains("cluster status"), "{error}");
+}
+
+#[test]
+fn a_lost_transfer_is_retried_when_another_voter_wins_the_election() {
+    let nodes = cluster(3, calm);
+    let first = leading(&nodes);
+    let [leader, target, other] = [0, 1, 2].map(|offset| &nodes[(first + offset) % 3]);
+    let lost = lose_next_transfer(target.peer_address);
+    // Force `other` to win. Otherwise the target could win by chance.
+    let elect_other = async {
+        let lost = tokio::time::timeout(PATIENCE, lost).await;
+        assert_eq!(lost, Ok(Ok(())), "the transfer was sent");
+        hand_over(&leader.handle.proposer, other.id().0).await.expect("it still leads");
+    };
+    let transfer = leader.handle.transfer_leader(target.id());
+    let (moved, ()) = leader.run(async { tokio::join!(transfer, elect_other) });
+    assert_eq!(moved.map(|(leader, _)| leader), Ok(target.id()));
 }
 
 #[test]

@@ -1,0 +1,64 @@
+//! A Raft service that can lose a leadership transfer, as a network does.
+
+use std::{
+    convert::Infallible,
+    future::ready,
+    net::SocketAddr,
+    task::{Context, Poll},
+};
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tonic::{
+    Status,
+    body::Body,
+    codegen::{
+        BoxFuture, Service,
+        http::{Request, Response},
+    },
+    server::NamedService,
+};
+
+/// The nodes that lose their next transfer, by peer address. No two nodes of this process have the same address.
+static LOSING: Mutex<Vec<(SocketAddr, oneshot::Sender<()>)>> = Mutex::new(Vec::new());
+
+/// Makes the node at `address` lose the next transfer that it is sent. The receiver completes when it has.
+pub(super) fn lose_next_transfer(address: SocketAddr) -> oneshot::Receiver<()> {
+    let (sender, lost) = oneshot::channel();
+    LOSING.lock().push((address, sender));
+    lost
+}
+
+#[derive(Clone)]
+pub(super) struct Lossy<S> {
+    pub(super) address: SocketAddr,
+    pub(super) service: S,
+}
+
+impl<S: NamedService> NamedService for Lossy<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<Request<Body>> for Lossy<S>
+where
+    S: Service<Request<Body>, Future = BoxFuture<Response<Body>, Infallible>, Error = Infallible>,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = S::Future;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.service.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if request.uri().path().ends_with("/TransferLeader")
+            && let Some((_, lost)) =
+                LOSING.lock().extract_if(.., |(at, _)| *at == self.address).next()
+        {
+            let _ = lost.send(());
+            return Box::pin(ready(Ok(Status::unavailable("lost by the test").into_http())));
+        }
+        self.service.call(request)
+    }
+}
