@@ -1,4 +1,4 @@
-//! A host: one session with every node of a cluster, each for as long as there is the node.
+//! A host that keeps one session open with every node of a cluster.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -19,37 +19,41 @@ use tonic::transport::Endpoint;
 
 use crate::{Context, Done, Error, Session, hello, session::message};
 
-/// Addresses of nodes that wait to be looked at. One that finds no room is named again.
+/// Capacity of the queue of discovered node addresses. An address that does not fit is dropped; the nodes report it
+/// again later.
 const FOUND_MAX: usize = 64;
 
-/// Pause before a broken session is opened again, in milliseconds.
+/// Delay before a broken session is reopened, in milliseconds.
 const AGAIN_MS: std::ops::Range<u64> = 10..100;
 
-/// How long all sessions together may take to end in good order.
+/// Time limit for draining all sessions during a graceful shutdown.
 const LEAVE_MAX: Duration = Duration::from_secs(25);
 
-/// How long a node may take to close its side of a session that has ended.
+/// Time limit for a node to close its side of a finished session.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// Actors, and what the nodes are to know of them.
+/// A host's actor code, and the settings that it registers with the nodes.
 #[derive(Debug, Clone)]
 pub struct Host<A> {
-    /// What the host calls itself.
+    /// The name that the host reports to the nodes.
     pub name: &'static str,
-    /// How many turns it takes from a node at a time.
+    /// The maximum number of concurrent turns that the host accepts from each node.
     pub credits: u32,
-    /// What it offers.
+    /// The actor types to register.
     pub types: Vec<ActorTypeDefinition>,
-    /// What runs their turns.
+    /// The function that runs every turn.
     pub act: A,
 }
 
 impl<A: Fn(Turn, Context<'_>) -> Done + Send + Sync + 'static> Host<A> {
-    /// Answers every node of the cluster that the nodes at these addresses, separated by commas, belong to. When `leave`
-    /// is over it lets all turns end but those that wait for a reader, and returns.
+    /// Serves turns for every node of a cluster. `servers` is a comma-separated list of node addresses; the remaining
+    /// nodes are discovered from them.
+    ///
+    /// When `leave` completes, the host drains its sessions and returns. All turns finish first, except streaming turns
+    /// that are waiting for their reader.
     ///
     /// # Errors
-    /// If an address is none.
+    /// Fails if an address is invalid.
     pub async fn serve(self, servers: &str, leave: impl Future<Output = ()>) -> Result<(), Error> {
         let instance_id = uuid::Uuid::now_v7().to_string();
         let host = Arc::new(self);
@@ -80,16 +84,16 @@ impl<A: Fn(Turn, Context<'_>) -> Done + Send + Sync + 'static> Host<A> {
                 node = nodes.recv() => new.extend(node),
             }
         }
-        // All sessions hear it; one that has ended already needs not.
+        // Signals shutdown to all sessions. Sessions that have already ended can ignore it.
         let _ = leaving.send(true);
         let all = async { while sessions.join_next().await.is_some() {} };
-        // A node that never answers keeps nobody from leaving.
+        // The timeout keeps an unresponsive node from blocking shutdown.
         let _ = timeout(LEAVE_MAX, all).await;
         Ok(())
     }
 }
 
-/// Keeps the session with one node.
+/// Keeps a session with one node open, and reconnects when it breaks.
 struct Keeper<A> {
     host: Arc<Host<A>>,
     instance_id: String,
@@ -126,7 +130,7 @@ impl<A: Fn(Turn, Context<'_>) -> Done> Keeper<A> {
         Ok(session)
     }
 
-    /// Answers the node until it has let the host go.
+    /// Serves turns until the node confirms that the host is drained.
     async fn serve(
         &self,
         mut session: Session,
@@ -134,10 +138,10 @@ impl<A: Fn(Turn, Context<'_>) -> Done> Keeper<A> {
     ) -> Result<(), Error> {
         let outbox = session.outbox();
         let leave = async {
-            // Whoever could say it is there for as long as the session is.
+            // The sender outlives the session, so waiting cannot fail.
             let _ = left.wait_for(|left| *left).await;
             let drain = Frame::Drain(Drain { permanent: false });
-            // Where this does not arrive the session has ended, which shows below.
+            // Sending fails only if the session has ended, which `serve` below reports.
             let _ = outbox.send(message(vec![drain])).await;
             std::future::pending::<Result<(), Error>>().await
         };
@@ -153,7 +157,7 @@ impl<A: Fn(Turn, Context<'_>) -> Done> Keeper<A> {
         tokio::select! { ended = serve => ended, never = leave => never }?;
         drop(outbox);
         session.finish();
-        // The last results are on their way; the node closes its side when it has them.
+        // The last results are still in flight. The node closes its side once it has received them.
         let _ = timeout(CLOSE_MAX, async { while session.next().await.is_ok() {} }).await;
         Ok(())
     }

@@ -1,7 +1,8 @@
-//! Hosts in Rust: what an SDK has beneath its typed actors. The actors of the tests and of the benchmarks run on it.
+//! A low-level host library in Rust: the layer that an SDK has below its typed actors. The actors of the tests and
+//! benchmarks run on it.
 //!
-//! An actor is a function from a turn, and the state before it, to what comes of it. [`Host`] lets it answer every node of
-//! a cluster, connects again when a session breaks, and leaves in good order:
+//! An actor is a function that takes a turn and the current state, and returns the turn's result. [`Host`] runs that
+//! function for every node of a cluster, reconnects when a session breaks, and shuts down gracefully:
 //!
 //! ```no_run
 //! use callboard_host::{Context, Done, Host, definition};
@@ -19,9 +20,10 @@
 //! # }
 //! ```
 //!
-//! [`Session`] is the level beneath: one connection to one node, frame by frame where that is wanted. Turns run one after
-//! the other where they are read, so an action computes, and sets things going, but waits for nothing. A streaming
-//! action returns all its messages at once ([`Done::stream`]); the session sends them as their reader makes room.
+//! [`Session`] is the lower level: one connection to one node, with access to individual frames. Turns run sequentially
+//! on the task that reads them, so an action can compute and return side effects, but it cannot wait. A streaming
+//! action returns all its messages at once ([`Done::stream`]), and the session sends them as the flow-control window
+//! allows.
 
 mod host;
 mod session;
@@ -32,19 +34,19 @@ pub use host::Host;
 pub use session::{Session, hello};
 pub use turns::{Context, Done, definition, json};
 
-/// Why a host has no session.
+/// An error that prevents or ends a host session.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The address is none, or nobody answers there.
+    /// The address is invalid or unreachable.
     #[error("cannot connect: {0}")]
     Connect(#[from] tonic::transport::Error),
-    /// The node refused the session, or broke it.
+    /// The node rejected or aborted the session.
     #[error("the node ended the session: {0}")]
     Status(#[from] Box<tonic::Status>),
     /// The node closed the session.
     #[error("the node closed the session")]
     Closed,
-    /// The node did not take the types.
+    /// The node rejected the actor types.
     #[error("the node refused the types: {}: {}", .0.reason, .0.message)]
     Refused(Box<callboard_proto::types::v1::CallError>),
 }

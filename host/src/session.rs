@@ -13,28 +13,29 @@ use tonic::{Request, Status, Streaming, transport::Channel};
 
 use crate::{Context, Done, Error, streams::Streams, turns};
 
-/// Messages that may wait to be sent. Each answers everything that had arrived when it was made.
+/// Capacity of the send buffer, in messages. One message holds the responses to all frames received before it was
+/// built.
 const OUTBOX_MESSAGES: usize = 16;
 
-/// Messages that are answered together.
+/// The maximum number of received messages whose responses are batched together.
 const INBOX_MESSAGES_MAX: usize = 64;
 
-/// Where an answer is cut into several messages: half of what a node takes.
+/// The size at which a batch of responses is split into several messages: half of a node's message size limit.
 const ANSWER_BYTES: usize = 2 << 20;
 
-/// A session: frames both ways. Dropping it breaks it without a farewell, as a crash does.
+/// A bidirectional stream of frames with a node. Dropping it aborts the session without draining, like a crash.
 #[derive(Debug)]
 pub struct Session {
     outbox: mpsc::Sender<ConnectRequest>,
     inbox: Streaming<ConnectResponse>,
-    /// What came and was not yet looked at.
+    /// Frames that were received but not yet processed.
     heard: IntoIter<NodeFrame>,
     streams: Streams,
-    /// What the node said first; its nodes are those of the last registration.
+    /// The node's `Welcome` frame. Its node list is updated during each registration.
     pub welcome: Welcome,
 }
 
-/// The Hello of a host that keeps no states.
+/// Returns the `Hello` frame for a host that does not cache actor state.
 #[must_use]
 pub fn hello(name: &str, credits: u32) -> Hello {
     Hello {
@@ -49,31 +50,31 @@ pub fn hello(name: &str, credits: u32) -> Hello {
 }
 
 impl Session {
-    /// Says Hello, and waits for Welcome.
+    /// Sends `Hello` and waits for `Welcome`.
     ///
     /// # Errors
-    /// If the node does not want the host.
+    /// Fails if the node rejects the host.
     pub async fn open(client: HostServiceClient<Channel>, hello: Hello) -> Result<Self, Error> {
         Self::open_as(client, hello, None).await
     }
 
-    /// The same for a node that asks who the host is: an API key or another token.
+    /// Like [`Self::open`], but authenticates with `token`: an API key or another bearer token.
     ///
     /// # Errors
-    /// As there; also if the token is no header value.
+    /// Fails if the node rejects the host, or if the token is not a valid header value.
     pub async fn open_as(
         mut client: HostServiceClient<Channel>,
         hello: Hello,
         token: Option<&str>,
     ) -> Result<Self, Error> {
         let (outbox, requests) = mpsc::channel(OUTBOX_MESSAGES);
-        // There is room, and whoever reads it begins with the next line.
+        // Cannot fail: the channel is empty and its receiver is still alive.
         let _ = outbox.try_send(message(vec![Frame::Hello(hello)]));
         let mut request = Request::new(ReceiverStream::new(requests));
         if let Some(token) = token {
             let value = format!("Bearer {token}").parse();
             let value = value.map_err(|_| {
-                Box::new(Status::invalid_argument("the token is not fit for a header"))
+                Box::new(Status::invalid_argument("the token is not a valid header value"))
             })?;
             request.metadata_mut().insert("authorization", value);
         }
@@ -89,10 +90,10 @@ impl Session {
         }
     }
 
-    /// Offers types, and waits until the node has taken them. Until then there are no turns of them.
+    /// Registers actor types and waits until the node accepts them. The node sends no turns for a type before that.
     ///
     /// # Errors
-    /// If it refuses them.
+    /// Fails if the node rejects the types.
     pub async fn register(&mut self, register: Register) -> Result<(), Error> {
         self.send(vec![Frame::Register(register)]).await?;
         loop {
@@ -107,10 +108,10 @@ impl Session {
         }
     }
 
-    /// The next frame but pings, which are answered.
+    /// Returns the next frame. Pings are answered here and are not returned.
     ///
     /// # Errors
-    /// If the session has ended.
+    /// Fails if the session has ended.
     pub async fn next(&mut self) -> Result<NodeSays, Error> {
         loop {
             match self.heard.next() {
@@ -118,7 +119,7 @@ impl Session {
                     self.send(vec![Frame::Pong(Pong { nonce: ping.nonce })]).await?;
                 }
                 Some(NodeFrame { frame: Some(frame) }) => return Ok(frame),
-                // One that only later hosts can read.
+                // A frame from a newer protocol version.
                 Some(NodeFrame { frame: None }) => {}
                 None => self.heard = frames(self.inbox.message().await)?,
             }
@@ -128,15 +129,16 @@ impl Session {
     /// Sends frames in one message.
     ///
     /// # Errors
-    /// If the session has ended.
+    /// Fails if the session has ended.
     pub async fn send(&self, frames: Vec<Frame>) -> Result<(), Error> {
         self.outbox.send(message(frames)).await.map_err(|_| Error::Closed)
     }
 
-    /// Answers turns until the node says something else, and returns that. What came together is answered together.
+    /// Runs turns until the node sends a frame that is not about a turn or a ping, and returns that frame. The results
+    /// of turns that arrived together are sent together.
     ///
     /// # Errors
-    /// If the session has ended.
+    /// Fails if the session has ended.
     pub async fn serve(
         &mut self,
         act: &impl Fn(Turn, Context<'_>) -> Done,
@@ -185,21 +187,21 @@ impl Session {
         }
     }
 
-    /// A way to send frames while the session is served.
+    /// Returns a sender for sending frames while `serve` is running.
     pub(crate) fn outbox(&self) -> mpsc::Sender<ConnectRequest> {
         self.outbox.clone()
     }
 
-    /// Says that nothing more will come from the host.
+    /// Closes the host's side of the stream.
     pub fn finish(&mut self) {
         self.outbox = mpsc::channel(1).0;
     }
 }
 
-/// Results that wait to be sent together.
+/// A batch of response frames that are waiting to be sent.
 #[derive(Default)]
 struct Answer {
-    /// Messages that can take no more.
+    /// Messages that have reached the size limit.
     full: Vec<ConnectRequest>,
     frames: Vec<HostFrame>,
     bytes: usize,
@@ -229,7 +231,7 @@ impl Answer {
     }
 }
 
-/// Frames as a message.
+/// Wraps frames in one message.
 pub(crate) fn message(frames: Vec<Frame>) -> ConnectRequest {
     let frames = frames.into_iter().map(|frame| HostFrame { frame: Some(frame) });
     ConnectRequest { frames: frames.collect() }

@@ -1,4 +1,4 @@
-//! Turns of streaming actions, between their action's end and their last message.
+//! Flow control for streaming turns whose action has returned but whose messages are not all sent yet.
 
 use std::{collections::HashMap, vec::IntoIter};
 
@@ -7,10 +7,10 @@ use callboard_proto::{
     types::v1::Payload,
 };
 
-/// What a message takes of the window beside its data, by the protocol.
+/// The number of window bytes that the protocol charges for each message, in addition to its data.
 const OVERHEAD_BYTES: i64 = 64;
 
-/// What a turn has yet to send.
+/// The unsent messages and the result of a streaming turn.
 #[derive(Debug)]
 pub(crate) struct Streamed {
     messages: IntoIter<Payload>,
@@ -24,12 +24,13 @@ impl Streamed {
     }
 }
 
-/// The turns of a session that wait for their readers.
+/// A session's streaming turns that are waiting for more window, by turn id.
 #[derive(Debug, Default)]
 pub(crate) struct Streams(HashMap<u64, Streamed>);
 
 impl Streams {
-    /// Sends what the turn's window has room for, and keeps the turn if that is not all.
+    /// Sends as many messages as the turn's window allows. Keeps the turn if messages remain, and sends its result
+    /// otherwise.
     pub(crate) fn go_on(&mut self, mut turn: Streamed, mut send: impl FnMut(Frame)) {
         let turn_id = turn.result.turn_id;
         while turn.window > 0
@@ -53,7 +54,8 @@ impl Streams {
         }
     }
 
-    /// Any other turn is over before the next frame is looked at, so its result is on the way already.
+    /// Cancels a waiting streaming turn. Any other turn has finished before the next frame is read, so its result is
+    /// already being sent.
     pub(crate) fn cancel(&mut self, turn_id: u64, send: impl FnOnce(Frame)) {
         if self.0.remove(&turn_id).is_some() {
             let outcome = Some(Outcome::Cancelled(Default::default()));

@@ -1,4 +1,4 @@
-//! Turns: what an action knows, what it says, and how one builds on the other.
+//! The input and output of an action, and the execution of consecutive turns.
 
 use std::collections::HashMap;
 
@@ -12,34 +12,34 @@ use callboard_proto::{
 
 use crate::streams::Streamed;
 
-/// What an action knows beside its turn.
+/// The information that an action receives in addition to its turn.
 #[derive(Debug, Clone, Copy)]
 pub struct Context<'a> {
-    /// Whose turn it is.
+    /// The actor that the turn belongs to.
     pub actor: &'a ActorId,
     /// The epoch of the actor's shard.
     pub epoch: u64,
-    /// The state that the turn before it left; `None` if there is none yet.
+    /// The state after the previous turn, or `None` if the actor has no state yet.
     pub state: Option<&'a Payload>,
 }
 
-/// What comes of a turn.
+/// The output of a turn.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Done {
     /// The reply or the error.
     pub outcome: Outcome,
     /// The state, if it changed.
     pub state: Option<Payload>,
-    /// What the turn sets going.
+    /// The turn's side effects.
     pub workflow: Option<Workflow>,
-    /// The messages of a streaming action, which go before the outcome.
+    /// The messages of a streaming action. They are sent before the outcome.
     pub messages: Vec<Payload>,
-    /// What the caller gets beside the first message, or else beside the outcome.
+    /// Reply metadata. It is sent with the first message, or with the outcome if there are no messages.
     pub metadata: HashMap<String, String>,
 }
 
 impl Done {
-    /// A reply, and nothing else.
+    /// Creates an output that contains only a reply.
     #[must_use]
     pub fn reply(reply: Payload) -> Self {
         Self {
@@ -51,21 +51,23 @@ impl Done {
         }
     }
 
-    /// The messages of a streaming action, and nothing else.
+    /// Creates an output that contains only the messages of a streaming action.
     #[must_use]
     pub fn stream(messages: impl IntoIterator<Item = Payload>) -> Self {
         Self { messages: messages.into_iter().collect(), ..Self::reply(Payload::default()) }
     }
 
-    /// An error.
+    /// Creates an output that contains only an error.
     #[must_use]
     pub fn error(error: CallError) -> Self {
         Self { outcome: Outcome::Error(error), ..Self::reply(Payload::default()) }
     }
 }
 
-/// Runs the turns of a run in order, each on the state that the one before it left. A turn whose messages are read is a run
-/// of its own: it is returned, with its result.
+/// Executes the turns of a run in order, passing each turn's state on to the next.
+///
+/// A streaming turn is always alone in its run. It is returned with its messages and result, instead of being passed to
+/// `result`.
 pub(crate) fn run(
     run: TurnRun,
     act: &impl Fn(Turn, Context<'_>) -> Done,
@@ -74,7 +76,7 @@ pub(crate) fn run(
     let (actor, epoch) = (run.actor.unwrap_or_default(), run.epoch);
     let mut state = match run.state {
         Some(State::StateFull(state)) => Some(state),
-        // A host that keeps no states is sent no tokens of them.
+        // Nodes send state tokens only to hosts that cache state, and this host does not.
         Some(State::StateToken(_)) | None => None,
     };
     let mut turns = run.turns.into_iter();
@@ -101,7 +103,9 @@ pub(crate) fn run(
     None
 }
 
-/// A type with these actions. A name that ends in `?` is read-only; one with `*` behind it, before any `?`, streams.
+/// Returns the definition of an actor type with the given actions.
+///
+/// Suffixes on an action's name set its flags: `?` for read-only, `*` for streaming, and `*?` for both.
 #[must_use]
 pub fn definition(name: &str, durability: Durability, actions: &[&str]) -> ActorTypeDefinition {
     let actions = actions.iter().map(|action| ActionDefinition {
@@ -119,7 +123,7 @@ pub fn definition(name: &str, durability: Durability, actions: &[&str]) -> Actor
     }
 }
 
-/// JSON text as a payload.
+/// Wraps JSON text in a payload.
 #[must_use]
 pub fn json(text: &str) -> Payload {
     Payload {

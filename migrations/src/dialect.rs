@@ -1,16 +1,18 @@
-//! Columns, and what differs in them between databases.
+//! Column and table definitions that differ between databases.
 
 use sea_orm_migration::{prelude::*, sea_orm::DbBackend};
 
-/// Longest name, key or id in MySQL: three of them and two numbers fit into the 3,072 bytes of an InnoDB index.
+/// The maximum length of a name, key or id in MySQL. Three such values and two numbers fit into the 3,072 bytes of an
+/// InnoDB index key.
 const MYSQL_NAME_BYTES: u32 = 768;
 
-/// What differs between databases.
+/// Builds schema definitions for one kind of database.
 #[derive(Clone, Copy)]
 pub(crate) struct Dialect(pub(crate) DbBackend);
 
 impl Dialect {
-    /// True for a server that several nodes write to: nobody is its only writer, and what helps one to be is left out.
+    /// Returns true for a database server that several nodes write to. Such schemas omit the features that assume a
+    /// single writer.
     pub(crate) fn is_shared(self) -> bool {
         self.0 != DbBackend::Sqlite
     }
@@ -19,17 +21,18 @@ impl Dialect {
         self.0 == DbBackend::MySql
     }
 
-    /// The beginning of a table.
+    /// Starts a `CREATE TABLE IF NOT EXISTS` statement.
     pub(crate) fn table(self, name: impl IntoIden) -> TableCreateStatement {
         let mut table = Table::create().table(name.into_iden()).if_not_exists().take();
         if self.is_mysql() {
-            // Whatever the server's defaults are: transactions, and long keys.
+            // Transactions and long keys are required, regardless of the server's defaults.
             table.engine("InnoDB").extra("ROW_FORMAT=DYNAMIC");
         }
         table
     }
 
-    /// Adds a column with the size of a blob where the database would have to read the blob to tell it.
+    /// Adds a generated column with a blob's size, on databases that would otherwise read the whole blob to compute its
+    /// length.
     pub(crate) fn with_size(
         self,
         mut table: TableCreateStatement,
@@ -43,10 +46,10 @@ impl Dialect {
         table
     }
 
-    /// A name or key: text that is compared byte for byte.
+    /// Defines a column for a name or key: text that is compared byte by byte.
     pub(crate) fn name(self, column: impl IntoIden) -> ColumnDef {
         if self.is_mysql() {
-            // Even its binary collations of text take "a" and "a " for the same.
+            // Even MySQL's binary text collations treat "a" and "a " as equal.
             return ColumnDef::new(column).var_binary(MYSQL_NAME_BYTES).not_null().take();
         }
         let collation = match self.is_shared() {
@@ -56,7 +59,8 @@ impl Dialect {
         ColumnDef::new(column).text().not_null().extra(collation).take()
     }
 
-    /// Text that a host chose. PostgreSQL's text holds no NUL, and a host must not be able to make commits fail.
+    /// Defines a column for text that a host supplies. Shared databases store it as bytes, because PostgreSQL rejects
+    /// NUL in text and a host must not be able to make commits fail.
     pub(crate) fn foreign_text(self, column: impl IntoIden) -> ColumnDef {
         match self.is_shared() {
             true => self.bytes_if_any(column),
@@ -64,12 +68,12 @@ impl Dialect {
         }
     }
 
-    /// Something encoded.
+    /// Defines a non-null binary column.
     pub(crate) fn bytes(self, column: impl IntoIden) -> ColumnDef {
         self.bytes_if_any(column).not_null().take()
     }
 
-    /// The same, or nothing. MySQL's plain blob ends at 64 KiB.
+    /// Defines a nullable binary column. MySQL needs `longblob`, because its `blob` is limited to 64 KiB.
     pub(crate) fn bytes_if_any(self, column: impl IntoIden) -> ColumnDef {
         match self.is_mysql() {
             true => ColumnDef::new(column).custom(Alias::new("longblob")).take(),
@@ -78,7 +82,7 @@ impl Dialect {
     }
 }
 
-/// A number.
+/// Defines a non-null 64-bit integer column.
 pub(crate) fn number(column: impl IntoIden) -> ColumnDef {
     ColumnDef::new(column).big_integer().not_null().take()
 }

@@ -1,14 +1,16 @@
-//! The database schema, as steps that are applied in order when a store is opened, under the store's lock.
+//! The database schema, as a list of migrations. They are applied in order, under the store's lock, when a store is
+//! opened.
 //!
 //! # Policy: expand first
-//! A step only adds what the previous release's code can ignore: tables, columns with defaults, indexes. What a
-//! release no longer uses is removed one release later. So a node of the previous release keeps working on the schema
-//! of this one, and a rolling upgrade can be rolled back. A step is never edited after a release; a mistake is mended
-//! by a further step. Steps may be applied again after a crash in the middle, so each uses `IF NOT EXISTS`.
+//! A migration may only add things that the previous release can ignore: tables, columns with defaults, and indexes.
+//! Anything that a release stops using is removed one release later. A node of the previous release therefore keeps
+//! working on the new schema, and a rolling upgrade can be rolled back.
 //!
-//! [`SCHEMA_VERSION`] counts the steps. [`MINIMUM_VERSION`] is the oldest code, named by its schema version, that can
-//! work on this schema; both are recorded in the database, and older code refuses it with a message
-//! ([`Refusal::Newer`]) instead of guessing.
+//! Never edit a released migration; fix a mistake with a further migration. A migration may be applied again after a
+//! crash, so each one uses `IF NOT EXISTS`.
+//!
+//! [`SCHEMA_VERSION`] is the number of migrations. [`MINIMUM_VERSION`] is the schema version of the oldest code that
+//! can work with this schema. Both are recorded in the database, and older code fails with [`MigrateError::Newer`].
 
 use sea_orm_migration::{
     prelude::*,
@@ -23,12 +25,12 @@ pub mod tables;
 pub use sea_orm_migration::MigratorTrait;
 use tables::StoreMeta;
 
-/// How many steps there are.
+/// The number of migrations.
 pub const SCHEMA_VERSION: i64 = 2;
 /// Code with a lower [`SCHEMA_VERSION`] cannot work on this schema.
 pub const MINIMUM_VERSION: i64 = 1;
 
-/// The steps.
+/// The list of migrations.
 #[derive(Debug)]
 pub struct Migrator;
 
@@ -42,7 +44,7 @@ impl MigratorTrait for Migrator {
     }
 }
 
-/// Why a schema was not brought up to date.
+/// The reason why the schema could not be migrated.
 #[derive(Debug)]
 pub enum Refusal {
     /// The data was written by a newer release that this code cannot work with.
@@ -62,12 +64,12 @@ impl From<DbErr> for Refusal {
     }
 }
 
-/// Brings the schema up to date. The caller holds the lock that keeps other nodes from doing the same.
+/// Brings the schema up to date. The caller must hold the lock that keeps other nodes from migrating concurrently.
 ///
-/// A schema of a newer release whose recorded minimum allows this code is left as it is.
+/// The schema of a newer release is left unchanged, provided that its recorded minimum version allows this code.
 ///
 /// # Errors
-/// [`Refusal::Newer`], with nothing changed, or what the database says.
+/// Returns [`MigrateError::Newer`] without changing anything, or the database's error.
 pub async fn migrate<'a>(db: impl IntoSchemaManagerConnection<'a> + Copy) -> Result<(), Refusal> {
     if is_current(db).await? {
         return Ok(());
@@ -79,10 +81,10 @@ pub async fn migrate<'a>(db: impl IntoSchemaManagerConnection<'a> + Copy) -> Res
     Ok(())
 }
 
-/// True if [`migrate`] has nothing to do.
+/// Returns true if [`migrate`] has nothing to do.
 ///
 /// # Errors
-/// As there.
+/// The same as for [`migrate`].
 pub async fn is_current<'a>(db: impl IntoSchemaManagerConnection<'a>) -> Result<bool, Refusal> {
     let manager = SchemaManager::new(db);
     if !manager.has_table("store_meta").await? {
@@ -96,14 +98,15 @@ pub async fn is_current<'a>(db: impl IntoSchemaManagerConnection<'a>) -> Result<
     Ok(schema >= SCHEMA_VERSION)
 }
 
-/// A table of somebody else that has the name of one of ours. The steps would take it for their own.
+/// Returns the name of another application's table that has the same name as a Callboard table, if there is one. The
+/// migrations would mistake such a table for their own.
 ///
 /// # Errors
-/// What the database says.
+/// Returns the database's error.
 pub async fn foreign_table<'a>(
     db: impl IntoSchemaManagerConnection<'a>,
 ) -> Result<Option<&'static str>, DbErr> {
-    /// Names that applications use too, each with a column that tells ours from theirs.
+    /// Table names that are common in applications, each with a column that identifies Callboard's table.
     const COMMON: [(&str, &str); 6] = [
         ("actors", "spilled_until"),
         ("inbox", "call"),

@@ -1,4 +1,4 @@
-//! The tables of the first release.
+//! Creates the tables of the first release.
 
 use sea_orm_migration::{prelude::*, sea_orm::DbBackend};
 
@@ -19,7 +19,7 @@ pub(crate) struct Migration;
     reason = "the trait hides the lifetime, and a named one would not match it"
 )]
 impl MigrationTrait for Migration {
-    // One sync instead of one per table, and nothing half made after a crash.
+    // A transaction needs one sync instead of one per table, and leaves no partial schema after a crash.
     fn use_transaction(&self) -> Option<bool> {
         Some(true)
     }
@@ -57,8 +57,9 @@ impl MigrationTrait for Migration {
     }
 
     async fn down(&self, _: &SchemaManager) -> Result<(), DbErr> {
-        // Going back would drop every actor. The previous release works on this schema, so nothing needs undoing.
-        Err(DbErr::Migration("the first tables are never dropped".to_owned()))
+        // Reverting would drop every actor. The previous release works with this schema, so a rollback does not need
+        // it.
+        Err(DbErr::Migration("this migration cannot be reverted, because that would drop all actors".to_owned()))
     }
 }
 
@@ -66,7 +67,7 @@ impl Dialect {
     fn actors(self) -> TableCreateStatement {
         let mut key =
             Index::create().col(Actors::System).col(Actors::Type).col(Actors::Key).primary().take();
-        // The large columns come last, so that comparing a revision does not read through them.
+        // The large columns come last, so that a revision check does not have to read past them.
         let mut table = self
             .table(Actors::Table)
             .col(self.name(Actors::System))
@@ -85,7 +86,8 @@ impl Dialect {
             .primary_key(&mut key)
             .take();
         if self.0 == DbBackend::Postgres {
-            // Room beside each row for its next version, which then needs no new index entries.
+            // Leaves free space in each page for a row's next version, which then needs no new index entries (a HOT
+            // update).
             table.extra("WITH (fillfactor = 70)");
         }
         table
@@ -135,7 +137,8 @@ impl Dialect {
 
     fn spill(self, slot: usize) -> TableCreateStatement {
         let mut table = self.table(Alias::new(spill_table(slot)));
-        // Two of them keep rows in the order of a key. PostgreSQL appends them anyway.
+        // MySQL and SQLite store rows in primary key order, so an increasing id makes inserts append. PostgreSQL
+        // appends anyway.
         if self.is_mysql() {
             table
                 .col(number(Spill::Id).auto_increment().primary_key())
@@ -158,15 +161,15 @@ impl Dialect {
     fn store_meta(self) -> TableCreateStatement {
         let mut value = ColumnDef::new(StoreMeta::Value).text().not_null().take();
         if self.is_mysql() {
-            // In a database whose collation is binary, the driver would not read it as text.
+            // The driver would not read the column as text if the database's default collation is binary.
             value.extra("COLLATE utf8mb4_general_ci");
         }
         self.table(StoreMeta::Table).col(self.name(StoreMeta::Name).primary_key()).col(value).take()
     }
 }
 
-/// Finds rows that an upsert inserted where it should have updated: always empty outside a transaction, so that looking
-/// costs nothing.
+/// Defines a partial index that finds rows that an upsert inserted instead of updating. The index is always empty
+/// outside a transaction, so the check is cheap.
 fn stray_rows() -> IndexCreateStatement {
     Index::create()
         .name("actors_stray")

@@ -1,7 +1,7 @@
-//! The tables for what actors say to each other, and what is kept of actors beside their rows.
+//! Creates the tables for the outbox, dead letters, broadcasts and state history.
 //!
-//! The index over existing actors takes a few seconds per million of them, in which PostgreSQL lets commits of nodes of
-//! the previous release wait; they repeat what was refused meanwhile.
+//! Building the index over existing actors takes a few seconds per million actors. Meanwhile PostgreSQL blocks the
+//! commits of nodes that run the previous release, and those nodes retry the commits that time out.
 
 use sea_orm_migration::{prelude::*, sea_orm::ExprTrait};
 
@@ -10,7 +10,7 @@ use crate::{
     tables::{Actors, Broadcast, BroadcastDone, DeadLetter, History, Outbox},
 };
 
-/// Number and SQLSTATE of MySQL's error.
+/// The number and SQLSTATE of MySQL's "duplicate key name" error.
 const INDEX_EXISTS: &str = "1061 (42000)";
 
 #[derive(DeriveMigrationName)]
@@ -22,14 +22,14 @@ pub(crate) struct Migration;
     reason = "the trait hides the lifetime, and a named one would not match it"
 )]
 impl MigrationTrait for Migration {
-    // Nothing half made after a crash.
+    // A transaction leaves no partial schema after a crash.
     fn use_transaction(&self) -> Option<bool> {
         Some(true)
     }
 
     async fn up(&self, manager: &SchemaManager) -> Result<(), DbErr> {
         let dialect = Dialect(manager.get_database_backend());
-        // SQLite knows no IF NOT EXISTS here.
+        // SQLite does not support IF NOT EXISTS for columns.
         if !manager.has_column("actors", "deleted").await? {
             let add = Table::alter()
                 .table(Actors::Table)
@@ -49,7 +49,7 @@ impl MigrationTrait for Migration {
         }
         for index in indexes(dialect) {
             match manager.create_index(index).await {
-                // MySQL knows neither IF NOT EXISTS here nor transactions.
+                // MySQL supports neither IF NOT EXISTS for indexes nor transactional DDL.
                 Err(error) if dialect.is_mysql() && error.to_string().contains(INDEX_EXISTS) => {}
                 made => made?,
             }
@@ -58,8 +58,8 @@ impl MigrationTrait for Migration {
     }
 
     async fn down(&self, _: &SchemaManager) -> Result<(), DbErr> {
-        // The previous release works on this schema, so nothing needs undoing.
-        Err(DbErr::Migration("what was not delivered is never dropped".to_owned()))
+        // The previous release works with this schema, so a rollback does not need to revert it.
+        Err(DbErr::Migration("this migration cannot be reverted, because that would drop undelivered messages".to_owned()))
     }
 }
 
@@ -157,8 +157,11 @@ impl Dialect {
     }
 }
 
-/// PostgreSQL plans statements before it knows anything of a table, and may then take any index whose first columns a
-/// statement names. So no two indexes begin with the same columns where one of them would be read in vain.
+/// Returns the secondary indexes.
+///
+/// PostgreSQL plans statements before it has statistics for a table, and may then pick any index whose leading columns
+/// appear in the statement. Indexes therefore start with different columns wherever picking the wrong one would be
+/// slow.
 fn indexes(dialect: Dialect) -> [IndexCreateStatement; 6] {
     let mut due = index(Outbox::Table, "outbox_due")
         .col(Outbox::System)
@@ -167,14 +170,14 @@ fn indexes(dialect: Dialect) -> [IndexCreateStatement; 6] {
         .col(Outbox::DueAt)
         .col(Outbox::Sequence)
         .take();
-    // What is sent at once, nearly everything, is read by the primary key and pays for no other index, where there are
-    // partial ones.
+    // Nearly all rows are due immediately and are read by primary key. A partial index, where supported, spares them
+    // the cost of a second index.
     if !dialect.is_mysql() {
         due.and_where(Expr::col(Outbox::DueAt).gt(0));
     }
     [
-        // Of columns that never change, so that a row's next version needs no new entry. The shard comes first: nobody who
-        // looks for an actor by its name takes this one for the primary key.
+        // These columns never change, so updating a row adds no index entry. The shard comes first, so that the planner
+        // does not choose this index over the primary key for a lookup by actor id.
         index(Actors::Table, "actors_shard")
             .col(Actors::Shard)
             .col(Actors::System)
@@ -192,7 +195,8 @@ fn indexes(dialect: Dialect) -> [IndexCreateStatement; 6] {
             .col(DeadLetter::Id)
             .take(),
         index(BroadcastDone::Table, "broadcast_done_age").col(BroadcastDone::CameAt).take(),
-        // Begins like the primary key: at worst, all past states of one actor are looked at.
+        // This index has the same prefix as the primary key. If the planner picks the wrong one, it scans at most one
+        // actor's history.
         index(History::Table, "history_time")
             .col(History::System)
             .col(History::Type)

@@ -1,14 +1,14 @@
-//! Names of tables and columns, shared by the steps and by the code that reads and writes.
+//! The names of tables and columns, shared by the migrations and by the store.
 //!
-//! Once released, a variant keeps its name for good: steps refer to them.
+//! Never rename a released variant: its name is the name in the database, and migrations refer to it.
 
 use sea_orm_migration::{prelude::DeriveIden, sea_orm};
 
-/// How many spill tables there are: `spill_000` to `spill_127`. Many, because one is emptied at a time and commits wait
-/// for it.
+/// The number of spill tables, `spill_000` to `spill_127`. Many small tables keep pauses short, because commits wait
+/// while one table is emptied.
 pub const SPILL_TABLES: usize = 128;
 
-/// The rows of actors.
+/// One row per actor.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum Actors {
     /// `actors`
@@ -21,16 +21,16 @@ pub enum Actors {
     Key,
     /// The shard's number.
     Shard,
-    /// How many turns were committed.
+    /// The number of committed turns.
     Revision,
-    /// 0 in every stored row. An upsert names here the revision that it expects, for the comparison in its conflict
-    /// clause; a row that keeps another value was inserted where an update was meant.
+    /// Always 0 in a committed row. An upsert passes its expected revision in this column, for the comparison in its
+    /// conflict clause. A row with any other value was therefore inserted when it should have been updated.
     PrevRevision,
-    /// Unix milliseconds.
+    /// The time of the last write, in Unix milliseconds.
     UpdatedAt,
     /// Unix milliseconds; see `ActorRecord::spilled_until`.
     SpilledUntil,
-    /// Null if there is no state.
+    /// The state's media type; null if there is no state.
     ContentType,
     /// Full name of the state's protobuf message, or empty.
     TypeUrl,
@@ -40,48 +40,49 @@ pub enum Actors {
     Outcomes,
     /// The encoded state; null if there is none.
     State,
-    /// One more than the revision that is the actor's deletion; 0 if it was never deleted. A later turn makes it a
-    /// matter of the past without writing it, also a turn of a release that does not know the column.
+    /// The revision at which the actor was deleted, plus one; 0 if it was never deleted. The actor is deleted only
+    /// while this equals `revision + 1`. Any later turn therefore recreates it without writing this column, even in a
+    /// release that lacks the column.
     Deleted,
 }
 
-/// What turns set going and what is not delivered yet.
+/// Side effects of turns that have not been delivered yet.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum Outbox {
     /// `outbox`
     Table,
-    /// Primary key, first part: the system of the actor that set it going.
+    /// Primary key, first part: the source actor's system.
     System,
-    /// Primary key, second part: the type of that actor.
+    /// Primary key, second part: the source actor's type.
     Type,
-    /// Primary key, third part: the shard of that actor.
+    /// Primary key, third part: the source actor's shard.
     Shard,
     /// Primary key, fourth part.
     Sequence,
-    /// When it is due, Unix milliseconds; 0 for at once.
+    /// The due time in Unix milliseconds, or 0 for immediately.
     DueAt,
-    /// The key of the actor that set it going.
+    /// The source actor's key.
     Key,
-    /// What it is, encoded.
+    /// The encoded side effect.
     Item,
 }
 
-/// What could not be delivered.
+/// Calls and messages that could not be delivered.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum DeadLetter {
     /// `dead_letter`
     Table,
     /// Primary key.
     Id,
-    /// The system of the actor that set it going.
+    /// The source actor's system.
     System,
-    /// The type of that actor.
+    /// The source actor's type.
     Type,
-    /// The key of that actor.
+    /// The source actor's key.
     Key,
-    /// When it was given up, Unix milliseconds.
+    /// The time of the final failure, in Unix milliseconds.
     DiedAt,
-    /// What it was and why it died, encoded.
+    /// The encoded call and the reason for its failure.
     Letter,
 }
 
@@ -98,17 +99,17 @@ pub enum Broadcast {
     Shard,
     /// Primary key, fourth part.
     Id,
-    /// Its place among the shard's.
+    /// The message's position in the shard's delivery order.
     Sequence,
-    /// When it came, Unix milliseconds.
+    /// The arrival time, in Unix milliseconds.
     CameAt,
-    /// Subscribers up to and including this key have it.
+    /// The key of the last subscriber that has received the message.
     Cursor,
     /// The message, encoded.
     Item,
 }
 
-/// Messages that every subscriber of a shard has, so that they are not delivered again.
+/// The ids of messages that all of a shard's subscribers have received, kept for deduplication.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum BroadcastDone {
     /// `broadcast_done`
@@ -121,7 +122,7 @@ pub enum BroadcastDone {
     Shard,
     /// Primary key, fourth part.
     Id,
-    /// When the message came, Unix milliseconds.
+    /// The message's arrival time, in Unix milliseconds.
     CameAt,
 }
 
@@ -136,11 +137,11 @@ pub enum History {
     Type,
     /// Primary key, third part.
     Key,
-    /// Primary key, fourth part: the revision that had the state.
+    /// Primary key, fourth part: the actor's revision at this state.
     Revision,
-    /// When its turn was settled, Unix milliseconds.
+    /// The time at which the turn's result was applied, in Unix milliseconds.
     SettledAt,
-    /// Null if there is no state.
+    /// The state's media type; null if there is no state.
     ContentType,
     /// Full name of the state's protobuf message, or empty.
     TypeUrl,
@@ -150,14 +151,15 @@ pub enum History {
     State,
 }
 
-/// Columns of each spill table. The table's own name comes from [`spill_table`].
+/// The columns of each spill table, which holds packs of older outcomes. [`spill_table`] returns the table's name.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum Spill {
-    /// Counts up, so that packs are appended.
+    /// An increasing id, so that packs are appended.
     Id,
-    /// Hash of the actor's key: narrows the search, decides nothing.
+    /// A hash of the actor's key. It only narrows the search; lookups also compare the full key.
     KeyHash,
-    /// 1 if the pack covers more time than a busy actor needs to fill one; see `ring.rs` of the SQL store.
+    /// 1 if the pack spans a long time range, which makes lookups search it differently; see `ring.rs` in the SQL
+    /// store.
     Wide,
     /// Latest creation time in the pack, Unix milliseconds.
     UntilMs,
@@ -173,14 +175,14 @@ pub enum Spill {
     Data,
 }
 
-/// Up to which creation time each spill table holds packs.
+/// The upper bound of the creation times in each spill table.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum SpillSlot {
     /// `spill_slot`
     Table,
     /// The number of the spill table.
     Slot,
-    /// Every pack in the table ends before this time, Unix milliseconds; 0 if the table is empty.
+    /// Every pack in the table ends before this time, in Unix milliseconds; 0 if the table is empty.
     HoldsUntil,
 }
 
@@ -203,7 +205,7 @@ pub enum Inbox {
     Call,
 }
 
-/// Who owns each shard.
+/// The owner and epoch of each shard.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum ShardFence {
     /// `shard_fence`
@@ -216,40 +218,41 @@ pub enum ShardFence {
     Shard,
     /// The fencing token.
     Epoch,
-    /// The owner, for people.
+    /// The node that owns the shard.
     Node,
-    /// Outcomes of calls created before this time may be gone, Unix milliseconds.
+    /// The low-water mark, in Unix milliseconds. Outcomes of calls created before it may have been deleted.
     LowWater,
-    /// Only in MariaDB and MySQL: counted up where a lock has to reach other servers, which only hear of changes.
+    /// A counter that exists only in MariaDB and MySQL. It is incremented when a lock must take effect on other
+    /// servers, because replication carries writes but not locks.
     Writes,
 }
 
-/// One row: the process that may write. For databases that one process opens at a time.
+/// A single row that identifies the process that may write. Used only by databases that one process opens at a time.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum WriterEpoch {
     /// `writer_epoch`
     Table,
-    /// 1.
+    /// Always 1.
     Id,
-    /// Raised at each opening.
+    /// Incremented each time the store is opened.
     Epoch,
 }
 
-/// Facts about the database itself.
+/// Metadata about the database itself, as name-value pairs.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum StoreMeta {
     /// `store_meta`
     Table,
     /// Primary key.
     Name,
-    /// As text.
+    /// The value, as text.
     Value,
 }
 
-/// The name of spill table number `slot`.
+/// Returns the name of spill table number `slot`.
 ///
 /// # Panics
-/// If there is no such table.
+/// Panics if `slot` is not less than [`SPILL_TABLES`].
 #[must_use]
 pub fn spill_table(slot: usize) -> String {
     assert!(slot < SPILL_TABLES, "there are {SPILL_TABLES} spill tables");
