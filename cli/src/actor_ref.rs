@@ -1,22 +1,22 @@
-//! How an actor is named on the command line: `TYPE/KEY`, or `TYPE` alone where there is only one.
+//! Parses actor names on the command line: `TYPE/KEY`, or only `TYPE` for a type with a single actor.
 
 use std::{fmt, str::FromStr};
 
 use callboard_proto::types::v1::ActorId;
 
-/// An actor without its system, which `--system` names.
+/// An actor's type and key. The system comes from `--system`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ActorRef {
     /// The actor type.
     pub(crate) actor_type: String,
-    /// The key; empty for a NAMED actor, whose key the server knows.
+    /// The key. Empty for a NAMED actor, whose key the server fills in.
     pub(crate) key: String,
 }
 
 // === impl ActorRef ===
 
 impl ActorRef {
-    /// The full name.
+    /// Returns the full id of this actor in `system`.
     pub(crate) fn in_system(&self, system: &str) -> ActorId {
         ActorId {
             system: system.to_owned(),
@@ -29,7 +29,7 @@ impl ActorRef {
 impl FromStr for ActorRef {
     type Err = String;
 
-    /// Splits at the first slash: a type name has none, a key may have many.
+    /// Splits at the first slash, because only the key can contain slashes.
     fn from_str(text: &str) -> Result<Self, String> {
         let (actor_type, key) = match text.split_once('/') {
             Some((_, "")) => return Err("the key after the slash is empty".into()),
@@ -53,7 +53,7 @@ impl fmt::Display for ActorRef {
     }
 }
 
-/// Names an actor as the command line does.
+/// Formats an actor id as `TYPE/KEY`, the form used on the command line.
 pub(crate) fn name_of(actor: &ActorId) -> String {
     ActorRef { actor_type: actor.r#type.clone(), key: actor.key.clone() }.to_string()
 }

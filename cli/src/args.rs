@@ -1,4 +1,4 @@
-//! The flags that every command has.
+//! Global flags, which every command accepts.
 
 use std::{io, time::Duration};
 
@@ -11,18 +11,18 @@ use crate::{
     security::Security,
 };
 
-/// Where a node is, if neither flag nor environment says.
+/// The node address to use when neither a flag nor an environment variable sets one.
 const DEFAULT_SERVER: &str = "127.0.0.1:7070";
 
 /// Flags that every command takes, before or after its name.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// How data is printed on stdout
+    /// Output format for stdout
     #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) output: Format,
 
-    /// The node to talk to, as host:port; with https:// in front if it has TLS
+    /// Address of the node, as host:port. Add the prefix https:// for TLS
     #[arg(
         long,
         global = true,
@@ -32,7 +32,7 @@ pub(crate) struct Global {
     )]
     pub(crate) server: String,
 
-    /// A way to a node that `callboard context add` gave a name to, instead of the one in use
+    /// Connection profile to use instead of the current one (see `callboard context add`)
     #[arg(
         long,
         global = true,
@@ -46,11 +46,11 @@ pub(crate) struct Global {
     #[command(flatten)]
     pub(crate) security: Security,
 
-    /// The system that actors and types belong to
+    /// System that the actors and types belong to
     #[arg(long, global = true, default_value = "default", value_name = "NAME")]
     pub(crate) system: String,
 
-    /// How long one call may take, for example 500ms, 2s or 1m
+    /// Timeout for each call, for example 500ms, 2s or 1m
     #[arg(
         long,
         global = true,
@@ -60,15 +60,15 @@ pub(crate) struct Global {
     )]
     pub(crate) timeout: Duration,
 
-    /// Say nothing on stderr but errors
+    /// Print only errors on stderr
     #[arg(short, long, global = true, conflicts_with = "verbose")]
     pub(crate) quiet: bool,
 
-    /// Say on stderr what is being done; twice for more
+    /// Print progress details on stderr; repeat for more detail
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(crate) verbose: u8,
 
-    /// When talk on stderr is coloured
+    /// When to use colour on stderr
     #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
     pub(crate) color: Color,
 }
@@ -82,12 +82,12 @@ impl Global {
         Connection::open(self.security.route(&self.server)?, self.timeout).await
     }
 
-    /// Prints data on stdout in the chosen format.
+    /// Returns a printer that writes to stdout in the chosen format.
     pub(crate) fn printer(&self) -> Printer<io::StdoutLock<'static>> {
         Printer::new(self.output, io::stdout().lock())
     }
 
-    /// Talks on stderr as loudly as chosen.
+    /// Returns a reporter that writes to stderr at the chosen verbosity.
     pub(crate) fn talk(&self) -> Talk {
         Talk { level: if self.quiet { -1 } else { i16::from(self.verbose) } }
     }

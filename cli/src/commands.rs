@@ -1,4 +1,4 @@
-//! The command tree: which commands there are, and who runs them. One file per noun and verb.
+//! Defines the command tree and dispatches commands. Each command and subcommand has its own file.
 
 mod access;
 mod actors;
@@ -46,92 +46,92 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// What can be asked of the binary.
+/// The top-level commands.
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Run a node for development: on loopback, with its data in a folder
+    /// Run a development node on the loopback interface, with its data in a local directory
     Dev(dev::DevArgs),
     /// Run a node as a service
     Serve(serve::ServeArgs),
-    /// Make a project with an actor, a test and a compose file
+    /// Create a project with an actor, a test and a Compose file
     New(new::NewArgs),
-    /// Call an action of an actor
+    /// Call an action on an actor
     Invoke(invoke::InvokeArgs),
-    /// Say something on a channel
+    /// Publish a message to a channel
     Publish(publish::PublishArgs),
-    /// Hear what is said on channels
+    /// Subscribe to channels and print their messages
     Subscribe(subscribe::SubscribeArgs),
-    /// Look at actors, and save, delete or restore them
+    /// Inspect, save, delete and restore actors
     #[command(subcommand, alias = "actor")]
     Actors(actors::ActorsCommand),
-    /// Show turns, failures and times by type and action, again and again
+    /// Show live turn counts, failures and latencies by type and action
     Top(top::TopArgs),
-    /// Show the newest turns that failed, with their stack traces
+    /// Show recently failed turns with their stack traces
     Failures(failures::FailuresArgs),
-    /// Show the turns of actors as they end; record them, and play them again
+    /// Trace, record and replay the turns of actors
     Trace(trace::TraceArgs),
-    /// Have actions called by the clock
+    /// Manage schedules
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
-    /// Look at effects and accepted calls that were given up, and retry or drop them
+    /// Inspect, retry or drop dead letters (effects and accepted calls that failed permanently)
     #[command(subcommand, alias = "dead-letter")]
     DeadLetters(dead_letters::DeadLettersCommand),
-    /// Look at the state of actors
+    /// Read the state of actors
     #[command(subcommand)]
     State(state::StateCommand),
-    /// Look at the actor types that hosts registered
+    /// Inspect registered actor types
     #[command(subcommand)]
     Types(types::TypesCommand),
-    /// Move actors from one version of their hosts to another
+    /// Manage rollouts, which move actors between host versions
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
-    /// Look at systems, the groups that actors belong to
+    /// Inspect systems (named groups of actors)
     #[command(subcommand)]
     Systems(systems::SystemsCommand),
-    /// Look at the host processes that are connected
+    /// Inspect connected host processes
     #[command(subcommand)]
     Hosts(hosts::HostsCommand),
-    /// Make and revoke API keys
+    /// Manage API keys
     #[command(subcommand, alias = "key")]
     Keys(keys::KeysCommand),
-    /// Say who may do what
+    /// Manage access rules
     #[command(subcommand)]
     Access(access::AccessCommand),
-    /// Limit how much systems may use, and see what they use
+    /// Manage system quotas and show usage
     #[command(subcommand, alias = "quota")]
     Quotas(quotas::QuotasCommand),
-    /// Look at the cluster, and change who belongs to it
+    /// Inspect the cluster and manage its nodes
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Write the states and tags of actors as JSON Lines
+    /// Export the state and tags of actors as JSON Lines
     Export(data::ExportArgs),
-    /// Give actors the states and tags that `export` wrote
+    /// Import the state and tags of actors from an `export` file
     Import(data::ImportArgs),
     /// Delete actors by key or tag, with their history, schedules and dead letters
     Purge(data::PurgeArgs),
-    /// Write down what the cluster agreed on, or with --full all its data, for `restore`
+    /// Back up cluster metadata, or all data with --full
     Backup(backup::BackupArgs),
-    /// Begin a lost cluster anew from a backup
+    /// Restore a lost cluster from a backup
     Restore(restore::RestoreArgs),
-    /// Rewrite the SQLite store of a stopped node without its free space
+    /// Reclaim free space in the SQLite store of a stopped node
     Vacuum(vacuum::VacuumArgs),
-    /// Make certificates for nodes and clients
+    /// Create certificates for nodes and clients
     Certs(certs::CertsArgs),
-    /// Give names to ways to nodes, so that nobody types addresses and keys
+    /// Manage connection profiles (saved node addresses and credentials)
     #[command(subcommand)]
     Context(context::ContextCommand),
-    /// Ask whether a node serves
+    /// Check the health of a node
     Health(health::HealthArgs),
     /// Generate typed clients and actor classes from proto files
-    // -o means the output format in every command, so the folder has only its long name here.
+    // -o selects the output format in every command, so `--out` has no short form here.
     #[command(name = "gen", mut_arg("out", |out| out.short(None)))]
     Generate(GenArgs),
-    /// Look at a node's settings
+    /// Inspect a node's configuration
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completions(completions::CompletionsArgs),
-    /// Write the manual pages of all commands into a folder
+    /// Write the man pages of all commands to a directory
     Manpages(manpages::ManpagesArgs),
     /// Print the versions of this binary and of the protocol
     Version,
@@ -140,7 +140,7 @@ pub(crate) enum Command {
 // === impl Command ===
 
 impl Command {
-    /// True if it talks to a node that somebody else runs.
+    /// Returns true if the command connects to a running node.
     pub(crate) fn is_client(&self) -> bool {
         !matches!(
             self,
@@ -159,7 +159,7 @@ impl Command {
         )
     }
 
-    /// Runs the command to its end. Only a command that runs another one has an exit code of its own.
+    /// Runs the command. Only commands that run a child process return a custom exit code.
     pub(crate) fn run(self, global: &Global) -> Result<ExitCode, Failure> {
         match self {
             Self::Dev(args) => return args.run(global),
@@ -202,12 +202,12 @@ impl Command {
     }
 }
 
-/// Runs a client command on a runtime of its own, until it ends or the user interrupts it.
+/// Runs a client command on a new runtime until it completes or the user interrupts it.
 fn client(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         tokio::select! {
-            // First, so that the signal is caught before the command does anything.
+            // Poll the signal first, so that its handler is installed before the command starts.
             biased;
             interrupted = tokio::signal::ctrl_c() => {
                 interrupted?;

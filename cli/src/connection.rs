@@ -1,4 +1,4 @@
-//! The connection of one command to one node: where it is, how long it may take, which system is meant.
+//! A command's gRPC connection to a node, with timeouts, retries and clients for each service.
 
 mod tls;
 
@@ -32,23 +32,23 @@ use crate::{
     security::Route,
 };
 
-/// How long the connection itself may take; the server is usually next door.
+/// The timeout for establishing the connection. It is short because the node is usually nearby.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How much longer this side waits than an invocation may take, so that the server's own, better explained answer to a
-/// missed deadline arrives first. For the same reason no grpc-timeout is sent: tonic's client enforces it as well.
+/// How long the client keeps waiting after a call's deadline, so that the server's more detailed deadline error arrives
+/// first. For the same reason the client sends no grpc-timeout header, which tonic would also enforce locally.
 const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
-/// Pause before a call is made again.
+/// The delay before a call is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Replies may carry a descriptor set, which gRPC's default of 4 MiB need not hold.
+/// The maximum reply size. Replies may contain a descriptor set, which can exceed gRPC's default of 4 MiB.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
-/// What carries the calls: each says who makes it.
+/// A gRPC channel that adds the user's token to every call.
 pub(crate) type Line = InterceptedService<Channel, Bearer>;
 
-/// Puts the token on each call, if there is one.
+/// An interceptor that adds the `authorization` header, if there is a token.
 #[derive(Clone)]
 pub(crate) struct Bearer(Option<MetadataValue<Ascii>>);
 
@@ -61,7 +61,7 @@ impl Interceptor for Bearer {
     }
 }
 
-/// A connection to a node. Lives as long as the command.
+/// A connection to a node, open for the duration of the command.
 pub(crate) struct Connection {
     line: Line,
     route: Route,
@@ -71,14 +71,14 @@ pub(crate) struct Connection {
 // === impl Connection ===
 
 impl Connection {
-    /// Connects to a node. Fails with exit code 4 if nobody answers there.
+    /// Connects to a node. Fails with exit code 4 if the node is unreachable.
     pub(crate) async fn open(route: Route, timeout: Duration) -> Result<Self, Failure> {
         let address = &route.address;
         let has_tls = route.tls.is_some();
         let scheme = if has_tls { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))
             .map_err(|error| {
-                Failure::usage(format!("--server {address:?} is no address: {error}"))
+                Failure::usage(format!("--server {address:?} is not a valid address: {error}"))
             })?
             .connect_timeout(timeout.min(CONNECT_TIMEOUT))
             .tcp_nodelay(true)
@@ -91,105 +91,105 @@ impl Connection {
         Ok(Self { line, route, timeout })
     }
 
-    /// Connects to another node of the same cluster, which tells addresses only: it is reached as this one was.
+    /// Connects to another node of the same cluster, with this connection's TLS settings and credentials.
     pub(crate) async fn to(&self, address: &str) -> Result<Self, Failure> {
         let route = Route { address: address.to_owned(), ..self.route.clone() };
         Self::open(route, self.timeout).await
     }
 
-    /// Where the node is, as `host:port`.
+    /// Returns the node's address as `host:port`.
     pub(crate) fn address(&self) -> &str {
         &self.route.address
     }
 
-    /// The connection itself, for calls that no generated client makes.
+    /// Returns the underlying channel, for calls that have no generated client.
     pub(crate) fn line(&self) -> Line {
         self.line.clone()
     }
 
-    /// Calls to actors.
+    /// Returns a client for calling actors.
     pub(crate) fn gateway(&self) -> GatewayServiceClient<Line> {
         GatewayServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// What is stored and active.
+    /// Returns a client for inspecting and managing actors.
     pub(crate) fn actors(&self) -> ActorsServiceClient<Line> {
         ActorsServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// What is going on.
+    /// Returns a client for turn statistics, failures and live traces.
     pub(crate) fn insight(&self) -> InsightServiceClient<Line> {
         InsightServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Actors in bulk.
+    /// Returns a client for export, import and purge.
     pub(crate) fn data(&self) -> DataServiceClient<Line> {
         DataServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Full backups.
+    /// Returns a client for full backups.
     pub(crate) fn backups(&self) -> BackupServiceClient<Line> {
         BackupServiceClient::new(self.line.clone())
     }
 
-    /// What could not be delivered.
+    /// Returns a client for dead letters.
     pub(crate) fn dead_letters(&self) -> DeadLettersServiceClient<Line> {
         DeadLettersServiceClient::new(self.line.clone())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// What is registered.
+    /// Returns a client for registered actor types.
     pub(crate) fn types(&self) -> ActorTypesServiceClient<Line> {
         ActorTypesServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Calls that are made by the clock.
+    /// Returns a client for schedules.
     pub(crate) fn schedules(&self) -> SchedulesServiceClient<Line> {
         SchedulesServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Groups of actors.
+    /// Returns a client for systems.
     pub(crate) fn systems(&self) -> SystemsServiceClient<Line> {
         SystemsServiceClient::new(self.line.clone())
     }
 
-    /// Who may do what.
+    /// Returns a client for API keys and access rules.
     pub(crate) fn access(&self) -> AccessServiceClient<Line> {
         AccessServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// How much systems may use.
+    /// Returns a client for quotas.
     pub(crate) fn quotas(&self) -> QuotasServiceClient<Line> {
         QuotasServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Compatibility policies and rollouts.
+    /// Returns a client for compatibility policies and rollouts.
     pub(crate) fn evolution(&self) -> EvolutionServiceClient<Line> {
         EvolutionServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Connected host processes.
+    /// Returns a client for inspecting connected hosts.
     pub(crate) fn hosts(&self) -> HostsServiceClient<Line> {
         HostsServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// The cluster that the node belongs to.
+    /// Returns a client for cluster management.
     pub(crate) fn cluster(&self) -> ClusterServiceClient<Line> {
         ClusterServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// The node's own process.
+    /// Returns a client for the connected node's own process.
     pub(crate) fn node(&self) -> NodeServiceClient<Line> {
         NodeServiceClient::new(self.line.clone())
     }
 
-    /// Whether the node serves.
+    /// Returns a client for gRPC health checks.
     pub(crate) fn health(&self) -> HealthClient<Line> {
         HealthClient::new(self.line.clone())
     }
 
-    /// Waits for something that takes several messages, at most as long as the chosen timeout. `otherwise` says how
-    /// things stand if that is too short.
+    /// Runs an operation of several requests under the `--timeout` limit. On a timeout, `otherwise` is appended to the
+    /// error to describe the resulting state.
     pub(crate) async fn within_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, Failure>>,
@@ -197,14 +197,14 @@ impl Connection {
     ) -> Result<T, Failure> {
         tokio::time::timeout(self.timeout, work).await.unwrap_or_else(|_| {
             let time = humantime::format_duration(self.timeout);
-            let message = format!("it took more than {time}; {otherwise}");
+            let message = format!("timed out after {time}; {otherwise}");
             Err(Failure::new(Exit::Deadline, "DEADLINE_EXCEEDED", message)
                 .retry(Retry::Safe)
-                .advice("allow more time with --timeout"))
+                .advice("increase --timeout"))
         })
     }
 
-    /// Waits for the answer to a call, at most a little longer than the chosen timeout.
+    /// Waits for the reply to a call, for at most `--timeout` plus a short grace period.
     pub(crate) async fn answer<T>(
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
@@ -216,23 +216,23 @@ impl Connection {
                 Exit::Deadline,
                 "DEADLINE_EXCEEDED",
                 format!(
-                    "{} did not answer within {}",
+                    "{} did not respond within {}",
                     self.route.address,
                     humantime::format_duration(self.timeout)
                 ),
             )
             .retry(Retry::SameId)
-            .advice("allow more time with --timeout")),
+            .advice("increase --timeout")),
         }
     }
 
-    /// Fails if there is no such system: nothing to show of a misspelt one would look like all being well.
+    /// Fails if the system does not exist. Otherwise a misspelt name would give an empty result that looks healthy.
     pub(crate) async fn check_system(&self, system: &str) -> Result<(), Failure> {
         let request = ListActorTypesRequest { system: system.to_owned() };
         self.answer(self.types().list_actor_types(request)).await.map(drop)
     }
 
-    /// Makes a call that can be repeated without harm, again while the node is away or busy, for the chosen timeout.
+    /// Makes an idempotent call, and retries it until `--timeout` while the node is unavailable or overloaded.
     pub(crate) async fn answer_retrying<T>(
         &self,
         call: impl AsyncFn() -> Result<Response<T>, Status>,
@@ -250,17 +250,20 @@ impl Connection {
         }
     }
 
-    /// A node closes what it cannot read, and with TLS 1.3 also whom it does not trust, only when the first call comes.
+    /// Converts a status to a failure, and adds TLS advice if the connection broke.
+    ///
+    /// A plaintext connection to a TLS node fails only at the first call. With TLS 1.3, so does a connection with an
+    /// untrusted client certificate.
     fn explain(&self, status: Status) -> Failure {
         let is_broken = std::error::Error::source(&status).is_some();
         let failure = Failure::from(status);
         match &self.route {
             _ if !is_broken => failure,
             Route { tls: None, address, .. } => failure.advice(format!(
-                "if the node has TLS, write https://{address}, or name its CA with --ca or CALLBOARD_CA"
+                "if the node uses TLS, use https://{address}, or set its CA with --ca or CALLBOARD_CA"
             )),
             Route { identity: Some(_), .. } => failure.advice(
-                "look into the node's log; its listen.tls_client_ca must have the CA of --cert",
+                "check the node's log; its listen.tls_client_ca must contain the CA that signed --cert",
             ),
             Route { .. } => failure,
         }
@@ -268,25 +271,25 @@ impl Connection {
 }
 
 fn unreachable(address: &str, has_tls: bool, error: &tonic::transport::Error) -> Failure {
-    // The outer text is only "transport error"; the innermost cause is what a person can act on.
+    // The outer message is only "transport error". The innermost cause is more useful to the user.
     let mut cause: &(dyn std::error::Error + 'static) = error;
     while let Some(inner) = cause.source() {
         cause = inner;
     }
-    // Somebody is there, and the two do not get on. Other errors are as without TLS.
+    // These errors mean that the server was reached but the TLS handshake failed.
     let is_handshake = cause.downcast_ref::<io::Error>().is_some_and(|error| {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData, UnexpectedEof};
         matches!(error.kind(), BrokenPipe | ConnectionReset | InvalidData | UnexpectedEof)
     });
     if has_tls && is_handshake {
         let cause = cause.to_string();
-        let message = format!("{address} cannot be reached with TLS: {cause}");
+        let message = format!("TLS connection to {address} failed: {cause}");
         return Failure::new(Exit::Unavailable, "TLS", message)
             .retry(Retry::Safe)
             .advice(tls::advice(&cause));
     }
-    let message = format!("no Callboard node answers at {address}: {cause}");
+    let message = format!("cannot connect to a Callboard node at {address}: {cause}");
     Failure::new(Exit::Unavailable, "UNREACHABLE", message)
         .retry(Retry::Safe)
-        .advice("start one with `callboard dev`, or name another with --server or CALLBOARD_SERVER")
+        .advice("start a node with `callboard dev`, or set another address with --server or CALLBOARD_SERVER")
 }

@@ -1,6 +1,6 @@
-//! Ways to nodes that have a name, so that nobody types addresses and keys: `callboard context`.
+//! Stores and applies contexts: the named connection profiles that `callboard context` manages.
 //!
-//! They lie in one file of the user's, which only the user may read, because it has their tokens.
+//! All of a user's contexts are in one file. Only that user can read it, because it contains tokens.
 
 use std::{
     collections::BTreeMap,
@@ -14,29 +14,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::{args::Global, failure::Failure, output::Format, security::Saved};
 
-/// Largest file that is read: some thousand contexts.
+/// The maximum file size, enough for a few thousand contexts.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What the file holds.
+/// The contents of the contexts file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Contexts {
-    /// The one in use; empty for none.
+    /// The name of the current context. Empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) current: String,
-    /// All by name.
+    /// All contexts, by name.
     #[serde(default)]
     pub(crate) contexts: BTreeMap<String, Context>,
 }
 
-/// A way to a node.
+/// A connection profile.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Context {
-    /// As `--server` takes it.
+    /// The node's address, in the format of `--server`.
     pub(crate) server: String,
-    /// The system that is meant if none is named.
+    /// The default for `--system`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) system: Option<String>,
-    /// Whom to trust, and who calls.
+    /// The TLS settings and credentials.
     #[serde(flatten)]
     pub(crate) security: Saved,
 }
@@ -44,13 +44,13 @@ pub(crate) struct Context {
 // === impl Contexts ===
 
 impl Contexts {
-    /// Reads the user's file. Without one there are no contexts.
+    /// Reads the user's contexts file. Returns no contexts if the file does not exist.
     pub(crate) fn load() -> Result<Self, Failure> {
         let Some(path) = place() else {
             return Ok(Self::default());
         };
         let wrong = |error: &dyn std::fmt::Display| {
-            Failure::usage(format!("the contexts in {} cannot be read: {error}", path.display()))
+            Failure::usage(format!("cannot read the contexts in {}: {error}", path.display()))
         };
         match fs::metadata(&path) {
             Ok(file) if file.len() > FILE_BYTES_MAX => return Err(wrong(&"the file is too large")),
@@ -59,21 +59,21 @@ impl Contexts {
         }
         let text = fs::read(&path).map_err(|error| wrong(&error))?;
         let text = callboard_types::text::decode(text).map_err(|error| wrong(&error))?;
-        // The parser's whole words would show the line, and with it a token.
+        // Use only the message: the full parser error quotes the line, which may contain a token.
         toml::from_str(&text).map_err(|error| wrong(&error.message()))
     }
 
-    /// Writes the user's file: all of it, or nothing.
+    /// Writes the user's contexts file atomically.
     pub(crate) fn save(&self) -> Result<(), Failure> {
         let path = place().ok_or_else(|| {
             Failure::usage(
-                "there is no place for contexts: neither XDG_CONFIG_HOME nor HOME is set",
+                "cannot save contexts: neither XDG_CONFIG_HOME nor HOME is set",
             )
         })?;
         let text = toml::to_string(self).map_err(io::Error::other)?;
         let folder = path.parent().unwrap_or(Path::new("."));
         fs::create_dir_all(folder)?;
-        // Made for the user alone.
+        // A temporary file is created readable only by its owner.
         let mut file = tempfile::NamedTempFile::new_in(folder)?;
         file.write_all(text.as_bytes())?;
         file.as_file().sync_all()?;
@@ -81,11 +81,11 @@ impl Contexts {
         Ok(())
     }
 
-    /// The one with this name.
+    /// Returns the context with this name, or a usage error.
     pub(crate) fn find(&self, name: &str) -> Result<&Context, Failure> {
         self.contexts.get(name).ok_or_else(|| {
-            Failure::usage(format!("there is no context {name:?}"))
-                .advice("see those that there are with `callboard context list`, or make it with `callboard context add`")
+            Failure::usage(format!("context {name:?} not found"))
+                .advice("list contexts with `callboard context list`, or create this one with `callboard context add`")
         })
     }
 }
@@ -97,13 +97,15 @@ fn place() -> Option<PathBuf> {
     Some(base.join("callboard/contexts.toml"))
 }
 
-/// True if the user said it, on the command line or in the environment.
+/// Returns true if the user set the flag on the command line or in the environment.
 fn is_said(matches: &ArgMatches, flag: &str) -> bool {
     matches!(matches.value_source(flag), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
 }
 
-/// Fills in what the context in use says and the user did not. Whoever names a node and no context means that node alone:
-/// it gets no token that was meant for another one. Whoever names a context means all of it, whatever the environment says.
+/// Fills in the global flags that the user did not set from the selected context.
+///
+/// If the user sets a server but no context, no context is applied, so the server never receives a token meant for
+/// another node. If the user names a context, its settings take precedence over environment variables.
 pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
     let is_named = !global.context.is_empty();
     if !is_named && is_said(matches, "server") {
@@ -131,22 +133,25 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
     Ok(())
 }
 
-/// A context without a key takes `CALLBOARD_TOKEN`, which is how short-lived tokens are used. But a token that is exported
-/// beside the address of another node is that node's.
+/// Drops `CALLBOARD_TOKEN`, or warns about it, when it may belong to a different node than the context's.
+///
+/// A context without credentials uses `CALLBOARD_TOKEN`, which supports short-lived tokens. If `CALLBOARD_SERVER`
+/// points to another node, however, the token is assumed to belong to that node.
 fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     let exported = env::var("CALLBOARD_SERVER").unwrap_or_default();
     let what = match host_and_port(&exported) {
         "" if is_context_typed => {
-            "it is sent CALLBOARD_TOKEN; unset that if it is another cluster's"
+            "CALLBOARD_TOKEN is sent instead; unset it if it belongs to another cluster"
         }
         "" => return,
         address if address.eq_ignore_ascii_case(host_and_port(&global.server)) => return,
         _ => {
             global.security.drop_token();
-            "CALLBOARD_TOKEN is not sent: CALLBOARD_SERVER names another node. Unset that, or say --token"
+            "CALLBOARD_TOKEN is not sent because CALLBOARD_SERVER points to another node; unset \
+                 CALLBOARD_SERVER, or pass --token"
         }
     };
-    // The command may still fail, and scripts read its error from stderr as one document.
+    // With JSON output, scripts parse stderr as one error document if the command fails, so print no warning.
     if !matches!(global.output, Format::Json | Format::Jsonl) {
         global.talk().warn(&format!("the context {:?} has no key, and {what}", global.context));
     }

@@ -1,17 +1,17 @@
-//! Durations as people type them.
+//! Parses durations and intervals given on the command line.
 
 use std::time::Duration;
 
-/// Months of the units whose length depends on when they begin. `M` is one of them and looks like a minute.
+/// The calendar units, whose duration varies, with their length in months. `M` means a month but looks like a minute.
 const CALENDAR: [(&str, u32); 7] =
     [("M", 1), ("month", 1), ("months", 1), ("y", 12), ("yr", 12), ("year", 12), ("years", 12)];
 
-/// The time between two occurrences.
+/// The time between two occurrences of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interval {
-    /// Always as long.
+    /// A fixed duration.
     Fixed(Duration),
-    /// So many months of the calendar.
+    /// A number of calendar months.
     Months(u32),
 }
 
@@ -19,10 +19,10 @@ pub(crate) enum Interval {
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     for unit in units(text) {
         if unit == "M" {
-            return Err("M may mean minutes or months; write 1m for a minute, or 30d".into());
+            return Err("the unit M is ambiguous; write 1m for a minute, or 30d for a month".into());
         }
         if months_of(unit).is_some() {
-            return Err("months and years are not always as long; write days, as 30d".into());
+            return Err("months and years vary in length; use days instead, for example 30d".into());
         }
     }
     humantime::parse_duration(text).map_err(|error| error.to_string())
@@ -31,13 +31,14 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 /// Reads an interval: a duration, or months and years as `1month` or `1year 6months`.
 pub(crate) fn interval(text: &str) -> Result<Interval, String> {
     if units(text).any(|unit| unit == "M") {
-        return Err("M may mean minutes or months; write 1m for a minute, or 1month".into());
+        return Err("the unit M is ambiguous; write 1m for a minute, or 1month for a month".into());
     }
     if !units(text).any(|unit| months_of(unit).is_some()) {
         return parse(text).map(Interval::Fixed);
     }
     let unclear =
-        || "write months and years alone and as whole numbers, as 1month or 1year 6months";
+        || "months and years must be whole numbers and cannot be combined with other units, for example 1month \
+             or 1year 6months";
     let packed: String = text.split_whitespace().collect();
     let (mut rest, mut months) = (packed.as_str(), 0_u32);
     while !rest.is_empty() {

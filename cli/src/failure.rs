@@ -1,4 +1,4 @@
-//! Why a command failed: what happened, whether a retry is safe, what to do, and the exit code that says so to scripts.
+//! The error type of commands: a message, whether a retry is safe, advice for the user, and an exit code.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -8,38 +8,38 @@ use tonic_types::{ErrorDetail, StatusExt as _};
 
 use crate::output::{self, API_VERSION, Document, Format, escape::visible_json};
 
-/// The domain of `google.rpc.ErrorInfo` details that Callboard wrote.
+/// The domain that identifies Callboard's own `google.rpc.ErrorInfo` details.
 const ERROR_DOMAIN: &str = "callboard.io";
 
-/// What the process reports to its parent. The numbers are part of the command line's contract.
+/// The exit codes of the process. The numbers are a stable interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// Something that no other code names.
+    /// A failure that no other code covers.
     Other = 1,
-    /// The command line is wrong.
+    /// The command line is invalid.
     Usage = 2,
     /// No such system, type, actor, action or state.
     NotFound = 3,
-    /// No server, or the server cannot serve the call now.
+    /// The server is unreachable or temporarily cannot serve the call.
     Unavailable = 4,
-    /// The time allowed for the call is over.
+    /// The call's deadline expired.
     Deadline = 5,
-    /// Something that the call relies on is not so.
+    /// A conflict or a failed precondition.
     Conflict = 6,
-    /// The server does not let this caller do it.
+    /// Authentication failed or permission was denied.
     Denied = 7,
-    /// The actor's own code answered with an error.
+    /// The actor's own code returned an error.
     Actor = 8,
     /// Interrupted by the user.
     Interrupted = 130,
 }
 
-/// Whether the same command may be given again.
+/// Whether the command can be retried safely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Retry {
-    /// It would fail the same way.
+    /// A retry would fail the same way.
     Never,
     /// The call was not run.
     Safe,
@@ -59,7 +59,7 @@ pub(crate) struct Failure {
     retry_after: Option<Duration>,
     advice: Option<String>,
     metadata: BTreeMap<String, String>,
-    /// Nobody reads our output any more, as in `callboard … | head`: that is no failure.
+    /// True if the reader closed stdout, as in `callboard … | head`. The command then exits successfully.
     closed_pipe: bool,
     has_own_lines: bool,
 }
@@ -67,7 +67,7 @@ pub(crate) struct Failure {
 // === impl Failure ===
 
 impl Failure {
-    /// A failure found on this side of the wire.
+    /// Creates a failure that the client detected itself.
     pub(crate) fn new(exit: Exit, reason: &str, message: impl Into<String>) -> Self {
         let code = match exit {
             Exit::Usage => Code::InvalidArgument,
@@ -93,12 +93,12 @@ impl Failure {
         }
     }
 
-    /// The command line is wrong in a way that only running it shows.
+    /// Creates a usage error for invalid arguments that clap cannot detect.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, "USAGE", message)
     }
 
-    /// Sets whether the command may be given again.
+    /// Sets whether the command can be retried.
     pub(crate) fn retry(mut self, retry: Retry) -> Self {
         self.retry = retry;
         self
@@ -110,19 +110,19 @@ impl Failure {
         self
     }
 
-    /// Says where in its input the command failed.
+    /// Prefixes the message with the position in the input at which the command failed.
     pub(crate) fn at(mut self, place: &str) -> Self {
         self.message = format!("{place}: {}", self.message);
         self
     }
 
-    /// Sets what the person can do about it.
+    /// Sets the "what to do" advice.
     pub(crate) fn advice(mut self, advice: impl Into<String>) -> Self {
         self.advice = Some(advice.into());
         self
     }
 
-    /// Adds to what the person can do about it.
+    /// Appends to the "what to do" advice.
     pub(crate) fn advice_also(mut self, advice: &str) -> Self {
         self.advice = Some(match self.advice.take() {
             Some(first) => format!("{first}; {advice}"),
@@ -131,32 +131,32 @@ impl Failure {
         self
     }
 
-    /// Whether the call may have run and must keep its request id on a retry.
+    /// Returns true if the call may have run, so that a retry must use the same request id.
     pub(crate) fn needs_same_id(&self) -> bool {
         self.retry == Retry::SameId
     }
 
-    /// The exit code.
+    /// Returns the exit code.
     pub(crate) fn exit(&self) -> Exit {
         self.exit
     }
 
-    /// The stable reason.
+    /// Returns the stable error reason, such as `NO_HOST`.
     pub(crate) fn reason(&self) -> &str {
         &self.reason
     }
 
-    /// A fact that the server gave with its refusal.
+    /// Returns a value from the metadata of the server's error.
     pub(crate) fn fact(&self, name: &str) -> Option<&str> {
         self.metadata.get(name).map(String::as_str)
     }
 
-    /// True if the reader of our output went away.
+    /// Returns true if the reader closed stdout.
     pub(crate) fn is_closed_pipe(&self) -> bool {
         self.closed_pipe
     }
 
-    /// Writes the failure to stderr: text for people, one JSON line where the data would have been JSON.
+    /// Writes the failure to stderr, as one line of JSON if the output format is JSON and as text otherwise.
     pub(crate) fn report(&self, format: Format, color: bool) {
         match format {
             Format::Table | Format::Name => output::say_escaped(&self.text(color)),
@@ -166,12 +166,12 @@ impl Failure {
 
     fn text(&self, color: bool) -> String {
         let label = if color { "\u{1b}[1;31merror:\u{1b}[0m" } else { "error:" };
-        // An error may hold whatever a caller sent. The margin keeps its lines from passing for this program's own.
+        // An error may contain any text that a caller sent. The margin stops its lines from posing as CLI output.
         let line_break = if self.has_own_lines { "\n" } else { "\n  | " };
         let lines = self.message.lines().map(|line| output::visible(&line.replace('\t', "    ")));
         let mut text = format!("{label} {}", lines.collect::<Vec<_>>().join(line_break));
         if !self.reason.is_empty() && self.exit != Exit::Usage {
-            // "UNKNOWN" is what a failure on this side of the wire has for want of a code.
+            // Client-side failures without a gRPC code have the code "UNKNOWN", which is not worth printing.
             let code = if self.code == "UNKNOWN" { "" } else { &self.code };
             text.push_str(&format!(
                 " [{}]",
@@ -229,11 +229,11 @@ struct Report<'a> {
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        // Only a status that was made on this side has a source: the connection broke while the call was under way.
+        // Only a status created by the client has a source. It means that the connection broke during the call.
         let broken = std::error::Error::source(&status).is_some();
         let code = if broken { Code::Unavailable } else { status.code() };
         let details = status.get_error_details_vec();
-        // The actor's own code may attach an ErrorInfo too, so the domain decides.
+        // The actor's own code may also attach an ErrorInfo, so select Callboard's by its domain.
         let info = details.iter().find_map(|detail| match detail {
             ErrorDetail::ErrorInfo(info) if info.domain == ERROR_DOMAIN => Some(info),
             _ => None,
@@ -248,14 +248,14 @@ impl From<Status> for Failure {
             Some("RETRY_SAFE") => Retry::Safe,
             Some("RETRY_SAME_ID") => Retry::SameId,
             Some(_) => Retry::Never,
-            // Not Callboard's own answer: a proxy's or the transport's, so nobody knows whether the call ran.
+            // The error came from a proxy or the transport, not from Callboard, so the call may have run.
             None if code == Code::Unavailable => Retry::SameId,
             None => Retry::Never,
         };
         let reason = info.map(|info| info.reason.clone()).unwrap_or_default();
         let mut metadata: BTreeMap<_, _> =
             info.into_iter().flat_map(|info| info.metadata.clone()).collect();
-        // These two are said in fields of their own.
+        // These two values are reported in separate fields.
         metadata.remove("retry");
         metadata.remove("from_actor");
         Self {
@@ -264,9 +264,9 @@ impl From<Status> for Failure {
             advice: advice_for(&reason).map(Into::into),
             reason,
             message: if broken {
-                format!("the connection broke before the answer came: {}", status.message())
+                format!("the connection broke before the reply arrived: {}", status.message())
             } else if code == Code::Unimplemented && status.message().is_empty() {
-                "the node does not know this request: it runs an older version of callboard"
+                "the node does not support this request: it runs an older version of callboard"
                     .to_owned()
             } else {
                 status.message().to_owned()
@@ -287,7 +287,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// One exit code per kind of failure; an error of the actor's own code stands above its gRPC code.
+/// Maps a gRPC code to an exit code. An error from the actor's own code always maps to [`Exit::Actor`].
 fn exit_of(code: Code, from_actor: bool) -> Exit {
     if from_actor {
         return Exit::Actor;
@@ -309,7 +309,7 @@ fn exit_of(code: Code, from_actor: bool) -> Exit {
     }
 }
 
-/// The spelling that gRPC itself uses.
+/// Returns the canonical gRPC name of a code.
 fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
@@ -332,27 +332,27 @@ fn code_name(code: Code) -> &'static str {
     }
 }
 
-/// What this tool in particular can do about a refusal; the server's message says the rest.
+/// Returns CLI-specific advice for an error reason, to supplement the server's message.
 fn advice_for(reason: &str) -> Option<&'static str> {
     Some(match reason {
-        "UNKNOWN_SYSTEM" => "see what exists with `callboard systems list`",
-        "UNKNOWN_TYPE" => "see what is registered with `callboard types list`, or start its host",
-        "UNKNOWN_SCHEDULE" => "see what exists with `callboard schedule list`",
+        "UNKNOWN_SYSTEM" => "list the systems with `callboard systems list`",
+        "UNKNOWN_TYPE" => "list the registered types with `callboard types list`, or start a host for this type",
+        "UNKNOWN_SCHEDULE" => "list the schedules with `callboard schedule list`",
         "UNKNOWN_ACCESS" => {
-            "see what exists with `callboard keys list` and `callboard access rules`"
+            "list keys with `callboard keys list` and rules with `callboard access rules`"
         }
         "SYSTEM_OVER_QUOTA" => {
-            "wait and give the command again; `callboard quotas list` shows what is used"
+            "wait and retry; `callboard quotas list` shows the current usage"
         }
-        "UNKNOWN_QUOTA" => "see what exists with `callboard quotas list`",
-        "UNKNOWN_ACTION" => "see the type's actions with `callboard types describe TYPE`",
-        "NO_HOST" => "start a host of the type; `callboard hosts list` shows who is connected",
-        "MAILBOX_FULL" => "wait and give the command again, or call this actor less often",
-        "REQUEST_ID_REUSED" => "use another --key, or repeat the first call exactly",
-        "REQUEST_EXPIRED" => "check with a read whether the call ran, then use a new --key",
-        "DEADLINE_EXCEEDED" => "allow more time with --timeout",
-        "INIT_FAILED" => "the actor's init action fails; look into the host's log",
-        "TURN_CRASHED_HOST" => "the action kills or blocks its host; look into the host's log",
+        "UNKNOWN_QUOTA" => "list the quotas with `callboard quotas list`",
+        "UNKNOWN_ACTION" => "list the type's actions with `callboard types describe TYPE`",
+        "NO_HOST" => "start a host for the type; `callboard hosts list` shows the connected hosts",
+        "MAILBOX_FULL" => "wait and retry, or call this actor less often",
+        "REQUEST_ID_REUSED" => "use a different --key, or repeat the original call exactly",
+        "REQUEST_EXPIRED" => "read the actor's state to check whether the call ran, then use a new --key",
+        "DEADLINE_EXCEEDED" => "increase --timeout",
+        "INIT_FAILED" => "the actor's init action failed; check the host's log",
+        "TURN_CRASHED_HOST" => "the action crashes or blocks its host; check the host's log",
         _ => return None,
     })
 }
@@ -403,7 +403,7 @@ mod tests {
         insta::assert_snapshot!(failure.text(false), @"
         error: no host of type Counter is connected [UNAVAILABLE NO_HOST]
           retry: safe, the call was not run (wait 200ms)
-          what to do: start a host of the type; `callboard hosts list` shows who is connected
+          what to do: start a host for the type; `callboard hosts list` shows the connected hosts
         ");
     }
 

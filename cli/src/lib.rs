@@ -1,8 +1,7 @@
-//! What the one binary of Callboard does: the node (`dev`, `serve`), the code generator (`gen`) and the client commands.
+//! Implements the `callboard` binary: the node (`dev`, `serve`), the code generator (`gen`) and the client commands.
 //!
-//! The client commands know nothing that an API does not offer: they speak `callboard.gateway.v1`,
-//! `callboard.control.v1` and `grpc.health.v1`. Data goes to stdout, talk to stderr, and the exit code says what kind
-//! of failure it was (see `failure`).
+//! The client commands use only the public APIs: `callboard.gateway.v1`, `callboard.control.v1` and `grpc.health.v1`.
+//! Data goes to stdout and status messages go to stderr. The exit code identifies the kind of failure (see `failure`).
 
 mod actor_ref;
 mod args;
@@ -26,11 +25,11 @@ use crate::{args::Global, commands::Command, failure::Exit};
 
 /// Durable virtual actors in any language
 ///
-/// Callboard runs actors written in TypeScript, Python and Java: it owns where each actor lives, its mailbox, its
-/// durable state and the calls to it.
+/// Callboard runs actors written in TypeScript, Python and Java. It places each actor on a node, routes calls to it,
+/// and manages its mailbox and durable state.
 ///
-/// Exit codes: 0 ok, 1 other, 2 usage, 3 not found, 4 unavailable, 5 deadline exceeded, 6 conflict or precondition,
-/// 7 denied, 8 the actor's own code returned an error, 130 interrupted.
+/// Exit codes: 0 ok, 1 other, 2 usage, 3 not found, 4 unavailable, 5 deadline exceeded, 6 conflict or precondition, 7
+/// denied, 8 the actor's own code returned an error, 130 interrupted.
 #[derive(Parser)]
 #[command(name = "callboard", version, max_term_width = 100, arg_required_else_help = true)]
 struct Cli {
@@ -40,10 +39,10 @@ struct Cli {
     command: Command,
 }
 
-/// Does what this process's arguments ask for; its exit code.
+/// Runs the command given by the process's arguments and returns its exit code.
 pub fn main() -> ExitCode {
-    // With huge pages a node that does nothing takes 30 MiB more, for pages that it touches here and there. A kernel
-    // that refuses only costs that memory.
+    // Transparent huge pages cost an idle node 30 MiB, because it touches memory sparsely. If the kernel rejects the
+    // request, the only consequence is that extra memory.
     let _ = nix::sys::prctl::set_thp_disable(true);
     let matches = parse(&std::env::args_os().map(name::decode).collect::<Vec<_>>());
     let Cli { mut global, command } = Cli::from_arg_matches(&matches)
@@ -71,7 +70,7 @@ fn parse(arguments: &[OsString]) -> ArgMatches {
         if !texts().any(|text| text.contains(output::escape::is_hidden)) {
             error.exit();
         }
-        // clap quotes arguments as they are, so report its error for the escaped ones.
+        // clap prints arguments unescaped in its errors, so parse the escaped arguments and report that error.
         let escaped = Cli::command().try_get_matches_from(texts().map(|it| output::visible(&it)));
         let unquoted = || clap::Error::new(error.kind()).with_cmd(&Cli::command());
         escaped.err().unwrap_or_else(unquoted).exit()

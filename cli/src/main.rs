@@ -4,11 +4,12 @@ use std::{env, path::Path, process::ExitCode};
 
 use callboard_server::config::clean_env_value;
 
-/// The system allocator costs a tenth and more of a node's throughput in small allocations.
+/// The system allocator would cost a node at least 10% of its throughput, because of its many small allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The variables that client commands read. A node cleans its own settings when it loads them.
+/// The environment variables that client commands read, which are cleaned at startup. A node cleans its own settings
+/// when it loads them.
 const CLIENT_VARIABLES: [&str; 7] = [
     "CALLBOARD_SERVER",
     "CALLBOARD_CONTEXT",

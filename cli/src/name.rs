@@ -1,7 +1,8 @@
-//! Names as `-o name` prints them and as every command accepts them.
+//! Encodes names for `-o name` output and decodes them in command-line arguments.
 //!
-//! A name with a control character cannot be printed as it is. It is percent-encoded, with a `%` in front: `%Box/a%0Ab`.
-//! This form survives a shell, and leaves the meaning of backslashes and percent signs in all other names unchanged.
+//! A name with a control character cannot be printed verbatim, so it is percent-encoded and prefixed with `%`:
+//! `%Box/a%0Ab`. This form passes through a shell unchanged, and backslashes and percent signs in all other names keep
+//! their meaning.
 
 use std::{borrow::Cow, ffi::OsString};
 
@@ -9,15 +10,15 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 
 use crate::output::escape::is_hidden;
 
-/// How often a name is decoded to see whether it only looks encoded. Every round removes a leading `%`.
+/// The maximum number of times a name is decoded to check whether it looks encoded. Each round removes a leading `%`.
 const ROUNDS_MAX: usize = 256;
 
-/// The form of a name that is safe to print.
+/// Returns the name in a form that is safe to print.
 pub(crate) fn encode(name: &str) -> Cow<'_, str> {
     if needs_encoding(name) { encoded(name).into() } else { name.into() }
 }
 
-/// The name that an argument of the command line stands for.
+/// Decodes a command-line argument that is an encoded name. Returns any other argument unchanged.
 pub(crate) fn decode(argument: OsString) -> OsString {
     let name = argument.to_str().and_then(decoded).filter(|name| needs_encoding(name));
     name.map_or(argument, Into::into)
@@ -42,7 +43,7 @@ fn encoded(name: &str) -> String {
     text
 }
 
-/// Accepts only the exact output of [`encoded`].
+/// Reverses [`encoded`]. Returns `None` unless `text` is exactly what that function would produce.
 fn decoded(text: &str) -> Option<String> {
     let name = percent_decode_str(text.strip_prefix('%')?).decode_utf8().ok()?;
     (encoded(&name) == text).then(|| name.into_owned())

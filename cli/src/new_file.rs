@@ -1,4 +1,5 @@
-//! Files that commands write: under their names they are whole and durable, and none is overwritten.
+//! Creates output files. A file gets its final name only when it is complete and synced, and existing files are never
+//! overwritten.
 
 use std::{
     fs::{self, File},
@@ -8,17 +9,17 @@ use std::{
 
 use crate::failure::Failure;
 
-/// Refuses a name that is taken.
+/// Fails if `path` already exists.
 pub(crate) fn check_free(path: &Path) -> Result<(), Failure> {
     if path.exists() { Err(unwritable(path, &io::ErrorKind::AlreadyExists.into())) } else { Ok(()) }
 }
 
-/// The folder that a file is in.
+/// Returns the directory that contains `path`.
 pub(crate) fn folder(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Gives a file that is complete its name.
+/// Syncs the completed temporary file `part` and renames it to `path`.
 pub(crate) fn finish(part: &Path, path: &Path) -> Result<(), Failure> {
     check_free(path)?;
     let sync = |path: &Path| File::open(path)?.sync_all();
@@ -26,8 +27,8 @@ pub(crate) fn finish(part: &Path, path: &Path) -> Result<(), Failure> {
     done.map_err(|error| unwritable(path, &error))
 }
 
-/// Why a file was not written.
+/// Returns the error for a file that could not be written.
 pub(crate) fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::usage(format!("{} cannot be written: {error}", path.display()))
-        .advice("name a new file in a folder that you may write to and that has room")
+    Failure::usage(format!("cannot write {}: {error}", path.display()))
+        .advice("choose a new file name in a writable directory with enough free space")
 }

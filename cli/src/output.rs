@@ -1,10 +1,10 @@
-//! What commands print: one value, or a list of them, in the format that the user chose.
+//! Prints the output of commands, either one value or a list, in the format that the user chose.
 //!
-//! Data goes to stdout and nothing else does; talk goes to stderr through [`Talk`]. The JSON shapes are a contract:
-//! every document carries [`API_VERSION`], fields are only ever added within one version, and snapshot tests hold
-//! them still. The table is for people and may change at any time.
+//! Only data goes to stdout. Status messages go to stderr through [`Reporter`]. The JSON output is a stable interface:
+//! every document carries [`API_VERSION`], fields are only added within a version, and snapshot tests check them. Table
+//! output is for humans and may change at any time.
 //!
-//! Both [`Printer`] and [`Talk`] escape control characters, so a command need not remember to.
+//! Both [`Printer`] and [`Reporter`] escape control characters, so commands do not have to.
 
 pub(crate) mod escape;
 
@@ -18,24 +18,25 @@ use crate::name;
 pub(crate) use escape::visible;
 use escape::{Escaping, visible_lines};
 
-/// The version of the JSON contract.
+/// The version of the JSON output format.
 pub(crate) const API_VERSION: &str = "callboard.io/cli/v1";
 
-/// How data is printed.
+/// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// Columns for people; not a contract.
+    /// A table for humans. The layout may change between releases.
     #[default]
     Table,
     /// One indented JSON document.
     Json,
-    /// One JSON document per line and item.
+    /// One JSON document per item, each on its own line.
     Jsonl,
-    /// Only names, one per line, in the form that other commands take. A name with control characters is percent-encoded.
+    /// Only names, one per line, in the form that other commands accept. Names with control characters are
+    /// percent-encoded.
     Name,
 }
 
-/// When colour is used.
+/// When to use colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
     /// On a terminal, unless NO_COLOR is set.
@@ -48,7 +49,7 @@ pub(crate) enum Color {
 }
 
 impl Color {
-    /// Whether talk on stderr may carry colour.
+    /// Returns true if messages on stderr may use colour.
     pub(crate) fn on_stderr(self) -> bool {
         match self {
             Self::Always => true,
@@ -61,33 +62,35 @@ impl Color {
     }
 }
 
-/// Something that a command shows.
+/// A value that a command can print in every output format.
 pub(crate) trait Noun: Serialize {
     /// The `kind` of its JSON document.
     const KIND: &'static str;
-    /// Headings of the table that lists it.
+    /// The column headings in table output.
     const COLUMNS: &'static [&'static str];
 
-    /// One text per column.
+    /// Returns one table cell per column.
     fn cells(&self) -> Vec<String>;
 
-    /// Its name, in the form that other commands take.
+    /// Returns the value's name, in the form that other commands accept.
     fn name(&self) -> String;
 
-    /// The lines of `-o name`.
+    /// Returns the lines to print for `-o name`.
     fn names(&self) -> Vec<String> {
         vec![self.name()]
     }
 
-    /// Writes it for people when it is shown alone. The printer escapes control characters, but cannot tell a user's line
-    /// break from one of the layout: pass users' text through [`visible`], [`pairs`] or [`columns`].
+    /// Writes the human-readable form of a single value.
+    ///
+    /// The printer escapes control characters, but it cannot distinguish line breaks in user data from those in the
+    /// layout. Pass user data through [`visible`], [`pairs`] or [`columns`].
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         let rows = Self::COLUMNS.iter().zip(self.cells());
         pairs(out, rows.map(|(label, text)| (label.to_lowercase(), text)))
     }
 }
 
-/// Writes `label  text` lines with the texts aligned. A row with an empty label continues the one before it.
+/// Writes `label: value` lines with the values aligned. A row with an empty label continues the previous row.
 pub(crate) fn pairs(
     out: &mut dyn Write,
     rows: impl IntoIterator<Item = (String, String)>,
@@ -116,7 +119,7 @@ pub(crate) fn columns<'a>(
     write_table(out, &table)
 }
 
-/// comfy-table pads both sides of a cell; scripts and people both prefer lines that begin at the left edge.
+/// Writes a table without the padding that comfy-table adds at the start and end of each line.
 fn write_table(out: &mut dyn Write, table: &Table) -> io::Result<()> {
     for line in table.lines() {
         writeln!(out, "{}", line.strip_prefix(' ').unwrap_or(&line).trim_end())?;
@@ -133,7 +136,7 @@ pub(crate) struct Printer<W> {
 // === impl Printer ===
 
 impl<W: Write> Printer<W> {
-    /// A printer that writes to `out`.
+    /// Creates a printer that writes to `out`.
     pub(crate) fn new(format: Format, out: W) -> Self {
         Self { format, out: Escaping(out) }
     }
@@ -149,7 +152,7 @@ impl<W: Write> Printer<W> {
         self.out.flush()
     }
 
-    /// Prints a list. `truncated` says that there is more than `items`.
+    /// Prints a list. `truncated` means that more items exist than `items` contains.
     pub(crate) fn list<T: Noun>(&mut self, items: &[T], truncated: bool) -> io::Result<()> {
         match self.format {
             Format::Table => columns(&mut self.out, T::COLUMNS, items.iter().map(Noun::cells))?,
@@ -167,7 +170,7 @@ impl<W: Write> Printer<W> {
         self.out.flush()
     }
 
-    /// Prints text with its own layout, whatever the format.
+    /// Prints preformatted text, regardless of the output format.
     pub(crate) fn text(&mut self, text: &str) -> io::Result<()> {
         self.out.write_all(text.as_bytes())?;
         self.out.flush()
@@ -193,15 +196,15 @@ impl<W: Write> Printer<W> {
     }
 }
 
-/// A JSON document: the contract's two leading fields before those of `value`.
+/// A JSON output document: `apiVersion` and `kind`, followed by the fields of `value`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Document<'a, T> {
     /// Always [`API_VERSION`].
     pub(crate) api_version: &'a str,
-    /// What the document describes.
+    /// The type of the value, such as `Actor`.
     pub(crate) kind: &'a str,
-    /// The fields of its own.
+    /// The value, whose fields are flattened into the document.
     #[serde(flatten)]
     pub(crate) value: &'a T,
 }
@@ -212,17 +215,17 @@ struct List<'a, T> {
     truncated: bool,
 }
 
-/// Talks to the person on stderr.
+/// Prints status messages for the user on stderr.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Talk {
-    /// How much: -1 only errors, 0 results and hints, 1 and more what is being done.
+    /// The verbosity: -1 prints only errors, 0 adds results and hints, and 1 or more adds progress details.
     pub(crate) level: i16,
 }
 
 // === impl Talk ===
 
 impl Talk {
-    /// Prints one line that is worth knowing; `-q` silences it.
+    /// Prints a one-line status message, unless `-q` is set.
     pub(crate) fn note(self, text: &str) {
         self.paragraph(&visible(text));
     }
@@ -234,19 +237,19 @@ impl Talk {
         }
     }
 
-    /// Says that something may not be what was meant; `-q` silences it.
+    /// Prints a warning, unless `-q` is set.
     pub(crate) fn warn(self, text: &str) {
         self.note(&format!("warning: {text}"));
     }
 
-    /// Says that an answer lacks what some nodes know.
+    /// Warns that the result lacks the data of nodes that did not respond.
     pub(crate) fn silent_nodes(self, nodes: &[u64]) {
         for node in nodes {
-            self.warn(&format!("node {node} does not answer; what happens there is missing"));
+            self.warn(&format!("node {node} did not respond; its data is missing from the result"));
         }
     }
 
-    /// Says what is being done; only with `-v`.
+    /// Prints a progress detail if `-v` is set.
     pub(crate) fn detail(self, text: &str) {
         if self.level >= 1 {
             say(&visible(text));
@@ -259,12 +262,12 @@ pub(crate) fn say(text: &str) {
     say_escaped(&visible_lines(text));
 }
 
-/// Writes text to stderr that is already escaped, and may have colours. A closed stderr is ignored.
+/// Writes already escaped text, which may contain colour codes, to stderr. Ignores write errors.
 pub(crate) fn say_escaped(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// A point in time for people; "-" for 0, which the protocol uses for "never".
+/// Formats a timestamp as RFC 3339. Returns "-" for 0, which the protocol uses for "never".
 pub(crate) fn time(unix_ms: i64) -> String {
     match u64::try_from(unix_ms) {
         Ok(ms) if ms > 0 => {
@@ -275,7 +278,7 @@ pub(crate) fn time(unix_ms: i64) -> String {
     }
 }
 
-/// A span of time for people, to about three digits.
+/// Formats a duration in microseconds with about three significant digits.
 pub(crate) fn micros(micros: u64) -> String {
     let time = micros as f64;
     match micros {

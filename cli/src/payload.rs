@@ -1,4 +1,4 @@
-//! JSON in and out: what people type or have in files, and stored payloads as people read them.
+//! Reads JSON arguments from the command line, files or stdin, and converts stored payloads to JSON for display.
 
 use std::io::{self, Read as _};
 
@@ -12,10 +12,10 @@ use crate::failure::Failure;
 /// The content type of JSON text.
 pub(crate) const JSON: &str = "application/json";
 
-/// The longest JSON that is sent, in bytes: what else a request has must fit beside it.
+/// The maximum size of a JSON argument, in bytes. It leaves space in the message for the rest of the request.
 pub(crate) const SENT_BYTES_MAX: usize = limits::MESSAGE_BYTES_MAX - 256 * 1024;
 
-/// The JSON that `-d` stands for: itself, a file's, or stdin's.
+/// Reads the value of `-d`: inline JSON, `@FILE` for a file, or `-` for stdin.
 pub(crate) fn argument(data: Option<&str>) -> Result<Option<Json>, Failure> {
     let Some(data) = data else { return Ok(None) };
     let json = match (data, data.strip_prefix('@')) {
@@ -35,23 +35,23 @@ pub(crate) fn argument(data: Option<&str>) -> Result<Option<Json>, Failure> {
     };
     let bytes = json.to_string().len();
     if bytes > SENT_BYTES_MAX {
-        let text = format!("the JSON has {bytes} bytes, and {SENT_BYTES_MAX} can be sent");
-        return Err(Failure::usage(text).advice("keep what is large elsewhere, and send its name"));
+        let text = format!("the JSON is {bytes} bytes, which exceeds the limit of {SENT_BYTES_MAX}");
+        return Err(Failure::usage(text).advice("store large data elsewhere and send a reference to it"));
     }
     Ok(Some(json))
 }
 
-/// Reads JSON that a program wrote or a person saved.
+/// Parses JSON that was read from a file or stdin. `place` names the source in errors.
 fn saved(place: &str, bytes: Vec<u8>) -> Result<Json, Failure> {
     let text = text::decode(bytes)
-        .map_err(|error| Failure::usage(format!("{place} is no UTF-8 text: {error}")))?;
+        .map_err(|error| Failure::usage(format!("{place} is not UTF-8 text: {error}")))?;
     if text.trim().is_empty() {
-        return Err(Failure::usage(format!("{place} is empty; for no argument leave -d out")));
+        return Err(Failure::usage(format!("{place} is empty; omit -d to send no argument")));
     }
     Json::parse(&text).map_err(|error| Failure::usage(format!("{place} is not JSON: {error}")))
 }
 
-/// Reads JSON that a person typed.
+/// Parses JSON that was given on the command line.
 pub(crate) fn typed(text: &str) -> Result<Json, Failure> {
     Json::parse(text).map_err(|error| {
         Failure::usage(format!("the argument is not JSON: {error}"))
@@ -59,34 +59,34 @@ pub(crate) fn typed(text: &str) -> Result<Json, Failure> {
     })
 }
 
-/// JSON text as a payload, for nodes of every version.
+/// Encodes JSON as a text payload, which nodes of every version accept.
 pub(crate) fn json_payload(json: &Json) -> Payload {
     let data = json.to_string().into_bytes().into();
     Payload { content_type: JSON.into(), type_url: String::new(), data }
 }
 
-/// The JSON that a `google.protobuf.Value` stands for. What JSON cannot say is shown as nothing.
+/// Converts a `google.protobuf.Value` to JSON. Returns null if JSON cannot represent the value.
 pub(crate) fn from_value(value: prost_types::Value) -> Json {
     Json::from_value(value).unwrap_or_default()
 }
 
-/// What a content type names, without parameters such as the version of a state.
+/// Returns the payload's media type, without parameters such as the state version.
 fn kind(payload: &Payload) -> String {
     let named = payload.content_type.split(';').next().unwrap_or_default();
     named.trim().to_ascii_lowercase()
 }
 
-/// True if its content type says that it is JSON text.
+/// Returns true if the payload's content type is JSON.
 pub(crate) fn is_json(payload: &Payload) -> bool {
     payload.content_type == JSON || kind(payload) == JSON
 }
 
-/// What is needed to read a payload: true if only the type's descriptors can tell.
+/// Returns true if decoding the payload requires the actor type's protobuf descriptors.
 pub(crate) fn needs_descriptors(payload: &Payload) -> bool {
     kind(payload) == "application/protobuf"
 }
 
-/// The payload as JSON for people. What cannot be read is shown as base64 with its content type.
+/// Converts a payload to JSON for display. A payload that cannot be decoded is shown as base64 with its content type.
 pub(crate) fn readable(payload: &Payload, descriptor_set: &[u8]) -> Json {
     let read = match kind(payload).as_str() {
         "" => Some(Json::Null),

@@ -1,4 +1,4 @@
-//! How a node is reached that has TLS, or asks who calls it: what follows from `--server`, `--ca`, `--cert` and `--token`.
+//! Derives the TLS settings and credentials for a connection from `--server`, `--ca`, `--cert` and `--token`.
 
 use std::{
     convert::Infallible,
@@ -15,15 +15,15 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::failure::Failure;
 
-/// Flags that say whom to trust, and who calls. An empty text is as good as none: that is how others unset a variable.
+/// TLS and authentication flags. An empty value counts as unset, because many tools clear a variable by emptying it.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Security {
-    /// CA certificates to trust instead of the system's, in PEM; the node is reached with TLS
+    /// PEM file of CA certificates to trust instead of the system CAs. Enables TLS
     #[arg(long, global = true, env = "CALLBOARD_CA", value_name = "FILE")]
     ca: Option<OsString>,
 
-    /// Who calls: an API key or a JWT; better given in the environment
+    /// API key or JWT to authenticate with. Prefer the environment variable to the flag
     #[arg(
         long,
         global = true,
@@ -34,19 +34,19 @@ pub(crate) struct Security {
     )]
     token: Option<Token>,
 
-    /// Who calls: a client certificate, in PEM
+    /// PEM file of the client certificate to authenticate with
     #[arg(long, global = true, env = "CALLBOARD_CERT", value_name = "FILE")]
     cert: Option<OsString>,
 
-    /// The key of --cert, if it is not in the same file
+    /// Private key for --cert, if it is not in the same file
     #[arg(long, global = true, env = "CALLBOARD_CERT_KEY", value_name = "FILE")]
     cert_key: Option<OsString>,
 }
 
-/// What a context keeps of them.
+/// The TLS and authentication settings stored in a context.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Saved {
-    /// A path that holds wherever the command runs.
+    /// The absolute path of the CA file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,44 +57,46 @@ pub(crate) struct Saved {
     cert_key: Option<String>,
 }
 
-/// A text that is never printed.
+/// An API key or JWT. Its `Debug` output is redacted.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Token(String);
 
-/// Whose certificate the node must have.
+/// How the node's certificate is verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trust {
-    /// One that a CA of the system signed.
+    /// The certificate must be signed by a system CA.
     System,
-    /// One that a CA of this file signed.
+    /// The certificate must be signed by a CA in this file.
     Ca(PathBuf),
-    /// One of this file. It is the node on this machine, whose certificate need not name the loopback address.
+    /// The certificate must be in this file. Used for the node on this machine, whose certificate may not list the
+    /// loopback address.
     Own(PathBuf),
 }
 
-/// A way to a node.
+/// The address, TLS settings and credentials for connecting to a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     /// `host:port`.
     pub(crate) address: String,
-    /// None is plain text.
+    /// How to verify the node's certificate. `None` means plaintext.
     pub(crate) tls: Option<Trust>,
     /// The client's certificate and its key.
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
-    /// What every call carries as `authorization`.
+    /// The `authorization` header sent with every call.
     pub(crate) bearer: Option<MetadataValue<Ascii>>,
 }
 
 // === impl Token ===
 
 impl Token {
-    /// Takes every text: an error of the command line would show it.
+    /// Accepts any text, because a clap parse error would print the token.
     fn read(text: &str) -> Result<Self, Infallible> {
         Ok(Self(text.to_owned()))
     }
 
-    /// The header, if there is a token. People paste it with white space, and with the word that goes in front.
+    /// Returns the `authorization` header, if there is a token. Tolerates surrounding whitespace and a `Bearer` prefix,
+    /// which are often pasted with the token.
     fn bearer(&self) -> Result<Option<MetadataValue<Ascii>>, Failure> {
         let text = self.0.trim();
         let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
@@ -106,7 +108,8 @@ impl Token {
         let header = format!("Bearer {token}").parse::<MetadataValue<Ascii>>();
         let Some(mut header) = header.ok().filter(|_| is_sound) else {
             return Err(Failure::usage(
-                "--token (CALLBOARD_TOKEN) is no token: it has white space, control characters or letters beyond ASCII",
+                "--token (CALLBOARD_TOKEN) is not a valid token: it contains whitespace, control characters \
+                     or non-ASCII characters",
             ));
         };
         header.set_sensitive(true);
@@ -123,7 +126,7 @@ impl fmt::Debug for Token {
 // === impl Saved ===
 
 impl Saved {
-    /// How whoever uses it says who they are.
+    /// Returns the kinds of credentials stored: "token", "certificate", both or neither.
     pub(crate) fn shows(&self) -> Vec<&'static str> {
         let ways = [("token", self.token.is_some()), ("certificate", self.cert.is_some())];
         ways.into_iter().filter(|(_, is_there)| *is_there).map(|(way, _)| way).collect()
@@ -133,7 +136,7 @@ impl Saved {
 // === impl Security ===
 
 impl Security {
-    /// What is to be kept of it.
+    /// Returns the settings to store in a context, with absolute paths.
     pub(crate) fn saved(&self) -> Result<Saved, Failure> {
         let path = |given: &Option<OsString>| {
             let Some(path) = given.as_ref().filter(|path| !path.is_empty()) else {
@@ -141,7 +144,7 @@ impl Security {
             };
             let path = std::path::absolute(path)?.into_os_string().into_string();
             path.map(Some).map_err(|path| {
-                Failure::usage(format!("{} is no name that can be kept", path.display()))
+                Failure::usage(format!("cannot save the path {}: it is not valid UTF-8", path.display()))
             })
         };
         let token = self.token.clone().filter(|token| !token.0.trim().is_empty());
@@ -149,8 +152,9 @@ impl Security {
         Ok(Saved { ca, token, cert, cert_key: path(&self.cert_key)? })
     }
 
-    /// Takes from a context what it has, but for the flags that stay as they are. Who calls is one thing: whoever says any
-    /// of it says all.
+    /// Copies a context's settings, except for the flags for which `stays` returns true.
+    ///
+    /// The token, certificate and key are treated as a unit: if the user set any of them, none is copied.
     pub(crate) fn fill(&mut self, saved: &Saved, stays: impl Fn(&str) -> bool) {
         let path = |saved: &Option<String>| saved.as_ref().map(OsString::from);
         if saved.ca.is_some() && !stays("ca") {
@@ -162,23 +166,23 @@ impl Security {
         }
     }
 
-    /// True if calls would carry a token.
+    /// Returns true if a token is set.
     pub(crate) fn has_token(&self) -> bool {
         self.token.as_ref().is_some_and(|token| !token.0.trim().is_empty())
     }
 
-    /// Calls carry no token.
+    /// Removes the token.
     pub(crate) fn drop_token(&mut self) {
         self.token = None;
     }
 
-    /// How to reach `server`: `host:port`, `https://host:port` or `http://host:port`.
+    /// Returns the connection settings for `server`, which is `host:port`, `https://host:port` or `http://host:port`.
     pub(crate) fn route(&self, server: &str) -> Result<Route, Failure> {
         let own = std::env::var_os(format!("{ENV_PREFIX}LISTEN__TLS_CERT"));
         self.route_beside(server, own.as_ref())
     }
 
-    /// The same, where a node on this machine has the certificate `own`.
+    /// Like [`route`](Self::route), with `own` as the certificate file of the node on this machine.
     fn route_beside(&self, server: &str, own: Option<&OsString>) -> Result<Route, Failure> {
         let (scheme, address) = match server.trim().split_once("://") {
             Some((scheme, address)) => (Some(scheme.to_ascii_lowercase()), address),
@@ -187,9 +191,9 @@ impl Security {
         let address = address.trim_end_matches('/').to_owned();
         if address.contains('@') {
             return Err(Failure::usage(
-                "--server has something before an @, where no address has it",
+                "--server must not contain a user name or password before an @",
             )
-            .advice("give a key in CALLBOARD_TOKEN, and the address as host:port"));
+            .advice("put the API key in CALLBOARD_TOKEN, and give the address as host:port"));
         }
         let path =
             |given: Option<&OsString>| given.filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -199,7 +203,7 @@ impl Security {
             (None, None) => None,
             (None, Some(_)) => {
                 return Err(Failure::usage(
-                    "--cert-key (CALLBOARD_CERT_KEY) needs the certificate, too: --cert or CALLBOARD_CERT",
+                    "--cert-key (CALLBOARD_CERT_KEY) also requires a certificate: set --cert or CALLBOARD_CERT",
                 ));
             }
         };
@@ -209,7 +213,7 @@ impl Security {
             Some("http") => None,
             Some(_) => {
                 return Err(Failure::usage(format!(
-                    "--server takes host:port, https://host:port or http://host:port, not {server:?}"
+                    "--server must be host:port, https://host:port or http://host:port, not {server:?}"
                 )));
             }
             None if trust != Trust::System || identity.is_some() => Some(trust),
@@ -217,17 +221,17 @@ impl Security {
         };
         let bearer = self.token.as_ref().map(Token::bearer).transpose()?.flatten();
         if bearer.is_some() && tls.is_none() && scheme.is_none() && !is_loopback(&address) {
-            return Err(Failure::usage(format!("the token would go to {address} in plain text"))
+            return Err(Failure::usage(format!("refusing to send the token to {address} in plain text"))
                 .advice(format!(
-                    "write https://{address}, or name the node's CA with --ca or CALLBOARD_CA; write http://{address} if \
-                     the network is closed"
+                    "use https://{address}, or set the node's CA with --ca or CALLBOARD_CA; on a trusted \
+                         network, use http://{address}"
                 )));
         }
         Ok(Route { address, identity: identity.filter(|_| tls.is_some()), tls, bearer })
     }
 }
 
-/// True for this machine. Nobody else hears what goes there.
+/// Returns true if the address is on this machine, so that traffic to it does not cross the network.
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
@@ -236,12 +240,12 @@ fn is_loopback(address: &str) -> bool {
     is_address || is_name
 }
 
-/// Reads a file that `what` names, for example "--ca (CALLBOARD_CA)".
+/// Reads a file. `what` names the flag in errors, for example "--ca (CALLBOARD_CA)".
 pub(crate) fn read(what: &str, path: &Path) -> Result<Vec<u8>, Failure> {
     fs::read(path).map_err(|error| unusable(what, path, &format!("cannot be read: {error}")))
 }
 
-/// Says what is wrong with a file.
+/// Returns a usage error that explains why a file cannot be used.
 pub(crate) fn unusable(what: &str, path: &Path, reason: &str) -> Failure {
     Failure::usage(format!("{what} {} {reason}", path.display()))
 }

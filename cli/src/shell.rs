@@ -1,11 +1,11 @@
-//! Text that people paste into a shell.
+//! Quotes text that users paste into a shell.
 
-/// One word for a POSIX shell.
+/// Quotes text as a single word for a POSIX shell.
 pub(crate) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// The same for a name, without quotes where a shell needs none.
+/// Formats a name as a single shell word, with quotes only if they are needed.
 pub(crate) fn word(text: &str) -> String {
     let text = &*crate::name::encode(text);
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-:/@".contains(&byte);

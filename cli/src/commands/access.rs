@@ -10,28 +10,28 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about who may do what.
+/// The subcommands of `callboard access`.
 #[derive(Subcommand)]
 pub(crate) enum AccessCommand {
-    /// Give somebody a role
+    /// Grant a role to a principal
     Allow(rule::RuleArgs),
-    /// Forbid somebody what a role allows, whatever other rules say
+    /// Deny a principal the permissions of a role, overriding all allow rules
     Deny(rule::RuleArgs),
-    /// Take a rule back, in the words that it was made with
+    /// Remove a rule, given the same arguments that created it
     #[command(subcommand)]
     Remove(rule::RemoveCommand),
     /// List the rules of all systems
     Rules,
-    /// Say whether somebody may do something, and which rule decides
+    /// Check whether a principal has a permission, and show the deciding rule
     Explain(explain::ExplainArgs),
-    /// Say who the node takes you for
+    /// Show the identity that the node authenticates you as
     Whoami,
 }
 
 // === impl AccessCommand ===
 
 impl AccessCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Allow(args) => args.add(global, false).await,

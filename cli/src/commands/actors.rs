@@ -11,33 +11,33 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about actors.
+/// The subcommands of `callboard actors`.
 #[derive(Subcommand)]
 pub(crate) enum ActorsCommand {
-    /// List actors: all by key, those that are busy, stuck or failing, or the largest
+    /// List actors by key, or only the busy, stuck, failing or largest actors
     List(list::ListArgs),
-    /// Show where an actor lives, what it does, and what waits for it
+    /// Show an actor's location, current activity and queued calls
     Get(get::GetArgs),
-    /// Save a snapshot actor now
+    /// Save the state of a snapshot actor immediately
     Checkpoint(tools::ToolArgs),
-    /// Take an actor out of memory once nothing waits for it
+    /// Remove an actor from memory once its mailbox is empty
     Deactivate(tools::ToolArgs),
-    /// Cancel a running or waiting call, a named timer or a delayed tell; it is not retried
+    /// Cancel a running or queued call, a named timer or a delayed tell, without retrying it
     Cancel(tools::CancelArgs),
     /// Delete an actor's state, tags and history
     Delete(tools::ToolArgs),
-    /// List the revisions of an actor that are kept
+    /// List the stored revisions of an actor
     History(history::HistoryArgs),
     /// Print a past state of an actor
     StateAt(history::StateAtArgs),
-    /// Give an actor a past state again, as a new revision
+    /// Restore a past state of an actor as a new revision
     Restore(tools::RestoreArgs),
 }
 
 // === impl ActorsCommand ===
 
 impl ActorsCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::List(args) => args.run(global).await,

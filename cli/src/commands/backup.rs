@@ -11,15 +11,16 @@ use tonic::Status;
 
 use crate::{args::Global, connection::Connection, failure::Failure, new_file};
 
-/// Where the backup goes.
+/// The arguments of `callboard backup`.
 #[derive(Args)]
 #[command(
-    after_help = "The file holds what the cluster agreed on: its name, systems, actor types, schedules, keys and \
-    rules.\nWith --full it also holds everything in the state store, as it was at the same moment; the cluster serves \
-    on.\nWithout it, back up the store with its own tools. `callboard restore FILE` takes both kinds."
+    after_help = "The backup contains the cluster metadata: the cluster's name, systems, actor types, schedules, keys and \
+         rules.\nWith --full it also contains a consistent snapshot of the state store. The cluster keeps \
+         serving during the backup.\nWithout --full, back up the state store with the database's own tools. \
+         `callboard restore FILE` accepts both kinds."
 )]
 pub(crate) struct BackupArgs {
-    /// The file to write; it must not exist
+    /// File to write; it must not exist
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -31,17 +32,17 @@ pub(crate) struct BackupArgs {
 // === impl BackupArgs ===
 
 impl BackupArgs {
-    /// Writes the file. It is there whole, or not at all.
+    /// Writes the backup. The file appears under its name only when it is complete.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let path = &self.file;
         let wrong = |error: std::io::Error| new_file::unwritable(path, &error);
         if self.full && *path == *"-" {
             return Err(Failure::usage(
-                "a full backup is verified once it is written, so it needs a file",
+                "a full backup cannot go to stdout: it needs a file, which is verified after it is written",
             ));
         }
         new_file::check_free(path)?;
-        // Only its owner may read it, and it goes if the backup fails.
+        // The temporary file is readable only by its owner, and is deleted if the backup fails.
         let mut part = tempfile::Builder::new()
             .prefix("backup-")
             .suffix(".part")
@@ -64,11 +65,11 @@ impl BackupArgs {
         }
         if self.full {
             let whole = callboard_server::backup::verify(part.path());
-            whole.map_err(|error| Failure::from(error).at("the backup was not kept"))?;
+            whole.map_err(|error| Failure::from(error).at("the backup failed verification and was discarded"))?;
         }
         new_file::finish(part.path(), path)?;
-        let holds = if self.full { "" } else { "; actors are in it only with --full" };
-        global.talk().note(&format!("{} has {bytes} bytes and a checksum{holds}", path.display()));
+        let holds = if self.full { "" } else { "; it contains no actors, use --full to include them" };
+        global.talk().note(&format!("wrote {} ({bytes} bytes, with a checksum){holds}", path.display()));
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! `callboard certs DIR`: a CA of one's own, and what it signs.
+//! `callboard certs DIR`: creates a private CA and issues certificates from it.
 
 mod ca;
 mod leaf;
@@ -17,36 +17,36 @@ use crate::{args::Global, failure::Failure, output::Noun};
 use ca::Ca;
 use leaf::Leaf;
 
-/// Files of the node's certificate, without their endings.
+/// The file stem of the node's certificate and key.
 const SERVER: &str = "server";
 
-/// Whom certificates are for.
+/// The arguments of `callboard certs`.
 #[derive(Args)]
 #[command(
-    after_help = "The first time it makes a CA (ca.pem, ca.key) and the node's certificate (server.pem, server.key). \
-    A folder that has\na ca.pem and ca.key keeps them. The CA is good for 10 years, the others for one.\n\nExamples:\n  \
-    callboard certs certs --host node1.example --host 10.0.0.1\n  callboard certs certs --client web\n  \
-    callboard certs certs --renew"
+    after_help = "The first run creates a CA (ca.pem, ca.key) and a node certificate (server.pem, server.key). If the \
+         directory already\nhas ca.pem and ca.key, that CA is used. The CA is valid for 10 years, other \
+         certificates for one year.\n\nExamples:\n  callboard certs certs --host node1.example --host 10.0.0.1\n  \
+         callboard certs certs --client web\n  callboard certs certs --renew"
 )]
 pub(crate) struct CertsArgs {
-    /// The folder for the files; made if it is missing
+    /// Directory for the files; created if it does not exist
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 
-    /// A name or an address of the node, beside localhost and this machine's name; may be given many times
+    /// Host name or IP address of the node, repeatable. localhost and this machine's name are always included
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     host: Vec<String>,
 
-    /// Make a certificate for a client, too; may be given many times
+    /// Also create a client certificate with this name, repeatable
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     client: Vec<String>,
 
-    /// Make every certificate of the folder anew, for the same names, from the same CA
+    /// Reissue every certificate in the directory, with the same names and the same CA
     #[arg(long)]
     renew: bool,
 }
 
-/// What was made.
+/// The files that the command wrote.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Certificates {
@@ -54,7 +54,7 @@ struct Certificates {
     ca: PathBuf,
     cert: PathBuf,
     key: PathBuf,
-    /// What the node's certificate is good for; empty if it was not made now.
+    /// The host names in the node's certificate. Empty if this run did not create that certificate.
     hosts: Vec<String>,
     clients: Vec<PathBuf>,
 }
@@ -82,19 +82,19 @@ impl Noun for Certificates {
         let (ca, cert, key) = (self.ca.display(), self.cert.display(), self.key.display());
         if let Some(host) = self.hosts.last() {
             let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-            writeln!(out, "\nThe node's certificate is good for {}.", self.hosts.join(", "))?;
+            writeln!(out, "\nThe node's certificate is valid for {}.", self.hosts.join(", "))?;
             writeln!(out, "Start the node with it:")?;
             writeln!(out, "  callboard serve --tls-cert {cert} --tls-key {key}")?;
-            writeln!(out, "Callers, hosts and this command line need:")?;
+            writeln!(out, "Configure callers, hosts and this CLI with:")?;
             writeln!(out, "  CALLBOARD_SERVER=https://{host}:7070 CALLBOARD_CA={ca}")?;
         }
         for client in &self.clients {
-            writeln!(out, "\nThe client needs, beside the CA:")?;
+            writeln!(out, "\nIn addition to the CA, configure the client with:")?;
             let (cert, key) = (client.display(), client.with_extension("key"));
             writeln!(out, "  CALLBOARD_CERT={cert} CALLBOARD_CERT_KEY={}", key.display())?;
         }
         if !self.clients.is_empty() {
-            writeln!(out, "The node knows clients by the same CA:")?;
+            writeln!(out, "To verify client certificates, start the node with the same CA:")?;
             writeln!(
                 out,
                 "  callboard serve --tls-cert {cert} --tls-key {key} --tls-client-ca {ca}"
@@ -107,15 +107,15 @@ impl Noun for Certificates {
 // === impl CertsArgs ===
 
 impl CertsArgs {
-    /// Makes the files. Nothing is written if one would be in the way.
+    /// Creates the files. Without `--renew`, writes nothing if any certificate file already exists.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let folder = &self.folder;
         let leaves = self.leaves()?;
         if !self.renew {
             let files = leaves.iter().flat_map(|leaf| leaf.files(folder));
             if let Some(taken) = files.into_iter().find(|path| path.exists()) {
-                return Err(Failure::usage(format!("{} exists already", taken.display()))
-                    .advice("--renew makes certificates anew; another folder takes others"));
+                return Err(Failure::usage(format!("{} already exists", taken.display()))
+                    .advice("reissue the certificates with --renew, or use another directory"));
             }
         }
         fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
@@ -134,7 +134,7 @@ impl CertsArgs {
         if made.written.iter().any(|path| path.ends_with(ca::KEY)) {
             global
                 .talk()
-                .paragraph("\nWho has ca.key can sign certificates: nodes do not need it.");
+                .paragraph("\nKeep ca.key secret: it can sign certificates, and nodes do not need it.");
         }
         Ok(())
     }
@@ -163,11 +163,11 @@ impl CertsArgs {
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::usage(format!("{} cannot be written: {error}", path.display()))
-        .advice("name a folder that you may write to")
+    Failure::usage(format!("cannot write {}: {error}", path.display()))
+        .advice("choose a writable directory")
 }
 
-/// Texts without repetitions, in their order.
+/// Removes duplicates and preserves the order.
 fn once(texts: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     texts.into_iter().filter(|text| seen.insert(text.clone())).collect()

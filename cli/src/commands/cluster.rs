@@ -16,37 +16,37 @@ use clap::Subcommand;
 
 use crate::{args::Global, commands::client, failure::Failure};
 
-/// What can be asked of a cluster.
+/// The subcommands of `callboard cluster`.
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Show the nodes, their shards and their leases
     Status(status::StatusArgs),
-    /// Run a node that joins a cluster; the same as `callboard serve --join`
+    /// Run a node that joins a cluster (same as `callboard serve --join`)
     Join(join::JoinArgs),
-    /// Make a token that lets new nodes join for a while, in place of the cluster's secret
+    /// Create a temporary token that lets new nodes join without the cluster secret
     Token(token::TokenArgs),
-    /// Take every shard from a node, without a failed call, and give it none until `undrain`
+    /// Move all shards off a node without failing calls, and assign it no shards until `undrain`
     Drain(node::DrainArgs),
-    /// Let a draining node take shards again
+    /// Allow a drained node to own shards again
     Undrain(node::UndrainArgs),
-    /// Remove a node for good; one that still runs is drained first
+    /// Remove a node permanently. A running node is drained first
     Remove(node::RemoveArgs),
     /// Spread the shards evenly over the nodes
     Rebalance,
-    /// Write a snapshot of the control plane on the node that answers, and cut its log
+    /// Take a control plane snapshot on the connected node and truncate its Raft log
     Snapshot,
-    /// Let another voter lead the control plane
+    /// Transfer leadership of the control plane to another voter
     TransferLeader(leader::TransferArgs),
-    /// Show what the node that answers writes to its log, or change it while the node runs
+    /// Show or change the log filter of the connected node
     Log(log::LogArgs),
-    /// Rebuild a control plane whose nodes are all lost, from the state store and a backup
+    /// Rebuild a lost control plane from the state store and a backup
     Recover(recover::RecoverArgs),
 }
 
 // === impl ClusterCommand ===
 
 impl ClusterCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) fn run(self, global: &Global) -> Result<ExitCode, Failure> {
         match self {
             Self::Status(args) => client(args.run(global)),

@@ -5,10 +5,10 @@ use clap_complete::Shell;
 
 use crate::{Cli, args::Global, failure::Failure};
 
-/// Which script to print.
+/// The arguments of `callboard completions`.
 #[derive(Args)]
 pub(crate) struct CompletionsArgs {
-    /// The shell that will read the script
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -1,4 +1,4 @@
-//! `callboard config …`, and how the commands that run a node come to its settings.
+//! `callboard config …`, and the loading of settings for commands that run a node.
 
 mod view;
 
@@ -9,7 +9,7 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about settings.
+/// The subcommands of `callboard config`.
 #[derive(Subcommand)]
 pub(crate) enum ConfigCommand {
     /// Print the settings that `callboard serve` would run with
@@ -19,7 +19,7 @@ pub(crate) enum ConfigCommand {
 // === impl ConfigCommand ===
 
 impl ConfigCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::View(args) => args.run(global),
@@ -27,17 +27,17 @@ impl ConfigCommand {
     }
 }
 
-/// The variables of this process. Names and values that are not text cannot be settings.
+/// Returns the environment variables, skipping those whose name or value is not UTF-8.
 pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
     env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-/// Puts a node's settings together: flags over environment over file over defaults.
+/// Loads a node's settings. Flags override the environment, which overrides the file, which overrides the defaults.
 pub(super) fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Loaded, Failure> {
     for (name, value) in env::vars_os() {
         let name = name.to_string_lossy();
-        // Skipping it would silently use the setting's default, such as another data folder.
+        // Skipping this variable would silently select the setting's default, such as a different data directory.
         if name.starts_with(config::ENV_PREFIX) && value.to_str().is_none() {
             return Err(Failure::usage(format!("{name} is not UTF-8 text"))
                 .advice("save the env file as UTF-8"));
@@ -45,7 +45,7 @@ pub(super) fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Load
     }
     config::load(file, environment(), flags).map_err(|error| {
         Failure::usage(error.to_string()).advice(
-            "see every setting and where it comes from with `callboard config view --origin`",
+            "list all settings and their sources with `callboard config view --origin`",
         )
     })
 }
@@ -57,7 +57,7 @@ pub(super) fn warn(loaded: &Loaded, global: &Global) {
     }
 }
 
-/// Sets how much is logged by `-q` and `-v`, unless somebody set it by name.
+/// Sets the log filter from `-q` and `-v`, unless `log.filter` was set explicitly.
 pub(super) fn set_log_filter(loaded: &mut Loaded, global: &Global, levels: [&str; 4]) {
     if loaded.origins.get("log.filter") != Some(&Origin::Default) {
         return;

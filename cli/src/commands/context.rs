@@ -12,33 +12,34 @@ use crate::{
     output::{self, Noun},
 };
 
-/// What can be done with contexts.
+/// The subcommands of `callboard context`.
 #[derive(Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Give a name to the way that --server, --ca, --token and --system say
+    /// Save the values of --server, --ca, --token and --system as a named context
     #[command(
-        after_help = "What the environment says counts, too. A context of the same name is replaced. The first one is in \
-        use at once.\n\nExamples:\n  callboard context add shop --server https://shop.example:7070 --ca certs/ca.pem\n  \
-        CALLBOARD_TOKEN=$(cat web.key) callboard context add web --server https://shop.example:7070"
+        after_help = "Values from environment variables are saved too. An existing context with the same name is \
+             replaced.\nIf there is no current context, the new one becomes current.\n\nExamples:\n  callboard \
+             context add shop --server https://shop.example:7070 --ca certs/ca.pem\n  CALLBOARD_TOKEN=$(cat \
+             web.key) callboard context add web --server https://shop.example:7070"
     )]
     Add(Named),
-    /// Use a context in every command that names no node
+    /// Set the current context, which commands use when no server is given
     Use(Named),
     /// List the contexts by name
     List,
-    /// Forget a context
+    /// Delete a context
     Delete(Named),
 }
 
-/// Which context.
+/// The argument that selects a context.
 #[derive(Args)]
 pub(crate) struct Named {
-    /// The context's name
+    /// Name of the context
     #[arg(value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,
 }
 
-/// A context as it is shown: never with its token.
+/// A context in its output form, which never includes the token.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Shown {
@@ -47,7 +48,7 @@ struct Shown {
     server: String,
     system: String,
     ca: String,
-    /// How whoever uses it says who they are: `token`, `certificate`, both, or nothing.
+    /// The kinds of credentials stored: `token`, `certificate`, both or neither.
     shows: Vec<&'static str>,
 }
 
@@ -87,7 +88,7 @@ impl Noun for Shown {
 // === impl ContextCommand ===
 
 impl ContextCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let mut contexts = Contexts::load()?;
         match self {
@@ -98,7 +99,7 @@ impl ContextCommand {
                 return Ok(global.printer().list(&shown.collect::<Vec<_>>(), false)?);
             }
             Self::Add(Named { name }) => {
-                // What could never be used is better refused now.
+                // Reject invalid connection settings now, instead of at every later use.
                 global.security.route(&global.server)?;
                 let system = (global.system != "default").then(|| global.system.clone());
                 let (server, security) = (global.server.clone(), global.security.saved()?);
@@ -114,18 +115,18 @@ impl ContextCommand {
                 contexts.find(&name)?;
                 contexts.current.clone_from(&name);
                 contexts.save()?;
-                global.talk().note(&format!("commands that name no node use {name} now"));
+                global.talk().note(&format!("the current context is {name}"));
             }
             Self::Delete(Named { name }) => {
                 if contexts.contexts.remove(&name).is_none() {
-                    let text = format!("there is no context {name:?}");
+                    let text = format!("context {name:?} not found");
                     return Err(Failure::new(Exit::NotFound, "UNKNOWN_CONTEXT", text));
                 }
                 if contexts.current == name {
                     contexts.current.clear();
                 }
                 contexts.save()?;
-                global.talk().note(&format!("{name} is forgotten"));
+                global.talk().note(&format!("deleted context {name}"));
             }
         }
         Ok(())

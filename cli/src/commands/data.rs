@@ -1,4 +1,4 @@
-//! `callboard export|import|purge`: actors in bulk.
+//! `callboard export|import|purge`: bulk operations on actors.
 
 mod export;
 mod import;
@@ -17,12 +17,12 @@ use tokio::time::Instant;
 
 use crate::{failure::Failure, output::Talk};
 
-/// The item of a batch that the node's refusal is about.
+/// Returns the item of `batch` that the node's error refers to, if the error has an index.
 fn culprit<'a, T>(failure: &Failure, batch: &'a [T]) -> Option<&'a T> {
     batch.get(failure.fact("index")?.parse::<usize>().ok()?)
 }
 
-/// Says now and then how far a long command has got.
+/// Prints the progress of a long-running command at intervals.
 struct Progress {
     talk: Talk,
     last: Instant,

@@ -1,5 +1,5 @@
-//! `callboard dead-letters …`: effects, and messages to channels, that could not be delivered, and accepted calls that were
-//! given up.
+//! `callboard dead-letters …`: manages undeliverable effects and channel messages, and accepted calls that failed
+//! permanently.
 
 mod bulk;
 mod filter;
@@ -26,12 +26,12 @@ use crate::{
 const PAGE_DEFAULT: u32 = 100;
 const PAGE_MAX: u32 = 1_000;
 
-/// What can be done with dead letters.
+/// The subcommands of `callboard dead-letters`.
 #[derive(Subcommand)]
 pub(crate) enum DeadLettersCommand {
-    /// List dead letters of the system, the oldest first
+    /// List the system's dead letters, oldest first
     List(ListArgs),
-    /// Deliver one dead letter again, or all that match a filter; each is deleted once it is accepted
+    /// Retry one dead letter, or all that match a filter. Each is deleted once its retry is accepted
     #[command(override_usage = "callboard dead-letters retry <ID | --all | FILTER OPTIONS...>")]
     Retry(LetterArgs),
     /// Delete one dead letter, or all that match a filter
@@ -41,39 +41,39 @@ pub(crate) enum DeadLettersCommand {
     Drop(DropArgs),
 }
 
-/// Which letters.
+/// The arguments of `callboard dead-letters list`.
 #[derive(Args)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
     filter: FilterArgs,
-    /// How many to show, at most 1,000
+    /// Maximum number of dead letters to show, up to 1,000
     #[arg(long, default_value_t = PAGE_DEFAULT, value_name = "N")]
     limit: u32,
-    /// Where the page before ended
+    /// Page token at which to continue the list
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TOKEN")]
     after: String,
 }
 
-/// One letter, or many.
+/// Selects one dead letter by id, or many by filter.
 #[derive(Args)]
 pub(crate) struct LetterArgs {
-    /// The letter's id, as `list` shows it
+    /// Id of the dead letter, as shown by `list`
     #[arg(value_name = "ID", conflicts_with_all = ["FilterArgs", "all"])]
     #[arg(required_unless_present_any = ["FilterArgs", "all"])]
     id: Option<String>,
-    /// All dead letters of the system
+    /// Select all dead letters of the system
     #[arg(long)]
     all: bool,
     #[command(flatten)]
     filter: FilterArgs,
 }
 
-/// The letters to delete.
+/// The arguments of `callboard dead-letters drop`.
 #[derive(Args)]
 pub(crate) struct DropArgs {
     #[command(flatten)]
     letters: LetterArgs,
-    /// Confirm that all matching letters are to be deleted
+    /// Confirm the deletion of all matching dead letters
     #[arg(long, short)]
     yes: bool,
 }
@@ -92,7 +92,7 @@ struct Letter {
     attempts: u32,
     created_at_ms: i64,
     died_at_ms: i64,
-    /// As it is kept; protobuf as base64.
+    /// The stored argument. A protobuf argument is shown as base64.
     argument: Json,
 }
 
@@ -117,7 +117,7 @@ impl From<DeadLetter> for Letter {
 }
 
 impl Letter {
-    /// Whom it was for, for people.
+    /// Returns the target actor or channel for display.
     fn whom(&self) -> String {
         if self.channel.is_empty() {
             self.target.clone()
@@ -152,7 +152,7 @@ impl Noun for Letter {
 // === impl DeadLettersCommand ===
 
 impl DeadLettersCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         match self {
@@ -160,13 +160,13 @@ impl DeadLettersCommand {
             Self::Retry(LetterArgs { id: Some(id), .. }) => {
                 let request = RetryDeadLetterRequest { id: id.clone() };
                 connection.answer(connection.dead_letters().retry_dead_letter(request)).await?;
-                global.talk().note(&format!("{id} is accepted"));
+                global.talk().note(&format!("the retry of {id} was accepted"));
                 Ok(())
             }
             Self::Drop(DropArgs { letters: LetterArgs { id: Some(id), .. }, .. }) => {
                 let request = DropDeadLetterRequest { id: id.clone() };
                 connection.answer(connection.dead_letters().drop_dead_letter(request)).await?;
-                global.talk().note(&format!("{id} is forgotten"));
+                global.talk().note(&format!("dropped {id}"));
                 Ok(())
             }
             Self::Retry(args) => Verb::Retry.run(global, &connection, &args.filter).await,
@@ -191,7 +191,7 @@ impl ListArgs {
             page_token: self.after,
         };
         let (mut client, mut letters) = (connection.dead_letters(), Vec::new());
-        // With a filter, the node returns short pages.
+        // With a filter, the node may return partial pages, so keep fetching until the limit is reached.
         loop {
             let page = connection.answer(client.list_dead_letters(request.clone())).await?;
             let count = u32::try_from(page.letters.len()).unwrap_or(u32::MAX);

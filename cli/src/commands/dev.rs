@@ -1,4 +1,4 @@
-//! `callboard dev`: a whole node for one developer.
+//! `callboard dev`: runs a local node for development.
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
@@ -14,32 +14,32 @@ use crate::{
     output,
 };
 
-/// How much is logged with `-q`, without flags, with `-v` and with `-vv`.
+/// The log filters for `-q`, no flag, `-v` and `-vv`.
 const LOG_LEVELS: [&str; 4] = ["error", "warn,openraft=error", "info,openraft=error", "debug"];
 
-/// Where the node listens and keeps its data.
+/// The arguments of `callboard dev`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard dev\n  \
     callboard dev --ephemeral --port 0 -- node build/main.js")]
 pub(crate) struct DevArgs {
-    /// The gateway's port on loopback; 0 for any free one [default: 7070]
+    /// Gateway port on loopback; 0 picks a free port [default: 7070]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
 
-    /// The port of health and metrics on loopback; 0 for any free one [default: 7071]
+    /// Port for health checks and metrics on loopback; 0 picks a free port [default: 7071]
     #[arg(long, value_name = "PORT")]
     admin_port: Option<u16>,
 
-    /// The data folder; made if it is missing [default: callboard-data]
+    /// Data directory; created if it does not exist [default: callboard-data]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Keep the data in a temporary folder, removed at the end
+    /// Keep the data in a temporary directory that is deleted on exit
     #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
 
-    /// A command to run beside the node, with CALLBOARD_SERVER set; the node ends with it
+    /// Command to run alongside the node, with CALLBOARD_SERVER set. The node stops when the command exits
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -62,7 +62,7 @@ impl DevArgs {
         let listen = &loaded.config.listen;
         if ![listen.gateway, listen.admin].iter().all(|address| address.ip().is_loopback()) {
             return Err(Failure::usage("callboard dev listens on loopback only")
-                .advice("use `callboard serve` for a node that others reach"));
+                .advice("use `callboard serve` to accept connections from other machines"));
         }
         config::warn(&loaded, global);
         config::set_log_filter(&mut loaded, global, LOG_LEVELS);
@@ -77,7 +77,7 @@ impl DevArgs {
     }
 }
 
-/// What a developer needs to know next.
+/// Returns the startup message, with the node's addresses and the next steps.
 fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
     let Ready { address, admin_address, data, started_in_ms, .. } = ready;
     let data = if ephemeral { "temporary".into() } else { data.display().to_string() };
@@ -96,8 +96,8 @@ fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
   metrics  http://{admin_address}/metrics
   data     {data}
 
-Start a host of your actors; it looks for a node at CALLBOARD_SERVER, else at 127.0.0.1:7070.
-Then call them, and look around:
+Start a host for your actors. It connects to CALLBOARD_SERVER, by default 127.0.0.1:7070.
+Then call an actor and list the types:
 
   {server}callboard invoke Incrementor/u1 Add -d '{{\"amount\": 1}}'
   {server}callboard types list

@@ -8,18 +8,18 @@ use crate::{
     actor_ref::ActorRef, args::Global, commands::turn::Turn, failure::Failure, output::Format,
 };
 
-/// Which failures to show.
+/// The arguments of `callboard failures`.
 #[derive(Args)]
 pub(crate) struct FailuresArgs {
-    /// Only of this type, or of this actor; of the whole system if left out
+    /// Show only failures of this type or actor. Default: the whole system
     #[arg(value_name = "TYPE[/KEY]")]
     actor: Option<ActorRef>,
 
-    /// Only of the call with this request id, which a caller can quote from its error
+    /// Show only failures of the call with this request id, which appears in the caller's error
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     request_id: String,
 
-    /// How many at most
+    /// Maximum number of failures to show
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = value_parser!(u32).range(1..=i64::from(limits::FAILURES_LISTED_MAX)))]
     limit: u32,
 }
@@ -27,12 +27,12 @@ pub(crate) struct FailuresArgs {
 // === impl FailuresArgs ===
 
 impl FailuresArgs {
-    /// Shows the newest first.
+    /// Prints recent failures, newest first.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let (r#type, key) =
             self.actor.map(|actor| (actor.actor_type, actor.key)).unwrap_or_default();
-        // One more than is shown tells whether there is more.
+        // Request one extra failure to detect whether the list is truncated.
         let request = ListFailuresRequest {
             system: global.system.clone(),
             r#type,
@@ -48,7 +48,7 @@ impl FailuresArgs {
         if turns.is_empty() {
             connection.check_system(&global.system).await?;
             global.talk().note(match self.request_id.as_str() {
-                "" => "no turn has failed that the nodes remember",
+                "" => "no recent failures",
                 _ => "no recent failure has this request id; search the nodes' logs for it",
             });
         }

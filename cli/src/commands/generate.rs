@@ -1,4 +1,4 @@
-//! `callboard gen`: the code generator behind this binary's output formats and exit codes.
+//! `callboard gen`: runs the code generator with the CLI's output formats and exit codes.
 
 use std::io::{self, Write};
 
@@ -40,7 +40,7 @@ impl Noun for Generation {
         self.written.iter().chain(&self.unchanged).cloned().collect()
     }
 
-    /// What changed is the data; how much stayed is talk.
+    /// Lists only the written and removed files. The count of unchanged files goes to stderr.
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         for file in &self.written {
             writeln!(out, "wrote {}", visible(file))?;
@@ -52,7 +52,7 @@ impl Noun for Generation {
     }
 }
 
-/// Generates, or with `--check` only compares.
+/// Generates code. With `--check`, only compares it with the existing files.
 pub(super) fn run(args: &GenArgs, global: &Global) -> Result<(), Failure> {
     let report = cli::run(args).map_err(|error| refused(&error))?;
     global.talk().paragraph(&report.to_string());
@@ -60,7 +60,7 @@ pub(super) fn run(args: &GenArgs, global: &Global) -> Result<(), Failure> {
     Ok(global.printer().one(&Generation { written, unchanged, removed })?)
 }
 
-/// What is wrong with protos or descriptor sets.
+/// Converts an error of the code generator to a failure.
 pub(super) fn refused(error: &Error) -> Failure {
     let message = error.to_string();
     let failure = match error {
@@ -68,9 +68,9 @@ pub(super) fn refused(error: &Error) -> Failure {
         Error::Protos(_) => Failure::new(Exit::Other, "PROTO_FAULTS", message)
             .advice("correct the proto files; nothing was written"),
         Error::Drift(_) => Failure::new(Exit::Conflict, "DRIFT", message)
-            .advice("give the same command without --check, and commit what it writes"),
+            .advice("run the same command without --check, and commit the generated files"),
         Error::Descriptors(_) => Failure::new(Exit::Other, "DESCRIPTORS", message)
-            .advice("make the descriptor set with all imports (protoc --include_imports)"),
+            .advice("build the descriptor set with all imports (protoc --include_imports)"),
         Error::Io { .. } => Failure::new(Exit::Other, "IO", message),
     };
     failure.with_own_lines()

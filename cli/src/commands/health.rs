@@ -1,4 +1,4 @@
-//! `callboard health`: what a container's health check runs.
+//! `callboard health`: checks a node's health, for example as a container health check.
 
 use clap::Args;
 use serde::Serialize;
@@ -10,10 +10,10 @@ use crate::{
     output::Noun,
 };
 
-/// Whose health is asked for.
+/// The arguments of `callboard health`.
 #[derive(Args)]
 pub(crate) struct HealthArgs {
-    /// A service of grpc.health.v1: "liveness", "readiness", or a gRPC service; empty for the node
+    /// grpc.health.v1 service to check: "liveness", "readiness", or a gRPC service name. Default: the whole node
     #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
     service: String,
 }
@@ -43,7 +43,7 @@ impl Noun for Health {
 // === impl HealthArgs ===
 
 impl HealthArgs {
-    /// Prints the status; anything but SERVING is exit code 4.
+    /// Prints the status. Fails with exit code 4 unless it is SERVING.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = HealthCheckRequest { service: self.service.clone() };
@@ -59,7 +59,7 @@ impl HealthArgs {
         }
         let message = format!("{} is {}", connection.address(), status.as_str_name());
         Err(Failure::new(Exit::Unavailable, "NOT_SERVING", message).retry(Retry::Safe).advice(
-            "it starts, drains, or misses its database or cluster; /readyz and its log say which",
+            "the node is starting, draining, or cannot reach its database or cluster; check /readyz and its log",
         ))
     }
 }

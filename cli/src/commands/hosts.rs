@@ -6,12 +6,12 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about host processes.
+/// The subcommands of `callboard hosts`.
 #[derive(Subcommand)]
 pub(crate) enum HostsCommand {
-    /// List the sessions of the node, oldest first
+    /// List the host sessions on the connected node, oldest first
     List {
-        /// Those of every node of the cluster
+        /// List the sessions on all nodes of the cluster
         #[arg(long)]
         all_nodes: bool,
     },
@@ -20,7 +20,7 @@ pub(crate) enum HostsCommand {
 // === impl HostsCommand ===
 
 impl HostsCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::List { all_nodes } => list::run(global, all_nodes).await,

@@ -32,7 +32,7 @@ use crate::{
     payload,
 };
 
-/// What to call.
+/// The arguments of `callboard invoke`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard invoke Incrementor/u1 Add -d '{\"amount\": 1}'\n  \
@@ -40,35 +40,35 @@ use crate::{
     callboard invoke Report/r1 Rows --stream --timeout 10m\n  \
     callboard invoke Incrementor/u1 Total -o json")]
 pub(crate) struct InvokeArgs {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 
-    /// The action, exactly as the actor defines it
+    /// Name of the action, exactly as the actor defines it
     action: String,
 
     /// The argument as JSON; @FILE reads a file, - reads stdin
     #[arg(short, long, value_name = "JSON|@FILE|-", allow_negative_numbers = true)]
     data: Option<String>,
 
-    /// Return as soon as the call is accepted; for durable actors it then survives any crash
+    /// Return as soon as the call is accepted. For a durable actor, an accepted call survives crashes
     #[arg(long = "async")]
     asynchronous: bool,
 
-    /// Print the messages of a streaming action as they come, one a line; --timeout bounds the whole stream
+    /// Print the messages of a streaming action as they arrive, one per line. --timeout limits the whole stream
     #[arg(long, conflicts_with = "asynchronous")]
     stream: bool,
 
-    /// The request id: calls with the same one are applied once. Best a UUIDv7, which holds the time of the first try;
-    /// drawn anew if left out
+    /// Request id (idempotency key): calls with the same id are applied once. Prefer a UUIDv7, which records the time
+    /// of the first attempt. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 
-    /// Text that travels with the call; may be given many times
+    /// Metadata to send with the call, repeatable
     #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value)]
     metadata: Vec<(String, String)>,
 
-    /// Print the same call as a grpcurl command instead of making it
+    /// Print an equivalent grpcurl command instead of making the call
     #[arg(long)]
     print_grpcurl: bool,
 }
@@ -76,7 +76,7 @@ pub(crate) struct InvokeArgs {
 pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.into(), value.into())),
-        _ => Err("write it as NAME=VALUE".into()),
+        _ => Err("expected NAME=VALUE".into()),
     }
 }
 
@@ -107,7 +107,7 @@ impl Noun for Invocation {
         self.request_id.clone()
     }
 
-    /// The reply is the data. An accepted call has none yet, so its request id stands in.
+    /// Writes the reply, or the request id for an asynchronous call, which has no reply yet.
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         if self.accepted {
             return writeln!(out, "{}", crate::name::encode(&self.request_id));
@@ -176,13 +176,13 @@ impl InvokeArgs {
         })
     }
 
-    /// Says on stderr what the reply alone does not.
+    /// Prints a note on stderr if the call was asynchronous or had no reply.
     fn comment(&self, global: &Global, answer: &InvokeResponse) {
         if global.output != Format::Table {
             return;
         }
         if self.asynchronous && answer.durable {
-            global.talk().note("accepted and stored: the call will run whatever crashes");
+            global.talk().note("accepted and stored: the call will run even after a crash");
         } else if self.asynchronous {
             global.talk().note("accepted in memory: a crash of the node loses the call");
         } else if answer.reply.is_none() && !self.stream {
@@ -191,19 +191,20 @@ impl InvokeArgs {
     }
 }
 
-/// A retry must carry the time of the first try. A UUIDv7 holds it, so `--key` alone repeats both; for other ids the
-/// server takes now.
+/// Returns the timestamp in a UUIDv7 request id, or 0 for other ids, in which case the server uses the current time.
+///
+/// A retry must carry the time of the first attempt. With a UUIDv7, repeating `--key` repeats that time too.
 pub(super) fn created_at_ms(request_id: &str) -> i64 {
     Millis::of_uuid_v7(request_id).unwrap_or_default().0
 }
 
-/// How long ago that was, by the clock that drew the id: it may be wrong. None if the id does not say it.
+/// Returns the age of a UUIDv7 request id by the local clock, or `None` for other ids.
 pub(super) fn age_ms(request_id: &str) -> Option<u64> {
     let created_at = created_at_ms(request_id);
     (created_at != 0).then(|| u64::try_from(Millis::now().0 - created_at).unwrap_or(0))
 }
 
-/// Milliseconds for the wire, where 0 would mean "the default".
+/// Converts a timeout to milliseconds. Returns at least 1, because the protocol treats 0 as the default timeout.
 pub(super) fn milliseconds(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)
 }
@@ -215,11 +216,11 @@ pub(super) fn retry_with_same_id(failure: Failure, request_id: &str) -> Failure 
     failure
 }
 
-/// Makes what an actor answers readable.
+/// Decodes an actor's replies to JSON for display.
 struct Replies<'a> {
     connection: &'a Connection,
     actor: &'a ActorId,
-    /// Those of its type, once they were needed.
+    /// The descriptors of the actor's type, fetched on first use.
     descriptors: Option<Vec<u8>>,
 }
 

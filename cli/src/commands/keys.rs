@@ -8,21 +8,21 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about API keys.
+/// The subcommands of `callboard keys`.
 #[derive(Subcommand)]
 pub(crate) enum KeysCommand {
-    /// Make an API key, and say what its holder may do
+    /// Create an API key and grant it roles
     Create(create::CreateArgs),
     /// List the API keys by name
     List,
-    /// End an API key, with the rules that are about its holder
+    /// Revoke an API key and remove its rules
     Revoke(revoke::RevokeArgs),
 }
 
 // === impl KeysCommand ===
 
 impl KeysCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Create(args) => args.run(global).await,

@@ -6,10 +6,10 @@ use clap::{Args, CommandFactory as _};
 
 use crate::{Cli, args::Global, failure::Failure, new_file};
 
-/// Where the pages go.
+/// The arguments of `callboard manpages`.
 #[derive(Args)]
 pub(crate) struct ManpagesArgs {
-    /// The folder; made if it is missing
+    /// Output directory; created if it does not exist
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
@@ -23,7 +23,7 @@ impl ManpagesArgs {
             .and_then(|()| clap_mangen::generate_to(Cli::command(), &self.folder));
         written.map_err(|error| new_file::unwritable(&self.folder, &error))?;
         global.talk().note(&format!(
-            "read them with `man -l {}`",
+            "read the pages with `man -l {}`",
             self.folder.join("callboard.1").display()
         ));
         Ok(())

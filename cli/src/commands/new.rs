@@ -1,4 +1,4 @@
-//! `callboard new LANGUAGE NAME`: a project from `cli/templates`.
+//! `callboard new LANGUAGE NAME`: creates a project from `cli/templates`.
 
 use std::{
     fs, io,
@@ -14,17 +14,17 @@ use crate::{
     new_file,
 };
 
-/// The names of its files end in `.tmpl`, so that no tool takes them for a project.
+/// The project templates. File names end in `.tmpl`, so that build tools do not treat the templates as real projects.
 static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
 
-/// What to make.
+/// The arguments of `callboard new`.
 #[derive(Args)]
 pub(crate) struct NewArgs {
-    /// The language of its actors
+    /// Language of the project
     #[arg(value_enum, ignore_case = true)]
     language: Language,
 
-    /// Its folder, which is new or empty; the project is named after it
+    /// Project directory, which must be new or empty. The project is named after it
     #[arg(value_name = "NAME")]
     folder: PathBuf,
 }
@@ -41,11 +41,11 @@ enum Language {
 // === impl NewArgs ===
 
 impl NewArgs {
-    /// Writes the project, and says what to type next.
+    /// Writes the project and prints the next steps.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let folder = std::path::absolute(&self.folder)?;
         let name = name_of(&folder.file_name().unwrap_or_default().to_string_lossy())?;
-        // A repository that was only just made holds nothing of anybody's.
+        // A directory that contains only `.git` counts as empty.
         let others = fs::read_dir(&folder).into_iter().flatten().flatten();
         if others.into_iter().any(|entry| entry.file_name() != ".git") {
             let text = format!("{} is not empty; nothing was written", self.folder.display());
@@ -66,18 +66,19 @@ impl NewArgs {
             TEMPLATES.get_file(templates.path().join("NEXT")).and_then(|file| file.contents_utf8());
         let into = format!("cd {}", crate::shell::word(&self.folder.to_string_lossy()));
         let next = fill(&next.unwrap_or_default().replace("cd {{name}}", &into));
-        global.talk().paragraph(&format!("made {}\n\n{}", self.folder.display(), next.trim_end()));
+        global.talk().paragraph(&format!("created {}\n\n{}", self.folder.display(), next.trim_end()));
         Ok(())
     }
 }
 
-/// A name that npm, pip, Maven and Compose all take.
+/// Derives a project name that npm, pip, Maven and Compose all accept from a directory name.
 fn name_of(folder: &str) -> Result<String, Failure> {
     let words = folder.split(|letter: char| !letter.is_ascii_alphanumeric());
     let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").to_lowercase();
     if !name.starts_with(|first: char| first.is_ascii_alphabetic()) || name == "callboard" {
         let text = format!(
-            "{folder:?} cannot name a project: it begins with a letter from a to z, and is not callboard"
+            "{folder:?} is not a valid project name: it must start with a letter from a to z and must not be \
+                 callboard"
         );
         return Err(Failure::usage(text));
     }

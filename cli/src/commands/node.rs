@@ -1,4 +1,4 @@
-//! What `dev` and `serve` share: a node in this process, from its start to its last breath.
+//! Runs a node in this process from startup to shutdown. Shared by `dev` and `serve`.
 
 pub(super) mod child;
 
@@ -17,21 +17,21 @@ use crate::{
 };
 use child::Child;
 
-/// A node that serves.
+/// The addresses and identity of a node that has started.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Ready {
-    /// Where callers and hosts connect.
+    /// The address for callers and hosts.
     pub(super) address: SocketAddr,
-    /// Where health and metrics are.
+    /// The address for health checks and metrics.
     pub(super) admin_address: SocketAddr,
     /// Where other nodes connect, if the node is part of a cluster.
     pub(super) peer_address: Option<SocketAddr>,
-    /// The node's number in its cluster.
+    /// The node's id in its cluster.
     pub(super) node_id: u64,
-    /// The data folder.
+    /// The data directory.
     pub(super) data: PathBuf,
-    /// This process.
+    /// The process id.
     pub(super) pid: u32,
     /// How long the start took.
     pub(super) started_in_ms: u64,
@@ -51,18 +51,19 @@ impl Noun for Ready {
     }
 }
 
-/// What a node is run as.
+/// The mode in which a node runs.
 #[derive(Clone, Copy)]
 pub(super) enum Role<'a> {
-    /// It goes with its terminal, and has this command beside it unless that is empty.
+    /// A development node. It exits on SIGHUP, and runs the given child command, if not empty.
     Dev(&'a [OsString]),
-    /// SIGHUP never ends it.
+    /// A service, which does not exit on SIGHUP.
     Service,
 }
 
-/// Runs a node until a signal, its own failure, or the end of its command, whose exit code is then the answer.
+/// Runs a node until it receives a signal, fails, or its child command exits. In the last case, returns the child's
+/// exit code.
 ///
-/// `announce` writes what people read once the node serves; other formats get a document on stdout instead.
+/// With table output, `announce` is called once the node is ready. Other formats print a document on stdout instead.
 pub(super) fn run(
     config: &Config,
     global: &Global,
@@ -78,14 +79,15 @@ pub(super) fn run(
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
-        // Before anything starts, so that no signal finds the default handler.
+        // Install the signal handlers first, so that no signal triggers the default action.
         let mut signals = Signals::listen()?;
-        // What renews certificates sends SIGHUP also to a node that still starts, or that follows no files.
+        // Certificate renewal tools send SIGHUP even if the node is still starting or has no certificate files, so
+        // always handle it.
         let (command, _hangup) = match role {
             Role::Dev(command) => (command, None),
             Role::Service => (&[][..], Some(signal(SignalKind::hangup())?)),
         };
-        // A node may wait for its cluster for as long as it takes.
+        // Startup can wait indefinitely for the cluster, so it must be interruptible.
         let started = tokio::select! {
             started = Node::start(config) => started,
             () = signals.next() => return Err(interrupted()),
@@ -115,8 +117,8 @@ pub(super) fn run(
                 Ok(code)
             }
             () = signals.next() => {
-                global.talk().note("stopping: running calls end first; a second signal ends them at once");
-                // The host goes first: it finishes its turns while the node is still there to take their results.
+                global.talk().note("stopping: waiting for running calls to finish; send the signal again to stop immediately");
+                // Stop the host first, so that it finishes its turns while the node can still accept their results.
                 tokio::select! {
                     () = child.stop() => {}
                     () = signals.next() => return Err(interrupted()),
@@ -126,17 +128,17 @@ pub(super) fn run(
             }
         }
     });
-    // What is still running here is of no use to anybody, and must not hold up the exit.
+    // Remaining background tasks must not delay the exit.
     runtime.shutdown_background();
     result
 }
 
-/// Stops the node in order; a signal meanwhile ends the process at once.
+/// Stops the node gracefully. Another signal ends the process immediately.
 async fn leave(node: Node, global: &Global, signals: &mut Signals) -> Result<(), Failure> {
     tokio::select! {
         drained = node.stop() => {
             if !drained {
-                global.talk().note("not every call ended in time; their callers will retry");
+                global.talk().note("some calls did not finish in time; their callers will retry");
             }
             Ok(())
         }
@@ -160,7 +162,7 @@ impl Signals {
         })
     }
 
-    /// Waits for either.
+    /// Waits for SIGINT or SIGTERM.
     async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -176,32 +178,32 @@ fn interrupted() -> Failure {
 fn not_started(config: &Config, error: &Error) -> Failure {
     let message = format!("the node cannot start: {error}");
     let (reason, advice) = match error {
-        Error::Listen { .. } => ("LISTEN", "name another port, or stop what listens there"),
+        Error::Listen { .. } => ("LISTEN", "choose another port, or stop the process that uses this one"),
         Error::Store(_) if config.store.is_shared() => {
-            ("STORE", "check that the database at store.url answers and is this cluster's")
+            ("STORE", "check that the database at store.url is reachable and belongs to this cluster")
         }
         Error::Store(_)
             if !config.store.url.is_empty() && !config.store.url.starts_with("sqlite:") =>
         {
-            ("STORE", "give the URL alone, as in postgres://user:password@host/database")
+            ("STORE", "set store.url to only the URL, as in postgres://user:password@host/database")
         }
         Error::Store(_) => {
-            ("STORE", "one node at a time holds a data folder; --data names another")
+            ("STORE", "only one node can use a data directory at a time; choose another with --data")
         }
-        Error::Certificate(_) => ("CERTIFICATE", "`callboard certs` makes a CA and certificates"),
+        Error::Certificate(_) => ("CERTIFICATE", "create a CA and certificates with `callboard certs`"),
         Error::Cluster(_) => {
             ("CLUSTER", "compare cluster.* and store.url with those of the other nodes")
         }
         Error::Control(_) => {
-            ("CONTROL", "the data folder must belong to this version and this node")
+            ("CONTROL", "the data directory must belong to this version and this node")
         }
-        Error::Thread(_) | Error::Failed(_) => ("INTERNAL", "look at the log above"),
+        Error::Thread(_) | Error::Failed(_) => ("INTERNAL", "check the log above"),
     };
     Failure::new(Exit::Other, reason, message).advice(advice)
 }
 
 fn died(error: &Error) -> Failure {
-    Failure::new(Exit::Other, "NODE_FAILED", format!("the node cannot go on: {error}"))
+    Failure::new(Exit::Other, "NODE_FAILED", format!("the node stopped after a fatal error: {error}"))
         .retry(Retry::Safe)
-        .advice("start it again: everything that was acknowledged is stored")
+        .advice("restart the node; all acknowledged calls are stored")
 }

@@ -15,25 +15,25 @@ use crate::{
     payload,
 };
 
-/// What to say.
+/// The arguments of `callboard publish`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard publish news -d '{\"title\": \"It rains\"}'\n  \
     callboard publish news -d @message.json --key message-17")]
 pub(crate) struct PublishArgs {
-    /// The channel; it need not have been made before
+    /// Name of the channel. Channels do not need to be created first
     channel: String,
 
     /// The message as JSON; @FILE reads a file, - reads stdin
     #[arg(short, long, value_name = "JSON|@FILE|-", allow_negative_numbers = true)]
     data: Option<String>,
 
-    /// The request id: messages with the same one are said once. Best a UUIDv7, which holds the time of the first try;
-    /// drawn anew if left out
+    /// Request id (idempotency key): messages with the same id are published once. Prefer a UUIDv7, which records the
+    /// time of the first attempt. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 
-    /// Text that travels with the message; may be given many times
+    /// Metadata to send with the message, repeatable
     #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value)]
     metadata: Vec<(String, String)>,
 }
@@ -66,7 +66,7 @@ impl Noun for Publication {
 // === impl PublishArgs ===
 
 impl PublishArgs {
-    /// Says the message and prints its request id.
+    /// Publishes the message and prints its request id.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let message = payload::argument(self.data.as_deref())?;
         let request_id = self.key.unwrap_or_else(|| Uuid::now_v7().to_string());
@@ -87,9 +87,9 @@ impl PublishArgs {
             .map_err(|failure| retry_with_same_id(failure, &request_id))?;
         if global.output == Format::Table {
             let text = match answer.types {
-                0 => "said; no actor type listens to the channel".to_owned(),
-                1 => "said; one actor type listens".to_owned(),
-                types => format!("said; {types} actor types listen"),
+                0 => "published; no actor type subscribes to the channel".to_owned(),
+                1 => "published; one actor type subscribes".to_owned(),
+                types => format!("published; {types} actor types subscribe"),
             };
             global.talk().note(&text);
         }

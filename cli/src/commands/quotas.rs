@@ -9,21 +9,21 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about quotas.
+/// The subcommands of `callboard quotas`.
 #[derive(Subcommand)]
 pub(crate) enum QuotasCommand {
-    /// Say how much a system may use
+    /// Set the resource limits of a system
     Set(set::SetArgs),
-    /// List the quotas by system, with what is used of them
+    /// List the quotas and current usage of each system
     List,
-    /// Let a system use any amount again
+    /// Remove all limits from a system
     Delete(delete::DeleteArgs),
 }
 
 // === impl QuotasCommand ===
 
 impl QuotasCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Set(args) => args.run(global).await,

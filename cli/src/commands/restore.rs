@@ -11,18 +11,19 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// The backup, and the settings of the node that begins the cluster anew.
+/// The arguments of `callboard restore`.
 #[derive(Args)]
 #[command(
-    after_help = "Makes the data folder of a new first node from what `callboard backup` wrote. Stop every node first, \
-    run this\nwith an empty folder, start the node with `callboard serve` and the same settings, and let the others join \
-    it with\nempty folders.\n\nA backup made with --full also fills the store at store.url, which must be empty and may be \
-    of any kind.\n\nAny other backup has no actors: restore the database with its own tools before this. Which of the two \
-    backups was\ntaken first does not matter: shards are granted in epochs above all that the store has, and types that \
-    are\nyounger than FILE come back when hosts register them. Use `callboard cluster recover` if there is no backup."
+    after_help = "Creates the data directory of a new first node from a `callboard backup` file. Stop all nodes, run this \
+         command\nwith an empty directory, start the node with `callboard serve` and the same settings, and let \
+         the other nodes join\nwith empty directories.\n\nA --full backup also restores the state store at \
+         store.url, which must be empty and can be any supported database.\n\nOther backups contain no actors, so \
+         first restore the database with its own tools. It does not matter which of the\ntwo backups is older: \
+         shards get epochs higher than any in the store, and types that are newer than FILE return\nwhen hosts \
+         register them. If you have no backup, use `callboard cluster recover`."
 )]
 pub(crate) struct RestoreArgs {
-    /// What `callboard backup` wrote
+    /// File written by `callboard backup`
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -33,7 +34,7 @@ pub(crate) struct RestoreArgs {
 // === impl RestoreArgs ===
 
 impl RestoreArgs {
-    /// Rebuilds the control plane in this node's data folder, and from a full backup the store.
+    /// Rebuilds the control plane in this node's data directory. A full backup also restores the state store.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         if !backup::is_full(&self.file) {
             return recover::rebuild(&self.settings, Some(&self.file), global);
@@ -43,7 +44,8 @@ impl RestoreArgs {
             tokio::runtime::Runtime::new()?.block_on(backup::restore(&config, &self.file));
         let restored = restored.map_err(|error| {
             Failure::new(Exit::Conflict, "RECOVER", format!("the backup was not restored: {error}"))
-                .advice("use a whole backup, an empty data folder, an empty store, and the cluster's encryption keys")
+                .advice("use a complete backup, an empty data directory, an empty store, and the cluster's \
+                     encryption keys")
         })?;
         recover::report(&restored, &config, global);
         Ok(())

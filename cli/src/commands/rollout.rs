@@ -13,23 +13,22 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// What can be asked about rollouts.
+/// The subcommands of `callboard rollout`.
 #[derive(Subcommand)]
 pub(crate) enum RolloutCommand {
-    /// Say which share of a type's actors each host version runs
-    #[command(after_help = "Examples:\n  \
-        callboard rollout set Cart v2=10\n  \
-        callboard rollout set Cart v1=50 v2=50\n\n\
-        What is left of 100 runs on the versions that are not named. A host's version is its CALLBOARD_HOST_VERSION.")]
+    /// Set the percentage of a type's actors that each host version runs
+    #[command(after_help = "Examples:\n  callboard rollout set Cart v2=10\n  callboard rollout set Cart v1=50 v2=50\n\nThe \
+         remaining percentage runs on the versions that are not listed. A host's version is its \
+         CALLBOARD_HOST_VERSION.")]
     Set {
         /// The type's name
         #[arg(value_name = "TYPE")]
         actor_type: String,
-        /// The weights, in place of those that the type has
+        /// New weights, which replace the current ones
         #[arg(value_name = "VERSION=PERCENT", required = true, value_parser = weight)]
         weights: Vec<(String, u32)>,
     },
-    /// Let some actors run on one version, whatever the weights are
+    /// Pin actors to one host version, overriding the weights
     Pin {
         #[command(flatten)]
         actors: Actors,
@@ -37,15 +36,15 @@ pub(crate) enum RolloutCommand {
         #[arg(value_name = "VERSION")]
         to: String,
     },
-    /// Take a pin away
+    /// Remove a pin
     Unpin(Actors),
     /// Show weights, pins and the hosts of each version
     Status {
-        /// The type's name; without it, all types that have a rollout
+        /// Name of the type. Default: all types that have a rollout
         #[arg(value_name = "TYPE")]
         actor_type: Option<String>,
     },
-    /// Take all weights and pins away: any host runs any actor
+    /// Remove all weights and pins, so that any host can run any actor
     Clear {
         /// The type's name
         #[arg(value_name = "TYPE")]
@@ -53,20 +52,20 @@ pub(crate) enum RolloutCommand {
     },
 }
 
-/// The actors of a pin.
+/// The actors that a pin applies to.
 #[derive(Args)]
 pub(crate) struct Actors {
     /// The actor
     #[arg(value_name = "TYPE/KEY")]
     actor: crate::actor_ref::ActorRef,
-    /// All actors whose key begins with KEY
+    /// Select all actors whose key starts with KEY
     #[arg(long)]
     prefix: bool,
 }
 
 impl Actors {
     fn pin(&self, version: String) -> RolloutPin {
-        // The only actor of a NAMED type has the type's name.
+        // The key of a NAMED type's only actor is the type name.
         let key = if self.actor.key.is_empty() { &self.actor.actor_type } else { &self.actor.key };
         RolloutPin { key: key.clone(), prefix: self.prefix, version }
     }
@@ -76,13 +75,13 @@ fn weight(text: &str) -> Result<(String, u32), String> {
     let parsed = text.rsplit_once('=').and_then(|(version, percent)| {
         Some((version.to_owned(), percent.trim_end_matches('%').parse().ok()?))
     });
-    parsed.ok_or_else(|| "write a version and a whole percentage, like v2=10".into())
+    parsed.ok_or_else(|| "expected a version and a whole percentage, such as v2=10".into())
 }
 
 // === impl RolloutCommand ===
 
 impl RolloutCommand {
-    /// Runs the verb, and shows the rollout as it stands afterwards.
+    /// Runs the subcommand and prints the resulting rollout.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let (change, name) = match self {

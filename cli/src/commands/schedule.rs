@@ -18,11 +18,11 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// What can be asked about schedules.
+/// The subcommands of `callboard schedule`.
 #[derive(Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// Have an action called once or again and again
-    // Boxed: these have many flags, and the others have none.
+    /// Create a schedule that calls an action once or repeatedly
+    // Boxed because these arguments are much larger than those of the other variants.
     Create(Box<make::CreateArgs>),
     /// Change the times or the call of a schedule; it keeps its counters and the options that you leave out
     Update(Box<change::UpdateArgs>),
@@ -30,22 +30,22 @@ pub(crate) enum ScheduleCommand {
     List(list::ListArgs),
     /// Show a schedule, when it is due next, and how often it fired
     Get(named::NamedArgs),
-    /// Keep a schedule from firing
+    /// Pause a schedule
     Pause(named::NamedArgs),
-    /// Let a schedule fire again; what was due meanwhile counts as missed
+    /// Resume a paused schedule. Runs that were due during the pause count as missed
     Resume(named::NamedArgs),
-    /// Fire a schedule now, beside its own times
+    /// Fire a schedule immediately, in addition to its regular times
     Trigger(named::TriggerArgs),
     /// Delete a schedule
     Delete(named::DeleteArgs),
-    /// Say when times would fire, without making a schedule
+    /// Show when a schedule would fire, without creating it
     Preview(preview::PreviewArgs),
 }
 
 // === impl ScheduleCommand ===
 
 impl ScheduleCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Create(args) => args.run(global).await,
@@ -80,7 +80,7 @@ async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleS
         Err(failure) if failure.exit() == Exit::NotFound => {
             format!("system {system} has no type {name} with an action \"{action}\"")
         }
-        // The schedule is stored, and its maker need not have the right to view types.
+        // Ignore other errors: the schedule is already stored, and its creator may lack permission to view types.
         Err(_) => return,
     };
     global.talk().warn(&format!("{problem}; the scheduled calls fail until a host registers it"));

@@ -1,4 +1,4 @@
-//! TLS to a node, from the files that the user names.
+//! Configures TLS for the connection to a node, from the user's certificate files.
 
 use std::{path::Path, sync::Arc};
 
@@ -23,7 +23,7 @@ const CA: &str = "--ca (CALLBOARD_CA)";
 const CERT: &str = "--cert (CALLBOARD_CERT)";
 const CERT_KEY: &str = "--cert-key (CALLBOARD_CERT_KEY)";
 
-/// Has the endpoint speak TLS, if the route says so.
+/// Enables TLS on the endpoint if the route requires it.
 pub(super) fn secure(endpoint: Endpoint, route: &Route) -> Result<Endpoint, Failure> {
     let Some(trust) = &route.tls else {
         return Ok(endpoint);
@@ -38,7 +38,7 @@ pub(super) fn secure(endpoint: Endpoint, route: &Route) -> Result<Endpoint, Fail
             let mut roots = RootCertStore::empty();
             for certificate in found(CA, path)? {
                 let added = roots.add(certificate);
-                added.map_err(|error| unusable(CA, path, &format!("is broken: {error}")))?;
+                added.map_err(|error| unusable(CA, path, &format!("contains an invalid certificate: {error}")))?;
             }
             endpoint.tls_config(config.trust_anchors(roots.roots))
         }
@@ -55,8 +55,8 @@ pub(super) fn secure(endpoint: Endpoint, route: &Route) -> Result<Endpoint, Fail
         while let Some(inner) = cause.source() {
             cause = inner;
         }
-        Failure::usage(format!("TLS cannot be set up: {cause}"))
-            .advice("name the CA of the node's certificate with --ca or CALLBOARD_CA")
+        Failure::usage(format!("cannot set up TLS: {cause}"))
+            .advice("set the CA of the node's certificate with --ca or CALLBOARD_CA")
     })
 }
 
@@ -64,7 +64,7 @@ fn found(what: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, Failur
     certificates::certificates(&read(what, path)?).map_err(|reason| unusable(what, path, &reason))
 }
 
-/// The client's certificate, its chain in order.
+/// Loads the client's certificate and key, and puts the certificate chain in order.
 fn identity(certificate: &Path, key: &Path) -> Result<Identity, Failure> {
     let (text, key_text) = (read(CERT, certificate)?, read(CERT_KEY, key)?);
     let chain = certificates::own_chain(&text, &key_text, Millis::now());
@@ -75,8 +75,9 @@ fn identity(certificate: &Path, key: &Path) -> Result<Identity, Failure> {
     if chain.iter().any(is_version_1) {
         let reason = "has an X.509 version 1 certificate, and only version 3 is supported";
         return Err(unusable(CERT, certificate, reason).advice(
-            "make one with `callboard certs DIR --client NAME`, or sign it again with an extension: give `openssl x509 \
-             -req` an -extfile with the line extendedKeyUsage=clientAuth",
+            "create a certificate with `callboard certs DIR --client NAME`, or sign this one again with an \
+                 extension: pass `openssl x509 -req` an -extfile that contains the line \
+                 extendedKeyUsage=clientAuth",
         ));
     }
     let pem = chain.iter().map(|der| {
@@ -86,32 +87,34 @@ fn identity(certificate: &Path, key: &Path) -> Result<Identity, Failure> {
     Ok(Identity::from_pem(pem.collect::<String>(), certificates::plain_lines(&key_text)))
 }
 
-/// `openssl x509 -req` makes such a certificate if it is given no extensions, and rustls refuses it.
+/// Returns true for an X.509 version 1 certificate, which rustls rejects. `openssl x509 -req` creates such a
+/// certificate when it is given no extensions.
 fn is_version_1(der: &CertificateDer<'_>) -> bool {
     parse_x509_certificate(der).is_ok_and(|(_, parsed)| parsed.version() == X509Version::V1)
 }
 
-/// What to do about a handshake that failed.
+/// Returns advice for a failed TLS handshake, based on its error text.
 pub(super) fn advice(cause: &str) -> &'static str {
     let has = |words: &[&str]| words.iter().any(|word| cause.contains(word));
     if has(&["UnknownIssuer"]) {
-        "name the CA of the node's certificate with --ca or CALLBOARD_CA"
+        "set the CA of the node's certificate with --ca or CALLBOARD_CA"
     } else if has(&["not valid for"]) {
-        "use a name that the certificate has, or make one for this name with `callboard certs`"
+        "use a host name that the certificate lists, or create a certificate for this name with `callboard certs`"
     } else if has(&["CaUsedAsEndEntity"]) {
-        "the node shows the certificate of a CA; `callboard certs` makes one for nodes"
+        "the node presents a CA certificate as its own; create a node certificate with `callboard certs`"
     } else if has(&["UnsupportedCertVersion"]) {
-        "the server's certificate is of X.509 version 1; replace it with one of version 3, as `callboard certs` makes"
+        "the node's certificate is X.509 version 1; replace it with a version 3 certificate, for example \
+             from `callboard certs`"
     } else if has(&["received fatal alert"]) {
-        "the node takes no such client certificate; compare --cert with its listen.tls_client_ca"
+        "the node rejected the client certificate; check --cert against the node's listen.tls_client_ca"
     } else if has(&["InvalidContentType"]) {
-        "the node has no TLS: write http:// in front of its address, or leave --ca and --cert out"
+        "the node does not use TLS: prefix its address with http://, or omit --ca and --cert"
     } else {
-        "look into the node's log; if it has no TLS, write http:// in front of its address"
+        "check the node's log; if the node does not use TLS, prefix its address with http://"
     }
 }
 
-/// Takes the certificates of a file and no others, whatever names they have.
+/// A verifier that accepts only the listed certificates and does not check host names.
 #[derive(Debug)]
 struct OneOf {
     certificates: Vec<CertificateDer<'static>>,

@@ -1,5 +1,7 @@
-//! Keeps users' text from controlling the terminal. Keys, messages and states may contain escape sequences that move the
-//! cursor or erase a line, line breaks that forge a line, and marks that reorder what is shown.
+//! Escapes user data so that it cannot control the terminal.
+//!
+//! Keys, messages and states may contain escape sequences that move the cursor or erase a line, line breaks that forge
+//! an output line, and Unicode marks that reorder the displayed text.
 
 use std::{
     fmt::Write as _,
@@ -8,7 +10,7 @@ use std::{
 
 pub(crate) use callboard_types::text::is_hidden;
 
-/// Makes one line of the text, with every hidden character escaped.
+/// Escapes all hidden characters, including line breaks, so that the result is a single line.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -20,13 +22,13 @@ pub(crate) fn visible(text: &str) -> String {
     shown
 }
 
-/// Escapes each line of a text that the program itself has broken into lines.
+/// Escapes hidden characters but keeps line breaks. Use it only when the CLI itself inserted the line breaks.
 pub(crate) fn visible_lines(text: &str) -> String {
     text.split('\n').map(visible).collect::<Vec<_>>().join("\n")
 }
 
-/// Escapes hidden characters as JSON does, so that JSON keeps its value. Line feeds and tabs stay: they are layout, because
-/// JSON has already escaped those inside its strings.
+/// Escapes hidden characters with JSON syntax, which preserves the value of a JSON document. Line feeds and tabs are
+/// kept: the JSON serializer has already escaped those inside strings, so the remaining ones are indentation.
 pub(crate) fn visible_json(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for letter in text.chars() {

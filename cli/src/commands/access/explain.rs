@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::{rule::Rule, scope::Scope};
 use crate::{args::Global, failure::Failure, output::Noun};
 
-/// What somebody may want to do.
+/// The permission to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum What {
     /// Call an action
@@ -23,60 +23,60 @@ enum What {
     Schedule,
     /// Register types and run their actors
     Host,
-    /// Look at states, types, schedules, hosts and the cluster
+    /// View state, types, schedules, hosts and the cluster
     View,
     /// Save, delete and restore actors, retry dead letters, drain nodes
     Operate,
-    /// Say who may do what, take backups, remove nodes
+    /// Manage access rules, take backups, remove nodes
     Admin,
 }
 
-/// Who wants to do what, and where.
+/// The arguments of `callboard access explain`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard access explain key:web invoke Bank/1 withdraw\n  \
     callboard access explain jwt:ann view --group group:ops --everywhere")]
 pub(crate) struct ExplainArgs {
-    /// The caller's whole name, as `whoami` shows it
+    /// Full name of the principal, as shown by `callboard access whoami`
     #[arg(value_name = "WHO")]
     who: String,
 
-    /// What it wants to do
+    /// Permission to check
     #[arg(value_enum, value_name = "WHAT")]
     what: What,
 
-    /// TYPE, TYPE/KEY or #CHANNEL; everything in the system if left out
+    /// Target: TYPE, TYPE/KEY or #CHANNEL. Default: the whole system
     #[arg(value_name = "TYPE/KEY")]
     on: Option<Scope>,
 
-    /// Which action it wants to call; any of them if left out
+    /// Action to check. Default: any action
     #[arg(default_value = "", hide_default_value = true, value_name = "ACTION")]
     action: String,
 
-    /// A group that the caller is in, as group:NAME; may be given again
+    /// Group of the principal, as group:NAME, repeatable
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
 
-    /// A claim of the caller's token; may be given again
+    /// Claim in the principal's token, repeatable
     #[arg(long = "claim", value_name = "NAME=VALUE", value_parser = claim)]
     claims: Vec<ExplainedClaim>,
 
-    /// With all systems, and the cluster itself
+    /// Check the permission for all systems and for the cluster itself
     #[arg(long, conflicts_with = "on")]
     everywhere: bool,
 }
 
 fn claim(text: &str) -> Result<ExplainedClaim, &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok(ExplainedClaim { name: name.to_owned(), value: value.to_owned() })
 }
 
-/// The answer.
+/// The result of the access check.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Decision {
     allowed: bool,
-    /// None if no rule is about it.
+    /// The deciding rule, or `None` if no rule matches.
     rule: Option<Rule>,
     #[serde(skip_serializing_if = "String::is_empty")]
     cause: String,
@@ -87,7 +87,7 @@ impl Noun for Decision {
     const COLUMNS: &'static [&'static str] = &["ALLOWED", "RULE"];
 
     fn cells(&self) -> Vec<String> {
-        let rule = self.rule.as_ref().map_or_else(|| "none is about it".into(), Noun::name);
+        let rule = self.rule.as_ref().map_or_else(|| "no matching rule".into(), Noun::name);
         vec![self.name(), rule]
     }
 
@@ -99,7 +99,7 @@ impl Noun for Decision {
 // === impl ExplainArgs ===
 
 impl ExplainArgs {
-    /// Asks the node, which decides as it would for the caller itself.
+    /// Asks the node to evaluate the rules as it would for a real request from the principal.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let permission = match self.what {
             What::Invoke => Permission::Call,

@@ -1,4 +1,4 @@
-//! Warnings about changes of keys and rules that are allowed, and are often mistakes.
+//! Warns about key and rule changes that are valid but often unintended.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use callboard_types::{
 use super::rule;
 use crate::connection::Connection;
 
-/// What is about to be done.
+/// A change to keys or rules that is about to be made.
 #[derive(Clone, Copy)]
 pub(crate) enum Change<'a> {
     AddRule(&'a control::Rule),
@@ -19,8 +19,10 @@ pub(crate) enum Change<'a> {
     RevokeKey(&'a str),
 }
 
-/// What to say once the change is made. To be asked before it: the last admin cannot look afterwards. None also if the node
-/// does not answer, which is for the change itself to report.
+/// Returns the warning to print after `change` is applied, if any.
+///
+/// Call this before applying the change, because an admin who removes their own access cannot list rules afterwards.
+/// Also returns `None` if the node does not respond; the change itself then reports that error.
 pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Option<String> {
     let mut access = connection.access();
     let mut keys = connection.answer(access.list_api_keys(ListApiKeysRequest {})).await.ok()?.keys;
@@ -32,8 +34,9 @@ pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Opti
             let name = added.who.strip_prefix(KEY).filter(|name| !name.ends_with('*'));
             if let Some(name) = name.filter(|name| keys.iter().all(|key| key.name != *name)) {
                 return Some(format!(
-                    "there is no API key {name:?}, and none can get that name while this rule stands; `callboard keys \
-                     list` shows the names, and `callboard access remove` takes the rule back"
+                    "there is no API key {name:?}, and a key with that name cannot be created while this \
+                         rule exists; list the keys with `callboard keys list`, or remove the rule with \
+                         `callboard access remove`"
                 ));
             }
             rules.push(rule::parse(added)?);
@@ -44,8 +47,8 @@ pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Opti
         }
         Change::RevokeKey(name) => keys.retain(|key| key.name != name),
     }
-    let text = "that was the last admin of the cluster: only the key of access.admin_key or access.admin_key_file can \
-                change keys and rules now";
+    let text = "this change removed the last admin of the cluster: only the key in access.admin_key or \
+         access.admin_key_file can still change keys and rules";
     if had_admin && !has_admin(&keys, &rules) {
         return Some(text.to_owned());
     }
@@ -55,7 +58,8 @@ pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Opti
     denies_channels_too(&rule::parse(added)?).then(|| text.to_owned())
 }
 
-/// True if a rule that seems to be about some keys or actions also applies to channels, which have neither.
+/// Returns true if a deny rule that is limited to some keys or actions also applies to all channels, because channels
+/// have neither keys nor actions.
 fn denies_channels_too(rule: &Rule) -> bool {
     let any = Pattern::any();
     rule.effect == Effect::Deny
@@ -64,11 +68,12 @@ fn denies_channels_too(rule: &Rule) -> bool {
         && (rule.key != any || rule.action != any)
 }
 
-/// True if the rules make somebody admin of the cluster.
+/// Returns true if the rules make at least one principal a cluster admin.
 fn has_admin(keys: &[control::ApiKey], rules: &[Rule]) -> bool {
     let (access, now) = (Access::new(Vec::new(), rules.to_vec()), Millis::now());
     let valid = keys.iter().filter(|key| key.expires_at_ms == 0 || key.expires_at_ms > now.0);
-    // Who has tokens and certificates is not known here: each name or pattern of a rule stands for somebody.
+    // The CLI cannot tell which tokens and certificates exist, so assume that every such name or pattern in a rule
+    // matches a real principal.
     let others = rules.iter().map(|rule| rule.who.as_str()).filter(|who| !who.starts_with(KEY));
     valid.map(|key| format!("{KEY}{}", key.name)).chain(others.map(str::to_owned)).any(|name| {
         let caller = Caller::Known(Arc::new(Principal { name, ..Principal::default() }));

@@ -1,4 +1,4 @@
-//! `callboard access allow|deny|remove|rules`: who has which role, and where.
+//! `callboard access allow|deny|remove|rules`: adds, removes and lists access rules.
 
 use callboard_proto::control::v1::{
     self as control, AddRuleRequest, ListRulesRequest, RemoveRuleRequest,
@@ -13,31 +13,31 @@ use super::{
 };
 use crate::{args::Global, failure::Failure, output::Noun, shell::word};
 
-/// Stands for any rest of a name.
+/// The wildcard, which matches any suffix of a name.
 const ANY: &str = "*";
 
-/// What somebody may do.
+/// A role: a named set of permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Role {
-    /// Calls actors, and is also a publisher, subscriber and scheduler
+    /// Can call actors; includes the publisher, subscriber and scheduler roles
     Caller,
-    /// Publishes to channels
+    /// Can publish to channels
     Publisher,
-    /// Subscribes to channels
+    /// Can subscribe to channels
     Subscriber,
-    /// Manages schedules and makes delayed calls
+    /// Can manage schedules and make delayed calls
     Scheduler,
-    /// Registers types and runs their actors
+    /// Can register types and run their actors
     Host,
-    /// Looks at states, types, schedules, hosts and the cluster
+    /// Can view state, types, schedules, hosts and the cluster
     Viewer,
-    /// Does what callers and viewers do, and keeps things going
+    /// Includes the caller and viewer roles; can also manage actors, retry dead letters and drain nodes
     Operator,
-    /// Does everything
+    /// Has all permissions
     Admin,
 }
 
-/// Who gets a role, or loses it, and where.
+/// The arguments that define a rule: principal, role and scope.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard access allow key:web caller Bank\n  \
@@ -46,16 +46,16 @@ pub(crate) enum Role {
     callboard access allow 'cert:*' host --everywhere\n  \
     callboard access deny group:trainees caller 'Bank/vip-*' --action withdraw --system shop")]
 pub(crate) struct RuleArgs {
-    /// key:NAME, cert:NAME, jwt:SUBJECT, group:NAME or anonymous; a * at the end stands for any rest
+    /// Principal: key:NAME, cert:NAME, jwt:SUBJECT, group:NAME or anonymous. A trailing * matches any suffix
     #[arg(value_name = "WHO")]
     who: String,
 
-    /// What is given or forbidden
+    /// Role to grant or deny
     #[arg(value_enum, value_name = "ROLE")]
     role: Role,
 
-    /// TYPE, TYPE/KEY or #CHANNEL; everything in the system if left out. A final * matches any rest, {subject} the caller's
-    /// name, and {claim:NAME} a claim of its token
+    /// Scope: TYPE, TYPE/KEY or #CHANNEL. A trailing * matches any suffix, {subject} matches the caller's name, and
+    /// {claim:NAME} matches a claim in the caller's token. Default: the whole system
     #[arg(value_name = "TYPE/KEY")]
     on: Option<Scope>,
 
@@ -63,32 +63,32 @@ pub(crate) struct RuleArgs {
     more: More,
 }
 
-/// What else says where a rule holds.
+/// Flags that further define the scope of a rule.
 #[derive(Args)]
 pub(crate) struct More {
-    /// Only this action; for the roles caller and scheduler
+    /// Limit the rule to this action (caller and scheduler roles only)
     #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
     action: String,
 
-    /// In all systems, and for the cluster itself
+    /// Apply the rule to all systems and to the cluster itself
     #[arg(long, conflicts_with = "on")]
     everywhere: bool,
 
-    /// Read {subject} and {claim:NAME} as text, not as placeholders
+    /// Treat {subject} and {claim:NAME} as literal text, not as placeholders
     #[arg(long)]
     literal: bool,
 }
 
-/// Which rule to take back.
+/// The subcommands of `callboard access remove`.
 #[derive(Subcommand)]
 pub(crate) enum RemoveCommand {
-    /// Take back what `callboard access allow` gave
+    /// Remove a rule created by `callboard access allow`
     Allow(RuleArgs),
-    /// Take back what `callboard access deny` forbade
+    /// Remove a rule created by `callboard access deny`
     Deny(RuleArgs),
 }
 
-/// A rule as it is shown.
+/// A rule in its output form.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Rule {
@@ -123,7 +123,7 @@ impl From<Role> for control::Role {
 // === impl More ===
 
 impl More {
-    /// The rule that gives a role there.
+    /// Builds an allow rule for `role` in the scope `on`. The caller fills in the principal.
     pub(crate) fn rule(&self, global: &Global, role: Role, on: Option<&Scope>) -> control::Rule {
         let (actor_type, key) = on.map_or((ANY, ""), |on| on.parts(self.literal));
         if let Some(warning) = on.and_then(Scope::placeholder_warning).filter(|_| !self.literal) {
@@ -157,7 +157,7 @@ impl RuleArgs {
         let warning = review::warning(&connection, Change::AddRule(&rule)).await;
         let request = AddRuleRequest { rule: Some(rule.clone()) };
         connection.answer(connection.access().add_rule(request)).await?;
-        global.talk().note(&format!("the rule holds: {}", Rule::from(rule).name()));
+        global.talk().note(&format!("added the rule: {}", Rule::from(rule).name()));
         if let Some(warning) = warning {
             global.talk().warn(&warning);
         }
@@ -170,7 +170,7 @@ impl RuleArgs {
         let warning = review::warning(&connection, Change::RemoveRule(&rule)).await;
         let request = RemoveRuleRequest { rule: Some(rule.clone()) };
         connection.answer(connection.access().remove_rule(request)).await?;
-        global.talk().note(&format!("the rule is gone: {}", Rule::from(rule).name()));
+        global.talk().note(&format!("removed the rule: {}", Rule::from(rule).name()));
         if let Some(warning) = warning {
             global.talk().warn(&warning);
         }
@@ -232,7 +232,7 @@ impl Noun for Rule {
         std::iter::once(effect).chain(shown).collect()
     }
 
-    /// What follows `callboard access remove`.
+    /// Returns the arguments that remove this rule when passed to `callboard access remove`.
     fn name(&self) -> String {
         let mut name = format!("{} {} {}", self.effect, word(&self.who), self.role);
         match (self.system.as_str(), self.r#type.as_str(), self.key.as_str()) {
@@ -255,7 +255,7 @@ impl Noun for Rule {
     }
 }
 
-/// The rule as nodes decide by it. None if they would refuse it.
+/// Parses a rule into the form that nodes evaluate. Returns `None` if a node would reject the rule.
 pub(super) fn parse(rule: &control::Rule) -> Option<access::Rule> {
     let effect = if rule.deny { Effect::Deny } else { Effect::Allow };
     let Rule { who, role, system, r#type, key, action, literal, .. } = rule.clone().into();
@@ -270,7 +270,7 @@ pub(super) async fn list(global: &Global) -> Result<(), Failure> {
     let answer = connection.answer(connection.access().list_rules(ListRulesRequest {})).await?;
     let rules: Vec<Rule> = answer.rules.into_iter().map(Rule::from).collect();
     if rules.is_empty() {
-        global.talk().note("there is no rule");
+        global.talk().note("no rules found");
     }
     Ok(global.printer().list(&rules, false)?)
 }

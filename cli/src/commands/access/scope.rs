@@ -1,4 +1,4 @@
-//! The actors or channels that a rule is about: `TYPE`, `TYPE/KEY` or `#CHANNEL`.
+//! Parses the scope of a rule: `TYPE`, `TYPE/KEY` or `#CHANNEL`.
 
 use std::str::FromStr;
 
@@ -6,13 +6,15 @@ use callboard_types::access::CHANNEL;
 
 use crate::actor_ref::ActorRef;
 
-/// The text as the user typed it.
+/// A rule's scope, exactly as the user typed it.
 #[derive(Clone, Debug)]
 pub(crate) struct Scope(String);
 
 impl Scope {
-    /// The type and the key. A slash in a channel's name or in a placeholder does not start the key, unless the rule is
-    /// `literal`: earlier releases split there, and their rules must stay removable.
+    /// Splits the scope into type and key.
+    ///
+    /// A slash inside a channel name or a placeholder does not start the key, unless `literal` is set. Earlier releases
+    /// split at the first slash, and rules that they created must remain removable.
     pub(super) fn parts(&self, literal: bool) -> (&str, &str) {
         let text = self.0.as_str();
         let starts_key = |before: &str| {
@@ -22,7 +24,7 @@ impl Scope {
         slash.map_or((text, ""), |at| (&text[..at], &text[at + 1..]))
     }
 
-    /// A warning about braces that do not mean what the user probably intended.
+    /// Returns a warning if the scope appears to contain a mistyped placeholder.
     pub(super) fn placeholder_warning(&self) -> Option<String> {
         self.0.match_indices('{').find_map(|(at, _)| {
             let (before, (name, _)) = (&self.0[..at], self.0[at + 1..].split_once('}')?);
@@ -30,7 +32,7 @@ impl Scope {
             if name.starts_with('{') || before.ends_with('$') {
                 Some("a placeholder has one pair of braces and no $, as in {subject}; the rest is matched as text".into())
             } else if let Some(claim) = name.strip_prefix("claim:") {
-                let text = format!("the claim's name {claim:?} includes spaces; write {{claim:{}}}", claim.trim());
+                let text = format!("the claim name {claim:?} contains spaces; write {{claim:{}}}", claim.trim());
                 (claim != claim.trim()).then_some(text)
             } else {
                 (name != "subject").then(|| {

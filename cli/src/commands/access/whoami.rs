@@ -12,7 +12,7 @@ use crate::{
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Identity {
-    /// Empty if the node asks nobody.
+    /// The principal's name. Empty if the node has authentication disabled.
     principal: String,
     groups: Vec<String>,
     expires_at_ms: i64,
@@ -33,7 +33,7 @@ impl Noun for Identity {
     }
 }
 
-/// Shows the caller's own name.
+/// Prints the identity that the node authenticates the user as.
 pub(super) async fn run(global: &Global) -> Result<(), Failure> {
     let connection = global.connect().await?;
     let answer = connection.answer(connection.access().get_identity(GetIdentityRequest {})).await?;
@@ -43,7 +43,7 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
         expires_at_ms: answer.expires_at_ms,
     };
     if identity.principal.is_empty() {
-        global.talk().note("this node asks nobody who they are, and lets everybody do everything");
+        global.talk().note("this node has authentication disabled and allows every request");
     }
     Ok(global.printer().one(&identity)?)
 }

@@ -1,4 +1,4 @@
-//! An actor as `callboard actors` shows it.
+//! The output form of an actor in `callboard actors`.
 
 use std::io::{self, Write};
 
@@ -26,10 +26,10 @@ pub(super) struct Actor {
     pub(super) mailbox_depth: u32,
     shard: Option<Shard>,
     updated_at_ms: i64,
-    /// Why it does not get on; left out if it does.
+    /// The error that blocks the actor's progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<Trouble>,
-    /// What it is doing; left out unless it is in memory.
+    /// The actor's current activity. Omitted unless the actor is in memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     condition: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -179,7 +179,7 @@ impl Noun for Actor {
     }
 }
 
-/// Rows of which only the first has the label.
+/// Turns lines into rows, with `label` on the first row only.
 fn labelled(
     label: &str,
     lines: impl Iterator<Item = String>,

@@ -10,10 +10,10 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// Which actor to show.
+/// The arguments of `callboard actors get`.
 #[derive(Args)]
 pub(crate) struct GetArgs {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 }
@@ -30,14 +30,15 @@ impl GetArgs {
         };
         let answer = connection.answer(connection.actors().get_actor(request)).await?;
         let actor = answer.actor.ok_or_else(|| {
-            let message = format!("there is no actor {}", self.actor);
+            let message = format!("actor {} not found", self.actor);
             Failure::new(Exit::NotFound, "UNKNOWN_ACTOR", message)
         })?;
-        // Without a key, a NAMED actor is called as its type.
+        // The key of a NAMED actor is its type name, so any other key means that the type is a pool.
         let ActorRef { actor_type: name, key } = &self.actor;
         if key.is_empty() && actor.actor.as_ref().is_some_and(|id| id.key != *name) {
             global.talk().warn(&format!(
-                "this is one instance of the pool {name}; `callboard actors list {name} --busy` shows all that hold calls"
+                "showing one instance of the pool {name}; `callboard actors list {name} --busy` lists all \
+                     instances that have calls"
             ));
         }
         Ok(global.printer().one(&Actor::from(actor))?)

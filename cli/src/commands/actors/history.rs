@@ -1,4 +1,4 @@
-//! `callboard actors history TYPE/KEY` and `callboard actors state-at TYPE/KEY`: what an actor was before.
+//! `callboard actors history TYPE/KEY` and `callboard actors state-at TYPE/KEY`: read an actor's past revisions.
 
 use std::{
     collections::BTreeMap,
@@ -21,27 +21,27 @@ use crate::{
     payload,
 };
 
-/// Whose revisions.
+/// The arguments of `callboard actors history`.
 #[derive(Args)]
 pub(crate) struct HistoryArgs {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
-    /// How many to show, at most 1,000
+    /// Maximum number of revisions to show, up to 1,000
     #[arg(long, default_value_t = 100, value_name = "N")]
     limit: u32,
-    /// Only revisions below this one
+    /// Show only revisions lower than this number
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "N")]
     below: u64,
 }
 
-/// Whose state, and which.
+/// The arguments of `callboard actors state-at`.
 #[derive(Args)]
 pub(crate) struct StateAtArgs {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
-    /// When it had the state
+    /// The revision or time to read
     #[command(flatten)]
     at: AtArgs,
 }
@@ -90,7 +90,7 @@ impl Noun for PastState {
         self.actor.clone()
     }
 
-    /// The state is the data; what stands around it is talk.
+    /// Writes only the state. The actor's name and revision go to stderr.
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         serde_json::to_writer_pretty(&mut *out, &self.state)?;
         writeln!(out)
@@ -100,7 +100,7 @@ impl Noun for PastState {
 // === impl HistoryArgs ===
 
 impl HistoryArgs {
-    /// Lists the revisions that are kept, the newest first.
+    /// Lists the stored revisions, newest first.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let actor = Some(self.actor.in_system(&global.system));

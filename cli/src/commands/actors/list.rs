@@ -17,57 +17,58 @@ use crate::{
     failure::Failure,
 };
 
-/// The largest page that the server gives.
+/// The server's maximum page size.
 const PAGE_SIZE_MAX: u32 = 1_000;
 
-/// Which actors to list.
+/// The arguments of `callboard actors list`.
 #[derive(Args)]
 pub(crate) struct ListArgs {
-    /// Only actors of this type; all types of the system if left out
+    /// List only actors of this type. Default: all types in the system
     #[arg(value_name = "TYPE")]
     actor_type: Option<String>,
 
-    /// Only keys that begin with this
+    /// List only actors whose key starts with this prefix
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     prefix: String,
 
-    /// Only actors with this tag; if repeated, with all of them
+    /// List only actors with this tag, repeatable (all tags must match)
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = tag)]
     tags: Vec<(String, String)>,
 
-    /// Only actors that hold calls
+    /// List only actors with queued or running calls
     #[arg(long, group = "only")]
     busy: bool,
 
-    /// Only actors that hold calls and have ended none for five seconds
+    /// List only actors with queued or running calls that have completed no call for five seconds
     #[arg(long, group = "only")]
     stuck: bool,
 
-    /// Only actors in memory whose last turn crashed, timed out for good or was not understood, or that find no host
+    /// List only in-memory actors that have no host, or whose last turn crashed, timed out on its last attempt or was
+    /// rejected by the host as incompatible
     #[arg(long, group = "only")]
     failing: bool,
 
-    /// The largest first; for states, every stored actor is looked at
+    /// Sort by mailbox or state size, largest first. Sorting by state scans every stored actor
     #[arg(long, value_enum, value_name = "WHAT")]
     largest: Option<Largest>,
 
-    /// How many actors to list at most; 0 for all, which with --largest is 1000
+    /// Maximum number of actors to list. 0 means no limit, or 1000 with --largest
     #[arg(long, default_value_t = 100, value_name = "N")]
     limit: usize,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Largest {
-    /// Calls that wait or run
+    /// Number of queued and running calls
     Mailbox,
-    /// Bytes of state
+    /// Size of the state in bytes
     State,
 }
 
 // === impl ListArgs ===
 
 impl ListArgs {
-    /// Lists actors, page by page, until the limit.
+    /// Fetches pages of actors up to the limit and prints them.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let asked = self.request(&global.system)?;
         let connection = global.connect().await?;
@@ -84,7 +85,7 @@ impl ListArgs {
         'types: for r#type in types {
             let mut request = ListActorsRequest { r#type, ..asked.clone() };
             loop {
-                // One more than fits tells whether there is more.
+                // Request one extra actor to detect whether the list is truncated.
                 let room = if self.largest.is_some() { limit } else { limit - actors.len() };
                 let wanted = u32::try_from(room.saturating_add(1)).unwrap_or(PAGE_SIZE_MAX);
                 request.page_size = wanted.min(PAGE_SIZE_MAX);
@@ -111,7 +112,7 @@ impl ListArgs {
         global.talk().silent_nodes(&Vec::from_iter(silent));
         if truncated {
             let text =
-                format!("only the first {limit} are shown: narrow with --prefix or raise --limit");
+                format!("showing only the first {limit}; narrow the list with --prefix or raise --limit");
             global.talk().note(&text);
         }
         Ok(global.printer().list(&actors, truncated)?)

@@ -1,4 +1,4 @@
-//! A named timer, tell or broadcast that an actor has committed and that is not delivered yet.
+//! The output form of a named timer, tell or broadcast that an actor has committed but that is not yet delivered.
 
 use callboard_proto::control::v1 as control;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use crate::{actor_ref::name_of, output};
 pub(super) struct PendingCall {
     #[serde(skip_serializing_if = "String::is_empty")]
     timer: String,
-    /// As TYPE/KEY.
+    /// The target actor, as TYPE/KEY.
     #[serde(skip_serializing_if = "Option::is_none")]
     target: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,7 +40,7 @@ impl From<control::PendingCall> for PendingCall {
 }
 
 impl PendingCall {
-    /// One line for `actors get`.
+    /// Formats the call as one line of `actors get`.
     pub(super) fn line(&self) -> String {
         let what = match &self.target {
             _ if !self.timer.is_empty() => format!("timer {} calls {}", self.timer, self.action),

@@ -1,4 +1,4 @@
-//! `callboard actors checkpoint|deactivate|cancel|delete|restore TYPE/KEY`: what is done with one actor.
+//! `callboard actors checkpoint|deactivate|cancel|delete|restore TYPE/KEY`: operations on a single actor.
 
 use callboard_proto::control::v1::{
     CancelCallRequest, CheckpointActorRequest, DeactivateActorRequest, DeleteActorRequest,
@@ -13,47 +13,47 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// Which actor.
+/// The arguments of `callboard actors checkpoint`, `deactivate` and `delete`.
 #[derive(Args)]
 pub(crate) struct ToolArgs {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 }
 
-/// Which call.
+/// The arguments of `callboard actors cancel`.
 #[derive(Args)]
 pub(crate) struct CancelArgs {
-    /// The actor that the call is for, or that lists it as pending; as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor that receives the call or lists it as pending, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
-    /// The call's request id; the call that runs now if left out
+    /// Request id of the call to cancel. Default: the running call
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     request_id: String,
-    /// Cancel the actor's named timer with this name
+    /// Cancel the timer with this name
     #[arg(long, value_name = "NAME", conflicts_with = "request_id", value_parser = NonEmptyStringValueParser::new())]
     timer: Option<String>,
 }
 
-/// Which actor is to have which past state.
+/// The arguments of `callboard actors restore`.
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
-    /// When it had the state
+    /// The revision or time to restore
     #[command(flatten)]
     at: AtArgs,
 }
 
-/// A past state.
+/// Selects a past state by revision or by time.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct AtArgs {
-    /// The revision that had it
+    /// Select the state at this revision
     #[arg(long, value_name = "N")]
     pub(super) revision: Option<u64>,
-    /// The newest one at or before this time, in milliseconds since 1970
+    /// Select the latest state at or before this time, in Unix milliseconds
     #[arg(long, value_name = "MS")]
     pub(super) time: Option<i64>,
 }
@@ -66,16 +66,16 @@ impl ToolArgs {
         let connection = global.connect().await?;
         let request = CheckpointActorRequest { actor: Some(self.actor.in_system(&global.system)) };
         let saved = connection.answer(connection.actors().checkpoint_actor(request)).await?;
-        global.talk().note(&format!("{} is saved at revision {}", self.actor, saved.revision));
+        global.talk().note(&format!("saved {} at revision {}", self.actor, saved.revision));
         Ok(())
     }
 
-    /// Takes the actor out of memory.
+    /// Removes the actor from memory.
     pub(super) async fn deactivate(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DeactivateActorRequest { actor: Some(self.actor.in_system(&global.system)) };
         connection.answer(connection.actors().deactivate_actor(request)).await?;
-        global.talk().note(&format!("{} is out of memory", self.actor));
+        global.talk().note(&format!("deactivated {}", self.actor));
         Ok(())
     }
 
@@ -84,7 +84,7 @@ impl ToolArgs {
         let connection = global.connect().await?;
         let request = DeleteActorRequest { actor: Some(self.actor.in_system(&global.system)) };
         let gone = connection.answer(connection.actors().delete_actor(request)).await?;
-        global.talk().note(&format!("{} is deleted, at revision {}", self.actor, gone.revision));
+        global.talk().note(&format!("deleted {} at revision {}", self.actor, gone.revision));
         Ok(())
     }
 }
@@ -92,7 +92,7 @@ impl ToolArgs {
 // === impl CancelArgs ===
 
 impl CancelArgs {
-    /// Cancels the call; one that is not there is exit code 3.
+    /// Cancels the call. Fails with exit code 3 if the call is not found.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let actor = Some(self.actor.in_system(&global.system));
@@ -104,16 +104,16 @@ impl CancelArgs {
         let request = CancelCallRequest { actor, request_id };
         let answer = connection.answer(connection.actors().cancel_call(request)).await?;
         if !answer.cancelled && !is_named {
-            let advice = "name one that waits with --request-id; `callboard actors get` lists them";
-            let text = format!("no call runs at {} now", self.actor);
+            let advice = "select a queued call with --request-id; `callboard actors get` lists them";
+            let text = format!("{} has no running call", self.actor);
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text).advice(advice));
         }
         if !answer.cancelled {
             let text =
-                format!("no such call waits for {} or runs there; it may have ended", self.actor);
+                format!("{} has no queued or running call with this request id; it may have completed", self.actor);
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text));
         }
-        global.talk().note("the call is cancelled; it does not come again");
+        global.talk().note("cancelled the call; it will not be retried");
         Ok(())
     }
 
@@ -131,7 +131,7 @@ impl CancelArgs {
         let actor = answer.actor.unwrap_or_default();
         let timer = actor.pending.into_iter().find(|call| call.timer == name);
         timer.map(|call| call.request_id).ok_or_else(|| {
-            let among = if actor.more_pending { " among the calls that are due first" } else { "" };
+            let among = if actor.more_pending { " among its earliest pending calls" } else { "" };
             let text = format!("{} has no timer {name:?}{among}", self.actor);
             Failure::new(Exit::NotFound, "UNKNOWN_CALL", text)
                 .advice("`callboard actors get` lists the timers")
@@ -142,7 +142,7 @@ impl CancelArgs {
 // === impl RestoreArgs ===
 
 impl RestoreArgs {
-    /// Gives the actor a past state again.
+    /// Restores a past state of the actor as a new revision.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let at = self.at.revision.map(At::Revision).or(self.at.time.map(At::TimeMs));
@@ -150,7 +150,7 @@ impl RestoreArgs {
         let request = RestoreActorRequest { actor, at };
         let answer = connection.answer(connection.actors().restore_actor(request)).await?;
         global.talk().note(&format!(
-            "{} has the state of revision {} again, at revision {}",
+            "restored {} to the state of revision {}; its new revision is {}",
             self.actor, answer.restored, answer.revision
         ));
         Ok(())

@@ -1,4 +1,4 @@
-//! The CA of a folder, and the files that it writes.
+//! Loads or creates the CA in a directory, and signs and writes certificates.
 
 use std::{
     fs::{self, Permissions},
@@ -24,27 +24,27 @@ use crate::{
     security::unusable,
 };
 
-/// The CA's files, without their endings and with them.
+/// The file stem of the CA's certificate and key.
 pub(super) const NAME: &str = "ca";
 pub(super) const CERTIFICATE: &str = "ca.pem";
 pub(super) const KEY: &str = "ca.key";
 
 const CA_LIFE: Duration = Duration::days(3_650);
 const LEAF_LIFE: Duration = Duration::days(365);
-/// Certificates are good a little before they are made, for machines whose clocks are behind.
+/// How far certificates are backdated, so that machines with slow clocks accept them.
 const HEAD_START: Duration = Duration::days(1);
 
-/// Every client knows these, and none is signed with faster.
+/// The signature algorithm. All clients support ECDSA P-256, and no alternative signs faster.
 static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
 
-/// Who may read a file.
+/// The permissions of a new file.
 #[derive(Clone, Copy)]
 enum Readers {
     Everybody = 0o644,
     Owner = 0o600,
 }
 
-/// Signs certificates.
+/// A certificate authority.
 pub(super) struct Ca {
     issuer: Issuer<'static, KeyPair>,
     ends: OffsetDateTime,
@@ -53,7 +53,7 @@ pub(super) struct Ca {
 // === impl Ca ===
 
 impl Ca {
-    /// The folder's CA, and the files that were written because there was none.
+    /// Loads the directory's CA, or creates one if there is none. Also returns the paths of any files it created.
     pub(super) fn of(folder: &Path) -> Result<(Self, Vec<PathBuf>), Failure> {
         let (certificate, key) = (folder.join(CERTIFICATE), folder.join(KEY));
         match (certificate.exists(), key.exists()) {
@@ -62,7 +62,7 @@ impl Ca {
             (is_there, _) => {
                 let missing = if is_there { &key } else { &certificate };
                 Err(Failure::usage(format!("{} is missing", missing.display()))
-                    .advice("bring both files of the CA here, or name another folder"))
+                    .advice("put both ca.pem and ca.key in this directory, or use another directory"))
             }
         }
     }
@@ -78,7 +78,7 @@ impl Ca {
             _ => unusable("the CA's", certificate, &fault.reason),
         })?;
         let (_, old) = X509Certificate::from_der(&chain[0])
-            .map_err(|_| unusable("the CA's", certificate, "is broken"))?;
+            .map_err(|_| unusable("the CA's", certificate, "is not a valid certificate"))?;
         let ends = old.validity().not_after.timestamp();
         let ends = OffsetDateTime::from_unix_timestamp(ends).unwrap_or_else(|_| now());
         let pair =
@@ -90,7 +90,7 @@ impl Ca {
 
     fn make(certificate: &Path, key: &Path) -> Result<Self, Failure> {
         let mut params = CertificateParams::default();
-        // Several CAs can be in one file; clients tell them apart by their names.
+        // A trust file can contain several CAs, and clients distinguish them by name, so make the name unique.
         let number = Uuid::now_v7().simple().to_string();
         params
             .distinguished_name
@@ -105,7 +105,7 @@ impl Ca {
         Ok(Self { ends: params.not_after, issuer: Issuer::new(params, pair) })
     }
 
-    /// Writes a certificate with a key of its own.
+    /// Generates a key, signs a certificate for it, and writes both files.
     pub(super) fn issue(&self, leaf: &Leaf, folder: &Path) -> Result<[PathBuf; 2], Failure> {
         let mut params = leaf.params();
         params.not_before = now() - HEAD_START;
@@ -120,14 +120,14 @@ impl Ca {
 }
 
 fn now() -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp(Millis::now().0 / 1_000).expect("the clock shows a date")
+    OffsetDateTime::from_unix_timestamp(Millis::now().0 / 1_000).expect("the system clock is in the range of valid dates")
 }
 
 fn unmade(error: &rcgen::Error) -> Failure {
-    Failure::new(Exit::Other, "CERTIFICATE", format!("a certificate cannot be made: {error}"))
+    Failure::new(Exit::Other, "CERTIFICATE", format!("cannot create a certificate: {error}"))
 }
 
-/// Writes a file that is there whole or not at all. One that is replaced stays its owner's, and its readers may read it.
+/// Writes a file atomically. A replaced file keeps its owner and permissions.
 fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Failure> {
     let written = || -> std::io::Result<()> {
         let folder = path.parent().unwrap_or(Path::new("."));
@@ -136,7 +136,7 @@ fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Failure> {
         let mut mode = readers as u32;
         if let Ok(old) = fs::metadata(path) {
             mode = old.mode() & 0o777;
-            // Only root may give files away; everybody else is their owner already.
+            // Only root can change a file's owner. Any other user is assumed to own the old file already.
             let _ = chown(file.path(), Some(old.uid()), Some(old.gid()));
         }
         file.as_file().set_permissions(Permissions::from_mode(mode))?;

@@ -1,4 +1,4 @@
-//! What a CA signs: the certificate of a node or of a client.
+//! Describes leaf certificates: those that the CA issues to a node or a client.
 
 use std::{
     fs,
@@ -15,16 +15,16 @@ use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use super::{SERVER, ca, once};
 use crate::{failure::Failure, security::unusable};
 
-/// Names that a certificate vouches for.
+/// The subject of a certificate to issue.
 pub(super) struct Leaf {
-    /// Its files, without their endings.
+    /// The file stem of the certificate and its key.
     pub(super) file: String,
     pub(super) is_client: bool,
     common_name: String,
     names: Vec<SanType>,
 }
 
-/// Where a certificate and its key are.
+/// Returns the paths of the certificate and key with the file stem `name`.
 pub(super) fn files(folder: &Path, name: &str) -> [PathBuf; 2] {
     ["pem", "key"].map(|ending| folder.join(format!("{name}.{ending}")))
 }
@@ -32,7 +32,7 @@ pub(super) fn files(folder: &Path, name: &str) -> [PathBuf; 2] {
 // === impl Leaf ===
 
 impl Leaf {
-    /// A node that is called `hosts`, and what this machine is called anyway.
+    /// Describes a node certificate for `hosts`, the loopback addresses, localhost and this machine's host name.
     pub(super) fn server(hosts: &[String]) -> Result<Self, Failure> {
         let own = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
         let names =
@@ -45,7 +45,7 @@ impl Leaf {
         Ok(leaf)
     }
 
-    /// A client. A name like `spiffe://example.org/web` is a URI.
+    /// Describes a client certificate. A name such as `spiffe://example.org/web` becomes a URI name.
     pub(super) fn client(name: &str) -> Result<Self, Failure> {
         let letters = name.chars().map(|letter| match letter {
             letter if letter.is_ascii_alphanumeric() || "._".contains(letter) => letter,
@@ -56,24 +56,24 @@ impl Leaf {
         let file = words.collect::<Vec<_>>().join("-").trim_start_matches('.').to_owned();
         let is_taken = [SERVER, ca::NAME].contains(&file.as_str());
         if file.is_empty() || is_taken || name.chars().any(char::is_control) {
-            return Err(Failure::usage(format!("--client {name:?} is no name for a client")));
+            return Err(Failure::usage(format!("--client {name:?} is not a valid client name")));
         }
         let names = match (name.contains("://"), Ia5String::try_from(name)) {
             (false, _) => Vec::new(),
             (true, Ok(uri)) => vec![SanType::URI(uri)],
             (true, Err(_)) => {
-                return Err(Failure::usage(format!("--client {name:?} is a URI, and not ASCII")));
+                return Err(Failure::usage(format!("--client {name:?} is a URI and must contain only ASCII characters")));
             }
         };
         let common_name = if names.is_empty() { name.to_owned() } else { file.clone() };
         Ok(Self { file, is_client: true, common_name, names })
     }
 
-    /// Every certificate of a folder that has its key beside it, but for the CA's.
+    /// Reads every certificate in the directory that has a matching key file, except the CA's.
     pub(super) fn all_of(folder: &Path) -> Result<Vec<Self>, Failure> {
         let entries = fs::read_dir(folder);
         let entries =
-            entries.map_err(|error| unusable("the folder", folder, &error.to_string()))?;
+            entries.map_err(|error| unusable("the directory", folder, &error.to_string()))?;
         let names = entries.filter_map(|entry| {
             let path = entry.ok()?.path();
             let name = path.file_name()?.to_str()?.strip_suffix(".pem")?.to_owned();
@@ -89,14 +89,14 @@ impl Leaf {
         let wrong = |reason: &str| unusable("the certificate", &path, reason);
         let bytes = fs::read(&path).map_err(|error| wrong(&error.to_string()))?;
         let found = certificates::certificates(&bytes).map_err(|reason| wrong(&reason))?;
-        let (_, old) = X509Certificate::from_der(&found[0]).map_err(|_| wrong("is broken"))?;
-        let names = old.subject_alternative_name().map_err(|_| wrong("has broken names"))?;
+        let (_, old) = X509Certificate::from_der(&found[0]).map_err(|_| wrong("is malformed"))?;
+        let names = old.subject_alternative_name().map_err(|_| wrong("has malformed subject alternative names"))?;
         let names = names.map_or(&[][..], |names| names.value.general_names.as_slice());
         let names = names.iter().map(|name| {
-            same(name).ok_or_else(|| wrong("has a name of a kind that cannot be renewed"))
+            same(name).ok_or_else(|| wrong("has a kind of subject alternative name that cannot be renewed"))
         });
         let names = names.collect::<Result<_, _>>()?;
-        let usage = old.extended_key_usage().map_err(|_| wrong("is broken"))?;
+        let usage = old.extended_key_usage().map_err(|_| wrong("is malformed"))?;
         let common_name =
             old.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
         let common_name = common_name.unwrap_or_default().to_owned();
@@ -114,12 +114,12 @@ impl Leaf {
         Ok(())
     }
 
-    /// Where the certificate goes, and its key.
+    /// Returns the paths of the certificate and its key.
     pub(super) fn files(&self, folder: &Path) -> [PathBuf; 2] {
         files(folder, &self.file)
     }
 
-    /// What the certificate is good for.
+    /// Returns the names for which the certificate is valid.
     pub(super) fn hosts(&self) -> Vec<String> {
         once(self.names.iter().filter_map(|name| match name {
             SanType::DnsName(name) | SanType::URI(name) => Some(name.as_str().to_owned()),
@@ -128,7 +128,7 @@ impl Leaf {
         }))
     }
 
-    /// The certificate but for its dates.
+    /// Returns the certificate parameters, without the validity period.
     pub(super) fn params(&self) -> CertificateParams {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, self.common_name.as_str());
@@ -138,13 +138,13 @@ impl Leaf {
             true => ExtendedKeyUsagePurpose::ClientAuth,
             false => ExtendedKeyUsagePurpose::ServerAuth,
         }];
-        // Strict clients, Python's among them, want to know which key signed.
+        // Strict clients, such as Python's, require the identifier of the signing key.
         params.use_authority_key_identifier_extension = true;
         params
     }
 }
 
-/// A name or an address that nodes are reached by.
+/// Parses a node's host name or IP address.
 fn host(name: &str) -> Result<SanType, Failure> {
     let bare = name.trim().trim_start_matches('[').trim_end_matches(']');
     if let Ok(address) = bare.parse() {
@@ -156,12 +156,12 @@ fn host(name: &str) -> Result<SanType, Failure> {
     match Ia5String::try_from(bare) {
         Ok(text) if !bare.is_empty() && is_name(bare) => Ok(SanType::DnsName(text)),
         _ => Err(Failure::usage(format!(
-            "--host {name:?} is neither a name nor an address; ports and https:// do not belong there"
+            "--host {name:?} is not a host name or an IP address; omit any port and https://"
         ))),
     }
 }
 
-/// A name as it is written anew.
+/// Converts a name in an existing certificate for use in the renewed one. Returns `None` for unsupported kinds.
 fn same(name: &GeneralName<'_>) -> Option<SanType> {
     match name {
         GeneralName::DNSName(text) => Ia5String::try_from(*text).ok().map(SanType::DnsName),

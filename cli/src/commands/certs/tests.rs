@@ -1,4 +1,4 @@
-//! What is made works with the node's own reader, and nothing that is there is lost.
+//! Checks that a node accepts the generated certificates, and that existing files are not overwritten.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

@@ -6,14 +6,14 @@ use clap::Args;
 
 use crate::{args::Global, commands::serve, failure::Failure};
 
-/// Which cluster, and the node's own settings.
+/// The arguments of `callboard cluster join`.
 #[derive(Args)]
 #[command(
-    after_help = "Every node of a cluster has the same cluster.secret (or a --join-token) and the same store.url:\n  \
-    callboard cluster join 10.0.0.1:7072 --peer-listen 10.0.0.2:7072 --config callboard.toml"
+    after_help = "All nodes of a cluster need the same cluster.secret (or a --join-token) and the same store.url:\n  \
+         callboard cluster join 10.0.0.1:7072 --peer-listen 10.0.0.2:7072 --config callboard.toml"
 )]
 pub(crate) struct JoinArgs {
-    /// Peer addresses of nodes of the cluster; one that answers is enough
+    /// Peer addresses of existing nodes. One reachable node is enough
     #[arg(required = true, value_name = "HOST:PORT")]
     peers: Vec<String>,
 

@@ -5,10 +5,10 @@ use clap::Args;
 
 use crate::{args::Global, failure::Failure};
 
-/// Who is to lead.
+/// The arguments of `callboard cluster transfer-leader`.
 #[derive(Args)]
 pub(crate) struct TransferArgs {
-    /// The voter that is to lead; without it, any other than the one that leads
+    /// Id of the voter that becomes the leader. Default: any voter other than the current leader
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
 }
@@ -16,12 +16,12 @@ pub(crate) struct TransferArgs {
 // === impl TransferArgs ===
 
 impl TransferArgs {
-    /// Has another node lead.
+    /// Transfers leadership.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = TransferLeaderRequest { node_id: self.node.unwrap_or_default() };
         let answer = connection.answer(connection.cluster().transfer_leader(request)).await?;
-        let text = format!("node {} leads in term {}", answer.leader_id, answer.term);
+        let text = format!("node {} is the leader in term {}", answer.leader_id, answer.term);
         global.talk().note(&text);
         Ok(())
     }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::{args::Global, failure::Failure, output::Noun};
 
-/// What a node writes to its log.
+/// A node's log filter.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct LogFilter {
@@ -28,16 +28,17 @@ impl Noun for LogFilter {
     }
 }
 
-/// What the node is to write to its log.
+/// The arguments of `callboard cluster log`.
 #[derive(Args)]
 pub(crate) struct LogArgs {
-    /// As the setting `log.filter`: debug, or info,callboard_data_plane=debug; without it, the filter is only shown
+    /// New filter, in the format of the `log.filter` setting, for example debug or info,callboard_data_plane=debug.
+    /// Omit it to show the current filter
     #[arg(value_name = "FILTER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     filter: Option<String>,
-    /// Go by the node's settings again
+    /// Restore the filter from the node's settings
     #[arg(long, conflicts_with = "filter")]
     reset: bool,
-    /// Go by the settings again after this time, for example 10m
+    /// Restore the filter from the node's settings after this time, for example 10m
     #[arg(long = "for", value_name = "TIME", value_parser = crate::duration::parse, requires = "filter")]
     lasts: Option<Duration>,
 }
@@ -45,7 +46,7 @@ pub(crate) struct LogArgs {
 // === impl LogArgs ===
 
 impl LogArgs {
-    /// Shows or changes the filter of the node that answers.
+    /// Shows or changes the log filter of the connected node.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let mut node = connection.node();

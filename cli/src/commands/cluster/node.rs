@@ -9,30 +9,30 @@ use crate::{
     failure::Failure,
 };
 
-/// Which node to drain.
+/// The arguments of `callboard cluster drain`.
 #[derive(Args)]
 pub(crate) struct DrainArgs {
-    /// The node's number, as `callboard cluster status` shows it
+    /// Node id, as shown by `callboard cluster status`
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     node: u64,
 
-    /// Wait until the node owns nothing, at most as long as --timeout
+    /// Wait until the node owns no shards, for at most --timeout
     #[arg(long)]
     wait: bool,
 }
 
-/// Which node to let back in.
+/// The arguments of `callboard cluster undrain`.
 #[derive(Args)]
 pub(crate) struct UndrainArgs {
-    /// The node's number, as `callboard cluster status` shows it
+    /// Node id, as shown by `callboard cluster status`
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     node: u64,
 }
 
-/// Which node to remove.
+/// The arguments of `callboard cluster remove`.
 #[derive(Args)]
 pub(crate) struct RemoveArgs {
-    /// The node's number, as `callboard cluster status` shows it; it is never used again
+    /// Node id, as shown by `callboard cluster status`. The id is never reused
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     node: u64,
 }
@@ -40,18 +40,18 @@ pub(crate) struct RemoveArgs {
 // === impl DrainArgs ===
 
 impl DrainArgs {
-    /// Begins the drain, and waits for its end if asked to.
+    /// Starts the drain and, with `--wait`, waits for it to finish.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DrainNodeRequest { node_id: self.node };
         let answer = connection.answer(connection.cluster().drain_node(request)).await?;
         let talk = global.talk();
-        talk.note(&format!("node {} drains; it owns {} shards", self.node, answer.shards_owned));
+        talk.note(&format!("node {} is draining; it owns {} shards", self.node, answer.shards_owned));
         if self.wait {
             let owns_nothing = |cluster: &Cluster| cluster.shards_of(self.node) == 0;
             let drained = watch::until(&connection, owns_nothing);
-            connection.within_timeout(drained, "the drain goes on").await?;
-            talk.note(&format!("node {} owns nothing and may be stopped", self.node));
+            connection.within_timeout(drained, "the drain continues").await?;
+            talk.note(&format!("node {} owns no shards and can be stopped", self.node));
         }
         Ok(())
     }
@@ -66,7 +66,7 @@ impl UndrainArgs {
         let request = UndrainNodeRequest { node_id: self.node };
         connection.answer(connection.cluster().undrain_node(request)).await?;
         global.talk().note(&format!(
-            "node {} takes shards again; `callboard cluster rebalance` gives it some now",
+            "node {} can own shards again; run `callboard cluster rebalance` to assign it some immediately",
             self.node
         ));
         Ok(())
@@ -82,7 +82,7 @@ impl RemoveArgs {
         let request = RemoveNodeRequest { node_id: self.node };
         connection.answer(connection.cluster().remove_node(request)).await?;
         global.talk().note(&format!(
-            "node {} is out of the cluster; to come back as a new node it needs an empty data folder",
+            "removed node {} from the cluster; it can rejoin as a new node with an empty data directory",
             self.node
         ));
         Ok(())

@@ -15,16 +15,17 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// The settings of the node that begins the cluster anew, and what is left of the old one.
+/// The arguments of `callboard cluster recover`.
 #[derive(Args)]
 #[command(
-    after_help = "For a cluster that lost the data folders of most of its voters. Stop every node first, give them \
-    all empty\ndata folders, run this on one of them, start it with `callboard serve`, and let the others join it.\n\
-    The store keeps its actors; what they own is granted anew, in epochs above all that the store has.\n\
-    Of a backup it takes the control plane alone. Without one, actor types come back when hosts register them."
+    after_help = "Use this when a majority of the voters have lost their data directories. Stop all nodes and give each \
+         an empty\ndata directory. Run this command on one node, start that node with `callboard serve`, and let \
+         the others join it.\nThe state store keeps its actors. Shards are reassigned with epochs higher than any \
+         in the store.\nOnly the cluster metadata in a backup is used. Without a backup, actor types return when \
+         hosts register them."
 )]
 pub(crate) struct RecoverArgs {
-    /// What `callboard backup` wrote; without it, types and systems come back when hosts register them
+    /// File written by `callboard backup`. Without it, types and systems return when hosts register them
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
 
@@ -35,13 +36,13 @@ pub(crate) struct RecoverArgs {
 // === impl RecoverArgs ===
 
 impl RecoverArgs {
-    /// Rebuilds the control plane in this node's data folder.
+    /// Rebuilds the control plane in this node's data directory.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         rebuild(&self.settings, self.backup.as_deref(), global)
     }
 }
 
-/// Rebuilds the control plane in the data folder that the settings name.
+/// Rebuilds the control plane in the data directory given by `settings`.
 pub(in crate::commands) fn rebuild(
     settings: &serve::Settings,
     backup: Option<&Path>,
@@ -50,25 +51,25 @@ pub(in crate::commands) fn rebuild(
     let loaded = settings.load(global)?;
     let read = |path: &Path| {
         control_plane(path)
-            .map_err(|error| Failure::usage(format!("{} cannot be read: {error}", path.display())))
+            .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
     };
     let backup = backup.map(read).transpose()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let recovered = runtime.block_on(recover::run(&loaded.config, backup)).map_err(|error| {
         Failure::new(Exit::Conflict, "RECOVER", format!("nothing was recovered: {error}")).advice(
-            "stop every node, use an empty data folder, a whole backup, and the cluster's own store.url",
+            "stop all nodes, and use an empty data directory, a complete backup, and this cluster's store.url",
         )
     })?;
     report(&recovered, &loaded.config, global);
     Ok(())
 }
 
-/// Says how to go on.
+/// Prints the result of a recovery and the next steps.
 pub(in crate::commands) fn report(recovered: &Recovered, config: &Config, global: &Global) {
     global.talk().paragraph(&format!(
-        "cluster {} begins anew with node {} in {}; epochs of {} shards are known from the store.\n\
-         Start it with `callboard serve` and the same settings. For a cluster add --bootstrap-expect 1, then \
-         let the other nodes --join it with empty data folders",
+        "recovered cluster {} with node {} in {}; read the epochs of {} shards from the store.\nStart the \
+             node with `callboard serve` and the same settings. For a multi-node cluster, add --bootstrap-expect \
+             1, then start the other nodes with --join and empty data directories",
         recovered.cluster_id,
         recovered.node,
         config.node.data.display(),

@@ -20,20 +20,20 @@ use crate::{
     output::{self, Noun},
 };
 
-/// Once, or for as long as somebody looks.
+/// The arguments of `callboard cluster status`.
 #[derive(Args)]
 pub(crate) struct StatusArgs {
-    /// Go on and tell what happens: nodes that join, leave, go down, come back, drain or lead, and shards that move
+    /// Keep running and print events: shard moves, leader changes, and nodes that join, leave, fail, recover or drain
     #[arg(long, short)]
     watch: bool,
 }
 
-/// A cluster, as one of its nodes sees it.
+/// The cluster's status, as reported by one of its nodes.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Cluster {
     cluster_id: String,
-    /// The node that answered.
+    /// The node that reported the status.
     node_id: u64,
     leader_id: u64,
     term: u64,
@@ -41,9 +41,9 @@ pub(super) struct Cluster {
     command_version: u32,
     lease_held: bool,
     leader_answered: bool,
-    /// So many voters may be lost before the cluster stops.
+    /// The number of voters that can fail without stopping the cluster.
     losses_tolerated: usize,
-    /// What to do about it if that is none.
+    /// Advice for when the cluster tolerates no failure.
     advice: String,
     #[serde(skip)]
     outlook: Outlook,
@@ -93,7 +93,7 @@ impl From<GetClusterStatusResponse> for Cluster {
     }
 }
 
-/// A node as the cluster's own parts know it.
+/// Converts a node to the type used in the cluster view.
 fn view(node: &control::Node) -> NodeView {
     NodeView {
         id: NodeId(node.node_id),
@@ -173,7 +173,7 @@ impl Cluster {
         "PEER ADDRESS",
     ];
 
-    /// Which rules of time zones the nodes go by, if they said it.
+    /// Returns the row that shows the nodes' tzdata versions, if any node reported one.
     fn time_zones(&self) -> Option<(&'static str, String)> {
         let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for node in self.nodes.iter().filter(|node| !node.time_zones.is_empty()) {
@@ -188,19 +188,19 @@ impl Cluster {
                     .map(|(version, nodes)| format!("{version} at node {}", nodes.join(" and ")));
                 let each = each.collect::<Vec<_>>().join(", ");
                 format!(
-                    "{each}; schedules may fire an hour off until the machines' tzdata is the same"
+                    "{each}; schedules may fire an hour early or late until all machines have the same tzdata"
                 )
             }
         };
         Some(("time zones", text))
     }
 
-    /// What the next loss does, and what to do about it. A node that is alone has nobody to lose.
+    /// Returns the rows that show the cluster's fault tolerance and any advice. A single node gets no tolerance row.
     fn tolerance(&self) -> impl Iterator<Item = (&'static str, String)> {
         let text = match self.losses_tolerated {
-            0 if self.leader_id == 0 => "nothing: nobody leads it".to_owned(),
-            0 if self.outlook == Outlook::NoMajority => "nothing: no majority answers".to_owned(),
-            0 => "no loss: the next voter that is lost stops it".to_owned(),
+            0 if self.leader_id == 0 => "nothing: the cluster has no leader".to_owned(),
+            0 if self.outlook == Outlook::NoMajority => "nothing: a majority of the voters is unresponsive".to_owned(),
+            0 => "no loss: losing one more voter stops the cluster".to_owned(),
             1 => "the loss of any node".to_owned(),
             losses => format!("the loss of any {losses} nodes"),
         };
@@ -209,7 +209,7 @@ impl Cluster {
         tolerates.into_iter().chain(advice)
     }
 
-    /// How many shards a node owns; 0 if it is not there.
+    /// Returns the number of shards that a node owns, or 0 for an unknown node.
     pub(super) fn shards_of(&self, node: u64) -> u32 {
         self.nodes.iter().find(|it| it.node_id == node).map_or(0, |node| node.shards_owned)
     }
@@ -230,12 +230,12 @@ impl Noun for Cluster {
 
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         let leader = match self.leader_id {
-            0 => "none is known; nothing can be changed, and leases run out".to_owned(),
+            0 => "unknown; cluster metadata cannot change, and leases will expire".to_owned(),
             leader if self.leader_answered => format!("node {leader}, term {}", self.term),
-            leader => format!("node {leader}, term {}; it does not answer now", self.term),
+            leader => format!("node {leader}, term {}; not responding", self.term),
         };
         let seen_by = format!("node {}, view {}", self.node_id, self.view_version);
-        let lease = if self.lease_held { "held" } else { "not held: this node serves nothing now" };
+        let lease = if self.lease_held { "held" } else { "not held: this node is not serving calls" };
         let rows = [
             ("cluster", self.cluster_id.clone()),
             ("leader", leader),
@@ -315,9 +315,9 @@ mod tests {
         leader:      node 2, term 7
         seen by:     node 1, view 42
         its lease:   held
-        tolerates:   no loss: the next voter that is lost stops it
+        tolerates:   no loss: losing one more voter stops the cluster
         advice:      start node 3 (10.0.0.3:7070) again, or a new node with an empty data folder, which takes its place: `callboard serve --join 10.0.0.1:7072`
-        time zones:  2026a at node 2, 2026f at node 1 and 3; schedules may fire an hour off until the machines' tzdata is the same
+        time zones:  2026a at node 2, 2026f at node 1 and 3; schedules may fire an hour early or late until all machines have the same tzdata
 
         NODE  STATE  ROLE    SHARDS  MOVING  LEASE   VERSION  ADDRESS        PEER ADDRESS
         1     up     voter   30      -0 +2   1880ms  0.1.0    10.0.0.1:7070  10.0.0.1:7072

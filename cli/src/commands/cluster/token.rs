@@ -12,18 +12,18 @@ use crate::{
     output::{self, Noun},
 };
 
-/// Which join token to make.
+/// The arguments of `callboard cluster token`.
 #[derive(Args)]
 #[command(after_help = "Example:\n  \
     TOKEN=$(callboard cluster token --for 10m -o name)\n  \
     callboard serve --join 10.0.0.1:7072 --join-token \"$TOKEN\" --config callboard.toml")]
 pub(crate) struct TokenArgs {
-    /// How long nodes can join with it; at most 7d
+    /// How long the token is valid, at most 7d
     #[arg(long = "for", default_value = "1h", value_name = "TIME", value_parser = crate::duration::parse)]
     lasts: Duration,
 }
 
-/// A join token as it is shown.
+/// A join token in its output form.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct JoinToken {
@@ -47,13 +47,13 @@ impl Noun for JoinToken {
 // === impl TokenArgs ===
 
 impl TokenArgs {
-    /// Makes the token and prints it.
+    /// Creates the token and prints it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let lasts_ms = u64::try_from(self.lasts.as_millis()).unwrap_or(u64::MAX);
         let request = CreateJoinTokenRequest { lasts_ms };
         let connection = global.connect().await?;
         let made = connection.answer(connection.node().create_join_token(request)).await?;
-        global.talk().note("until it expires, whoever has this token can get the cluster's secret");
+        global.talk().note("keep this token secret: until it expires, it can be exchanged for the cluster secret");
         Ok(global
             .printer()
             .one(&JoinToken { token: made.token, expires_at_ms: made.expires_at_ms })?)

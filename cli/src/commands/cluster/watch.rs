@@ -1,4 +1,4 @@
-//! `callboard cluster status --watch`, and waiting for something to be so.
+//! `callboard cluster status --watch`, and a helper that waits for a condition on the cluster's status.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ use crate::{
     output::{self, Format, Noun},
 };
 
-/// Pause before a watch that broke is begun again.
+/// The delay before a broken watch stream is reopened.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Something that happened.
+/// A cluster event in its output form.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Event {
-    /// By this machine's clock, in Unix milliseconds.
+    /// When the CLI received the event, in Unix milliseconds.
     at_ms: i64,
     event: String,
     node_id: u64,
@@ -52,7 +52,7 @@ impl Noun for Event {
     }
 }
 
-/// Shows the cluster, and then what happens to it. Ends with an interrupt, or with the node that it watches.
+/// Prints the cluster's status and then its events, until the user interrupts or the connected node stops.
 pub(super) async fn run(connection: &Connection, global: &Global) -> Result<(), Failure> {
     let request = WatchClusterStatusRequest {};
     let mut stream = connection.cluster().watch_cluster_status(request).await?.into_inner();
@@ -78,12 +78,12 @@ pub(super) async fn run(connection: &Connection, global: &Global) -> Result<(), 
             })?;
         }
     }
-    Err(Failure::new(Exit::Unavailable, "WATCH_ENDED", "the node ended the watch; is it stopping?")
+    Err(Failure::new(Exit::Unavailable, "WATCH_ENDED", "the node closed the watch stream; it may be shutting down")
         .retry(Retry::Safe)
-        .advice("watch another node, with --server"))
+        .advice("watch another node with --server"))
 }
 
-/// Waits until a node sees the cluster in a state.
+/// Waits until the cluster's status, as reported by the connected node, satisfies a condition.
 pub(super) async fn until(
     connection: &Connection,
     mut is_so: impl FnMut(&Cluster) -> bool,

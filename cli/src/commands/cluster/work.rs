@@ -10,9 +10,9 @@ pub(super) async fn rebalance(global: &Global) -> Result<(), Failure> {
     let request = RebalanceRequest {};
     let answer = connection.answer(connection.cluster().rebalance(request)).await?;
     global.talk().note(&match answer.shards_moving {
-        0 => "the shards are spread evenly already".to_owned(),
+        0 => "the shards are already balanced".to_owned(),
         count => format!(
-            "{count} shards are on their way; `callboard cluster status --watch` shows them"
+            "moving {count} shards; follow the progress with `callboard cluster status --watch`"
         ),
     });
     Ok(())
@@ -23,7 +23,7 @@ pub(super) async fn snapshot(global: &Global) -> Result<(), Failure> {
     let connection = global.connect().await?;
     let request = TakeSnapshotRequest {};
     let answer = connection.answer(connection.cluster().take_snapshot(request)).await?;
-    let text = format!("the snapshot holds everything up to log index {}", answer.log_index);
+    let text = format!("took a snapshot up to log index {}", answer.log_index);
     global.talk().note(&text);
     Ok(())
 }

@@ -14,14 +14,14 @@ use crate::{
     output::{Format, Noun},
 };
 
-/// Which settings to print, and how.
+/// The arguments of `callboard config view`.
 #[derive(Args)]
 pub(crate) struct ViewArgs {
-    /// The configuration file to read, as for `callboard serve`
+    /// Configuration file to read, as for `callboard serve`
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Say for each setting where its value comes from
+    /// Show the source of each setting's value
     #[arg(long)]
     origin: bool,
 }
@@ -50,7 +50,7 @@ impl Noun for Setting {
 // === impl ViewArgs ===
 
 impl ViewArgs {
-    /// Prints the settings: as a configuration file for people, as a list where asked for.
+    /// Prints the settings as a TOML file by default, or as a list with `--origin` or another output format.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let loaded = config::load(self.config.as_deref(), &[])?;
         config::warn(&loaded, global);
@@ -77,7 +77,7 @@ fn settings(loaded: &Loaded) -> Result<Vec<Setting>, Failure> {
 }
 
 fn unprintable(error: &dyn std::error::Error) -> Failure {
-    Failure::new(Exit::Other, "CONFIG", format!("the settings cannot be printed: {error}"))
+    Failure::new(Exit::Other, "CONFIG", format!("cannot print the settings: {error}"))
 }
 
 #[cfg(test)]

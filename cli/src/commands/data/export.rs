@@ -18,27 +18,26 @@ use crate::{
     args::Global, connection::Connection, failure::Failure, new_file, output::escape::Escaping,
 };
 
-/// Which actors go where.
+/// The arguments of `callboard export`.
 #[derive(Args)]
 #[command(
-    after_help = "One line per stored actor, in the order of system, type and key. Each is as it was when it was \
-    read;\n`callboard backup --full` has all of one moment.\n\nExamples:\n  \
-    callboard export actors.jsonl --all-systems\n  \
-    callboard export --type Cart --tag customer=acme | jq .state"
+    after_help = "Writes one line per stored actor, ordered by system, type and key. The export is not a point-in-time \
+         snapshot;\nuse `callboard backup --full` for that.\n\nExamples:\n  callboard export actors.jsonl \
+         --all-systems\n  callboard export --type Cart --tag customer=acme | jq .state"
 )]
 pub(crate) struct ExportArgs {
-    /// The file to write, which is FILE.part until it is whole; stdout if left out or -
+    /// File to write, or - for stdout. The file is named FILE.part until it is complete. Default: stdout
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
     #[command(flatten)]
     selection: Selection,
 
-    /// The actors of every system, not only of --system
+    /// Export all systems instead of only --system
     #[arg(long)]
     all_systems: bool,
 
-    /// Go on after the last whole line of FILE.part, if it is there
+    /// Resume an interrupted export after the last complete line of FILE.part, if it exists
     #[arg(long, requires = "file")]
     resume: bool,
 }
@@ -52,7 +51,7 @@ impl ExportArgs {
         let system = if self.all_systems { "" } else { &global.system };
         let mut scan = self.selection.scan(&connection, system).await?;
         let count = match self.file.as_deref().filter(|path| *path != "-") {
-            // A state keeps its exact bytes unless a person reads it.
+            // Escape control characters only on a terminal. Elsewhere, states keep their exact bytes.
             None if io::stdout().is_terminal() => {
                 copy(&connection, scan, Box::new(Escaping(io::stdout())), global).await?
             }
@@ -69,7 +68,7 @@ impl ExportArgs {
                     return copied.map(drop);
                 }
                 let copied =
-                    copied.map_err(|failure| failure.advice_also("add --resume to go on"))?;
+                    copied.map_err(|failure| failure.advice_also("add --resume to continue the export"))?;
                 new_file::finish(&part, path)?;
                 fs::remove_file(options)?;
                 kept + copied
@@ -83,12 +82,13 @@ impl ExportArgs {
         {
             global
                 .talk()
-                .note(&format!("only of system {system}; --all-systems has the others too"));
+                .note(&format!("exported only system {system}; use --all-systems to include the others"));
         }
         Ok(())
     }
 
-    /// Opens the unfinished file. What it is an export of stands beside it, so that no other one continues it.
+    /// Opens and locks the partial file. The export's options are saved in the file `options`, so that only an export
+    /// with the same options can resume it.
     fn open(&self, part: &Path, options: &Path, system: &str) -> Result<File, Failure> {
         let wrong = |error: io::Error| new_file::unwritable(part, &error);
         let file = File::options()
@@ -107,17 +107,18 @@ impl ExportArgs {
         if file.metadata()?.len() == 0 {
             fs::write(options, asked).map_err(wrong)?;
         } else if !self.resume {
-            return Err(Failure::usage(format!("{shown} is an export that was not finished"))
-                .advice("add --resume to go on with it, or delete it"));
+            return Err(Failure::usage(format!("{shown} is an unfinished export"))
+                .advice("add --resume to continue it, or delete the file"));
         } else if fs::read_to_string(options).ok() != Some(asked) {
-            return Err(Failure::usage(format!("{shown} was begun with other options"))
-                .advice(format!("give those in {}, or delete it", options.display())));
+            return Err(Failure::usage(format!("{shown} was started with different options"))
+                .advice(format!("use the options recorded in {}, or delete the unfinished export", options.display())));
         }
         Ok(file)
     }
 }
 
-/// Cuts a file after the lines that are whole, and has the scan go on from there. Returns their number.
+/// Truncates the file after its last complete line and positions `scan` after that actor. Returns the number of lines
+/// kept.
 fn keep_whole_lines(file: &File, scan: &mut Scan) -> io::Result<usize> {
     let (mut reader, mut bytes) = (BufReader::new(file), Vec::new());
     let (mut count, mut length, mut last) = (0, 0, None);

@@ -15,40 +15,39 @@ use crate::{
     output::Noun,
 };
 
-/// What is imported, and how.
+/// The arguments of `callboard import`.
 #[derive(Args)]
 #[command(
-    after_help = "The types must be registered: start their hosts once. A file is checked to its end before \
-    anything is imported.\nAn import that was interrupted can be given again: actors that have their state already are \
-    left alone.\n\nExamples:\n  \
-    callboard import actors.jsonl\n  \
-    callboard --context old export | callboard --context new import - --on-conflict skip"
+    after_help = "The actor types must be registered, so start their hosts once first. A file is fully validated before \
+         anything is imported.\nAn interrupted import can be run again: actors that already have the imported \
+         state are left unchanged.\n\nExamples:\n  callboard import actors.jsonl\n  callboard --context old \
+         export | callboard --context new import - --on-conflict skip"
 )]
 pub(crate) struct ImportArgs {
     #[command(flatten)]
     input: Input,
 
-    /// What to do with an actor that has another state or other tags
+    /// What to do when an actor already exists with a different state or different tags
     #[arg(long, value_enum, default_value_t, value_name = "WHAT")]
     on_conflict: OnConflict,
 
-    /// Check lines, types, sizes and permissions, and import nothing
+    /// Validate lines, types, sizes and permissions without importing anything
     #[arg(long)]
     dry_run: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 enum OnConflict {
-    /// Leave it as it is, and stop
+    /// Keep the existing actor and stop the import
     #[default]
     Fail,
-    /// Leave it as it is, and go on
+    /// Keep the existing actor and continue
     Skip,
-    /// Overwrite it
+    /// Overwrite the existing actor
     Replace,
 }
 
-/// How many actors came to what.
+/// The number of actors per import result.
 #[derive(Default, Serialize)]
 struct Import {
     actors: usize,
@@ -77,36 +76,37 @@ impl Noun for Import {
 // === impl ImportArgs ===
 
 impl ImportArgs {
-    /// Imports the actors and shows how many they were.
+    /// Imports the actors and prints the counts.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let mut counts = Import::default();
         if self.dry_run || self.input.is_file() {
             let checked = self.pass(&connection, global, true, &mut 0).await;
             counts = checked.map_err(|failure| {
-                failure.advice_also("mend that and import again; nothing was imported")
+                failure.advice_also("fix the problem and import again; nothing was imported")
             })?;
         }
         if self.dry_run {
             global
                 .talk()
-                .note("nothing was imported; a dry run does not look for actors that exist");
+                .note("nothing was imported; a dry run does not check for conflicts with existing actors");
         } else {
             let mut next = self.input.from_line;
             counts = self.pass(&connection, global, false, &mut next).await.map_err(|failure| {
-                // What the node says about a retry is about one actor.
+                // The node's retry hint applies to one actor, not to the whole import.
                 failure.retry(Retry::Never).advice_also(&format!(
-                    "go on with --from-line {next}: the lines before it are done, and some after it may be"
+                    "continue with --from-line {next}: all earlier lines were imported, and some later lines \
+                         may have been"
                 ))
             })?;
         }
         if counts.actors == 0 {
-            global.talk().warn("the input has no actors, or none that the options select");
+            global.talk().warn("the input has no actors, or none that match the options");
         }
         Ok(global.printer().one(&counts)?)
     }
 
-    /// Goes through the input once. `next` follows the first line that is not known to be done.
+    /// Validates or imports the whole input once. Keeps `next` at the first line that is not known to be processed.
     async fn pass(
         &self,
         connection: &Connection,
@@ -131,7 +131,7 @@ impl ImportArgs {
                         *next = *line;
                         let id = data.actor.clone().unwrap_or_default();
                         let text = format!(
-                            "{}/{} exists with another state or other tags",
+                            "{}/{} already exists with a different state or different tags",
                             id.r#type,
                             id.key.escape_debug()
                         );

@@ -1,4 +1,5 @@
-//! The lines of an import as batches. A thread reads ahead, so that a pipe that is silent holds up nothing else.
+//! Reads the lines of an import in batches. A separate thread does the reading, so that an idle pipe blocks nothing
+//! else.
 
 use std::{
     collections::HashSet,
@@ -16,37 +17,37 @@ use tokio::sync::mpsc;
 use super::{line, selection::Selection};
 use crate::{failure::Failure, payload::SENT_BYTES_MAX};
 
-/// Which lines are read.
+/// The input file and the options that select its lines.
 #[derive(Args, Clone)]
 pub(super) struct Input {
-    /// JSON Lines as `callboard export` writes them; - for stdin
+    /// JSON Lines file written by `callboard export`, or - for stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
     #[command(flatten)]
     selection: Selection,
 
-    /// Put the actors into this system, whichever their lines name
+    /// Import all actors into this system, ignoring the system in each line
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     into_system: Option<String>,
 
-    /// Leave out the lines before this one
+    /// Start at this line number
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) from_line: u64,
 }
 
-/// The actors of one request, each at most once: what comes later in a file happens later.
+/// The actors of one import request. An actor appears at most once per batch, so its lines are applied in file order.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) actors: Vec<ActorData>,
-    /// The line of each.
+    /// The line number of each actor.
     pub(super) lines: Vec<u64>,
     names: HashSet<ActorId>,
     bytes: usize,
 }
 
 impl Input {
-    /// True if it can be read twice.
+    /// Returns true if the input is a regular file, which can be read twice.
     pub(super) fn is_file(&self) -> bool {
         self.file != *"-" && self.file.is_file()
     }
@@ -58,7 +59,7 @@ impl Input {
         }
     }
 
-    /// Begins to read. Lines without a system belong to `system`.
+    /// Starts the reader thread and returns its batches. Lines without a system belong to `system`.
     pub(super) fn batches(&self, system: &str) -> mpsc::Receiver<Result<Batch, Failure>> {
         let (input, system) = (self.clone(), system.to_owned());
         let (to, batches) = mpsc::channel(1);
@@ -69,11 +70,11 @@ impl Input {
         batches
     }
 
-    /// Sends batches that are full while they are taken, and returns the last one.
+    /// Passes each full batch to `send` until that returns false, and returns the final batch.
     fn read(&self, system: &str, send: impl Fn(Batch) -> bool) -> Result<Batch, Failure> {
         self.selection.check()?;
         let unreadable = |error: io::Error| {
-            Failure::usage(format!("{} cannot be read: {error}", self.file.display()))
+            Failure::usage(format!("cannot read {}: {error}", self.file.display()))
         };
         let mut reader: Box<dyn BufRead> = match self.file == *"-" {
             true => Box::new(io::stdin().lock()),
@@ -83,7 +84,7 @@ impl Input {
         for _ in 1..self.from_line {
             if reader.skip_until(b'\n').map_err(unreadable)? == 0 {
                 return Err(
-                    Failure::usage("the input ends before it").at(&self.place(self.from_line))
+                    Failure::usage("the input ends before this line").at(&self.place(self.from_line))
                 );
             }
         }
@@ -111,22 +112,22 @@ impl Input {
         Ok(batch)
     }
 
-    /// The actor of a line, unless the line is blank or not selected.
+    /// Parses a line. Returns `None` if the line is blank or its actor is not selected.
     fn actor(&self, bytes: Vec<u8>, system: &str) -> Result<Option<(ActorId, ActorData)>, String> {
         if bytes.starts_with(b"\x1f\x8b") {
-            return Err("it is compressed; use `gzip -dc FILE | callboard import -`".into());
+            return Err("the input is compressed; use `gzip -dc FILE | callboard import -`".into());
         }
         if backup::begins(&bytes) {
-            return Err("it is a backup, which `callboard restore` takes".into());
+            return Err("the input is a backup, not an export; use `callboard restore`".into());
         }
         if bytes.len() == SENT_BYTES_MAX {
             let most = limits::STATE_BYTES_MAX;
             return Err(format!(
-                "it is too long for one actor, whose state has at most {most} bytes"
+                "the line is too long; an actor's state is limited to {most} bytes"
             ));
         }
         if str::from_utf8(&bytes).is_err_and(|error| error.error_len().is_none()) {
-            return Err("it ends in the middle of a character: the file is cut off".into());
+            return Err("the line ends in the middle of a character: the file is truncated".into());
         }
         let text = text::decode(bytes).map_err(|why| why.replacen("line 1", "it", 1))?;
         if text.trim().is_empty() {
@@ -142,7 +143,8 @@ impl Input {
             None if id.system.is_empty() => system.clone_into(&mut id.system),
             None if system != "default" && id.system != system => {
                 return Err(format!(
-                    "the actor is of system {:?}, not of --system; --into-system moves it",
+                    "the actor belongs to system {:?}, not to the one in --system; use --into-system to \
+                         import it there",
                     id.system
                 ));
             }

@@ -1,4 +1,5 @@
-//! An actor as a line of JSON. A state's bytes come back exactly: JSON is carried as its own text, all else as base64.
+//! Encodes and decodes an actor as one line of JSON. States round-trip byte for byte: JSON is embedded verbatim, and
+//! other formats use base64.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use serde_json::value::RawValue;
 
 use crate::payload::{JSON, is_json};
 
-/// A field that is misspelt is refused: leaving it out would import an actor without its state.
+/// One line of an export. Unknown fields are rejected, because ignoring a misspelt one could import an actor without
+/// its state.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Line<'a> {
@@ -36,12 +38,12 @@ struct Line<'a> {
     state_base64: Option<String>,
 }
 
-/// `null` is a state like any other.
+/// Deserializes `null` as a present state instead of as `None`.
 fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>, D::Error> {
     Deserialize::deserialize(from).map(Some)
 }
 
-/// Appends an actor's line.
+/// Appends an actor to `out` as one line.
 pub(super) fn write(data: ActorData, out: &mut Vec<u8>) {
     let ActorId { system, r#type, key } = data.actor.unwrap_or_default();
     let tags = (!data.tags.is_empty()).then(|| data.tags.into_iter().collect());
@@ -57,7 +59,7 @@ pub(super) fn write(data: ActorData, out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
-/// The state, if it is JSON that can stand in a line as it is.
+/// Returns the state if it is JSON that can be embedded in a line verbatim.
 fn inline(state: &Payload) -> Option<&RawValue> {
     if !is_json(state) || state.data.contains(&b'\n') || state.data.contains(&b'\r') {
         return None;
@@ -66,17 +68,17 @@ fn inline(state: &Payload) -> Option<&RawValue> {
     (raw.get().len() == state.data.len()).then_some(raw)
 }
 
-/// Reads a line. Its system is empty if it names none.
+/// Parses a line. The actor's system is empty if the line has none.
 pub(super) fn read(text: &str) -> Result<ActorData, String> {
     if !text.trim_start().starts_with('{') {
-        return Err("it is no JSON object; each line has one actor (`jq -c '.[]'` turns an array into that)".into());
+        return Err("the line is not a JSON object; each line must contain one actor (convert an array with `jq -c '.[]'`)".into());
     }
     let line: Line<'_> = serde_json::from_str(text).map_err(|error| match error.is_eof() {
-        true => "it ends in the middle of an actor: the file is cut off, or has an actor on several lines".to_owned(),
+        true => "the line ends in the middle of an actor: the file is truncated, or an actor spans several lines".to_owned(),
         false => error.to_string().replace(" at line 1 column ", " at column "),
     })?;
     let data = match (line.state, line.state_base64) {
-        (Some(_), Some(_)) => return Err("it has both `state` and `stateBase64`".into()),
+        (Some(_), Some(_)) => return Err("the line has both `state` and `stateBase64`".into()),
         (Some(json), None) => Some(json.get().as_bytes().to_vec()),
         (None, Some(_)) if line.content_type.is_none() => {
             return Err("`stateBase64` needs a `contentType`".into());
@@ -84,10 +86,10 @@ pub(super) fn read(text: &str) -> Result<ActorData, String> {
         (None, Some(text)) => Some(
             BASE64_STANDARD
                 .decode(text)
-                .map_err(|error| format!("`stateBase64` is no base64: {error}"))?,
+                .map_err(|error| format!("`stateBase64` is not valid base64: {error}"))?,
         ),
         (None, None) if line.content_type.is_some() => {
-            return Err("it has a `contentType` and no state".into());
+            return Err("the line has a `contentType` but no state".into());
         }
         (None, None) => None,
     };
@@ -97,7 +99,7 @@ pub(super) fn read(text: &str) -> Result<ActorData, String> {
         data: data.into(),
     });
     if line.state.is_some() && !state.as_ref().is_some_and(is_json) {
-        return Err("`state` is JSON, and `contentType` says otherwise; use `stateBase64`".into());
+        return Err("`state` requires a JSON `contentType`; use `stateBase64` for other content types".into());
     }
     let actor =
         ActorId { system: line.system.unwrap_or_default(), r#type: line.r#type, key: line.key };

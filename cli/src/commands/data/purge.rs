@@ -1,4 +1,4 @@
-//! `callboard purge`: finds what belongs to some actors, asks, and deletes exactly that.
+//! `callboard purge`: finds the selected actors and their related data, asks for confirmation, and deletes them.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -25,46 +25,46 @@ use crate::{
     output::{self, Noun},
 };
 
-/// The largest page that the server gives.
+/// The server's maximum page size.
 const PAGE_SIZE: u32 = 1_000;
-/// Schedules, or dead letters, that are deleted at a time.
+/// The number of schedules or dead letters that are deleted concurrently.
 const AT_A_TIME: usize = 64;
-/// Actors that one command deletes. Their keys are held, so that exactly what was confirmed goes.
+/// The maximum number of actors per command. Their keys are kept in memory, so that only the confirmed actors are
+/// deleted.
 const ACTORS_MAX: usize = 5_000_000;
 
-/// Whose data is deleted.
+/// The arguments of `callboard purge`.
 #[derive(Args)]
 #[command(
     group(ArgGroup::new("whose").args(["types", "keys", "prefix", "tags"]).required(true).multiple(true)),
-    after_help = "Deletes the actors' states, tags and history, the schedules that call them, and dead letters from or \
-    to them.\nTheir keys stay, and recent replies until they expire. Stop their traffic first: any later call makes a \
-    new actor.\n\nExamples:\n  \
-    callboard purge --tag customer=acme --dry-run\n  \
-    callboard purge --prefix acme/ --yes"
+    after_help = "Deletes the actors' state, tags and history, the schedules that call them, and dead letters from or to \
+         them.\nTheir keys remain stored, and recent replies remain until they expire. Stop traffic to the actors \
+         first, because any\nlater call creates the actor again.\n\nExamples:\n  callboard purge --tag \
+         customer=acme --dry-run\n  callboard purge --prefix acme/ --yes"
 )]
 pub(crate) struct PurgeArgs {
     #[command(flatten)]
     selection: Selection,
 
-    /// List what would be deleted, and delete nothing
+    /// List the items that would be deleted, without deleting them
     #[arg(long)]
     dry_run: bool,
 
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(short, long)]
     yes: bool,
 }
 
-/// What is to go, in one system.
+/// The items to delete in one system.
 #[derive(Default)]
 struct Found {
-    /// Types and keys.
+    /// The type and key of each actor.
     actors: BTreeSet<(String, String)>,
     schedules: Vec<String>,
     letters: Vec<String>,
 }
 
-/// A line of a dry run.
+/// One item in the output of a dry run.
 #[derive(Serialize)]
 struct Item {
     resource: &'static str,
@@ -87,7 +87,7 @@ impl Noun for Item {
 // === impl PurgeArgs ===
 
 impl PurgeArgs {
-    /// Deletes what is selected, once that is confirmed.
+    /// Deletes the selected actors and their related data after confirmation.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let system = &global.system;
         if system.is_empty() {
@@ -95,7 +95,8 @@ impl PurgeArgs {
         }
         let connection = global.connect().await?;
         if !self.dry_run {
-            // Listing, and deleting schedules, take less permission: whoever may not purge is refused before that.
+            // Listing and deleting schedules need fewer permissions than purging. Send an empty purge first, so that an
+            // unauthorized user is rejected before anything is deleted.
             purge(&connection, &[]).await?;
         }
         let mut found =
@@ -112,11 +113,11 @@ impl PurgeArgs {
             return Ok(());
         }
         if !self.yes && counts != [0; 3] {
-            confirm(&format!("this deletes {what} at {} for good", connection.address())).await?;
+            confirm(&format!("this permanently deletes {what} at {}", connection.address())).await?;
         }
         let deleted = found.delete(&connection, system, Progress::new(global.talk())).await;
         deleted
-            .map_err(|failure| failure.advice_also("give the command again to delete the rest"))?;
+            .map_err(|failure| failure.advice_also("run the command again to delete the rest"))?;
         global.talk().note(&format!("deleted {what}"));
         Ok(())
     }
@@ -140,7 +141,8 @@ impl PurgeArgs {
                 );
             }
         }
-        // An actor that is named in full need not be listed: it may be in memory only, or a tombstone with replies.
+        // Include actors given by type and key even if the scan missed them: they may exist only in memory, or as a
+        // tombstone with stored replies.
         let Selection { types, keys, tags, .. } = &self.selection;
         for name in types.iter().filter(|_| tags.is_empty()) {
             for key in keys {
@@ -148,7 +150,7 @@ impl PurgeArgs {
                     let key = key.escape_debug();
                     global
                         .talk()
-                        .warn(&format!("{name}/{key} has no stored state; is its key right?"));
+                        .warn(&format!("{name}/{key} has no stored state; check the key"));
                 }
             }
         }
@@ -161,7 +163,7 @@ impl PurgeArgs {
         system: &str,
         found: &mut Found,
     ) -> Result<(), Failure> {
-        // By its key, an actor is selected even if it was never stored.
+        // An actor that is selected by key matches even if it was never stored.
         let is_theirs = |id: Option<ActorId>| {
             id.filter(|id| id.system.is_empty() || id.system == system).is_some_and(|id| {
                 self.selection.has(&id, &HashMap::new())
@@ -215,7 +217,8 @@ impl Found {
             .collect()
     }
 
-    /// Actors go last: schedules would bring them back, and a second run finds the rest by their tags.
+    /// Deletes all items. Actors are deleted last, because schedules would recreate them, and because a second run
+    /// needs their tags to find the remaining items.
     async fn delete(
         self,
         connection: &Connection,
@@ -249,8 +252,8 @@ impl Found {
             key,
         });
         while left.len() > 0 {
-            progress.say(&format!("{} actors to go", left.len()));
-            // Each is loaded with its state, however large that is.
+            progress.say(&format!("{} actors remaining", left.len()));
+            // Keep batches small: the node loads each actor with its state, which may be large.
             purge(connection, &left.by_ref().take(limits::LOAD_ACTORS_MAX).collect::<Vec<_>>())
                 .await?;
         }
@@ -274,8 +277,8 @@ async fn confirm(what: &str) -> Result<(), Failure> {
         return Err(Failure::usage(format!("{what}, and there is no terminal to confirm it"))
             .advice("see the list with --dry-run, then add --yes"));
     }
-    output::say(&format!("{}. Type yes to go on:", output::visible(what)));
-    // On a thread that nobody waits for, so that Ctrl-C ends the command.
+    output::say(&format!("{}. Type yes to continue:", output::visible(what)));
+    // Read on a detached thread, so that Ctrl-C can end the command.
     let (to, typed) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || to.send(io::stdin().lines().next()));
     match typed.await {

@@ -1,4 +1,4 @@
-//! Which actors a command is about, and reading them in order.
+//! Selects the actors for a bulk command and reads them in order.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -14,28 +14,29 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// Conditions that an actor must all meet. None can be empty: an unset variable of a script must not stand for everybody.
+/// Filters that an actor must all match. Empty values are rejected, so that an unset shell variable cannot select every
+/// actor.
 #[derive(Args, Clone, Serialize)]
 pub(super) struct Selection {
-    /// Only actors of this type; may be repeated
+    /// Select only actors of this type, repeatable
     #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
     pub(super) types: Vec<String>,
 
-    /// Only actors with this key; may be repeated
+    /// Select only actors with this key, repeatable
     #[arg(long = "key", value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     pub(super) keys: Vec<String>,
 
-    /// Only keys that begin with this
+    /// Select only actors whose key starts with this prefix
     #[arg(long, value_name = "TEXT", conflicts_with = "keys", value_parser = NonEmptyStringValueParser::new())]
     pub(super) prefix: Option<String>,
 
-    /// Only actors with this tag; if repeated, with all of them
+    /// Select only actors with this tag, repeatable (all tags must match)
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = tag)]
     pub(super) tags: Vec<(String, String)>,
 }
 
 pub(crate) fn tag(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write it as NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
@@ -43,9 +44,9 @@ pub(crate) fn check_tags(tags: &[(String, String)]) -> Result<(), Failure> {
     let mut names = BTreeSet::new();
     match tags.iter().find(|(name, _)| !names.insert(name)) {
         Some((name, _)) => Err(Failure::usage(format!(
-            "--tag names {name:?} twice, and an actor has one value for it"
+            "--tag {name:?} is given twice, but an actor has only one value per tag"
         ))
-        .advice("give the command once for each value")),
+        .advice("run the command once for each value")),
         None => Ok(()),
     }
 }
@@ -62,7 +63,7 @@ impl Selection {
             && self.tags.iter().all(|(name, value)| tags.get(name) == Some(value))
     }
 
-    /// Plans reading the actors of a system, or of all if it is empty.
+    /// Prepares a scan of the selected actors in `system`, or in all systems if `system` is empty.
     pub(super) async fn scan(
         &self,
         connection: &Connection,
@@ -92,7 +93,7 @@ impl Selection {
         connection: &Connection,
         system: &str,
     ) -> Result<BTreeSet<(String, String)>, Failure> {
-        // Whoever may see only some keys of a type cannot list it.
+        // Skip listing the types, because a caller with access to only some keys of a type may not list that type.
         if !system.is_empty() && !self.types.is_empty() {
             return Ok(self.types.iter().map(|name| (system.to_owned(), name.clone())).collect());
         }
@@ -110,11 +111,11 @@ impl Selection {
                 None => return Ok(types),
             };
         Err(Failure::new(Exit::NotFound, "UNKNOWN_TYPE", text)
-            .advice("see what is registered with `callboard types list --all-systems`"))
+            .advice("list the registered types with `callboard types list --all-systems`"))
     }
 }
 
-/// What is still to be read, by system, type and key.
+/// The remaining export requests of a scan, ordered by system, type and key.
 pub(super) struct Scan(VecDeque<ExportActorsRequest>);
 
 impl Scan {
@@ -123,7 +124,7 @@ impl Scan {
         self
     }
 
-    /// Leaves out this actor and those before it.
+    /// Skips `last` and all actors before it.
     pub(super) fn skip_through(&mut self, last: &ActorId) {
         self.0.retain_mut(|request| {
             let order = (&request.system, &request.r#type).cmp(&(&last.system, &last.r#type));

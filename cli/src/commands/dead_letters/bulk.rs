@@ -13,7 +13,7 @@ use crate::{
     output::Noun,
 };
 
-/// Failures that are printed. The others are only counted.
+/// The maximum number of failures to print. Further failures are only counted.
 const FAILURES_SHOWN_MAX: u64 = 20;
 
 #[derive(Clone, Copy)]

@@ -5,28 +5,29 @@ use std::time::{Duration, SystemTime};
 use callboard_proto::control::v1::DeadLetterFilter;
 use clap::{Args, builder::NonEmptyStringValueParser};
 
-/// Empty values are refused: an unset shell variable must not select every letter.
+/// Filters for dead letters. Empty values are rejected, so that an unset shell variable cannot select every dead
+/// letter.
 #[derive(Args)]
 pub(super) struct FilterArgs {
-    /// Only those of this source type
+    /// Select only dead letters from actors of this type
     #[arg(long, value_name = "TYPE")]
     source: Option<String>,
-    /// Only calls to actors of this type
+    /// Select only calls to actors of this type
     #[arg(long, value_name = "TYPE", value_parser = type_name)]
     target: Option<String>,
-    /// Only calls of this action
+    /// Select only calls of this action
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     action: Option<String>,
-    /// Only messages to this channel
+    /// Select only messages to this channel
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     channel: Option<String>,
-    /// Only those with this error, as `list` shows it in the column REASON
+    /// Select only dead letters with this error reason, as shown in the REASON column of `list`
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     reason: Option<String>,
-    /// Only those given up within this time, such as 2h
+    /// Select only dead letters that failed within this time, for example 2h
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     since: Option<Duration>,
-    /// Only those given up more than this time ago, such as 7d
+    /// Select only dead letters that failed more than this time ago, for example 7d
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     older_than: Option<Duration>,
 }
@@ -36,7 +37,7 @@ impl FilterArgs {
         self.source.clone().unwrap_or_default()
     }
 
-    /// True for `--source ''`, which `list` accepts for all types.
+    /// Returns true for `--source ''`, which `list` treats as all types.
     pub(super) fn has_empty_source(&self) -> bool {
         self.source.as_deref() == Some("")
     }
@@ -53,15 +54,15 @@ impl FilterArgs {
     }
 }
 
-/// `list` shows targets as TYPE/KEY, which would match nothing.
+/// Parses a type name. Rejects TYPE/KEY, which users may copy from `list` but which would match nothing.
 fn type_name(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.contains('/') {
-        return Err("give the name of a type, without a key");
+        return Err("expected a type name without a key");
     }
     Ok(text.to_owned())
 }
 
-/// A past time in Unix milliseconds. It is at least 1, because 0 means no bound.
+/// Returns the time `duration` ago in Unix milliseconds. The result is at least 1, because 0 means no bound.
 fn ago(duration: Duration) -> i64 {
     let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(duration);
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX).max(1)

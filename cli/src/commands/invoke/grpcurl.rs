@@ -1,4 +1,4 @@
-//! The same call for people who have grpcurl and not this tool.
+//! Formats a call as an equivalent grpcurl command.
 
 use std::path::Path;
 
@@ -14,8 +14,8 @@ use crate::shell::quoted;
 /// The service that `invoke` calls.
 const SERVICE: &str = "callboard.gateway.v1.GatewayService";
 
-/// A shell command that makes the call. The request id is left in, so that running it twice shows the stored outcome
-/// instead of a second application.
+/// Returns a shell command that makes the call. It includes the request id, so running it twice returns the stored
+/// outcome instead of applying the call again.
 pub(super) fn command(request: &InvokeRequest, stream: bool, route: &Route) -> String {
     let call = Value::Object(message(request));
     let (method, message) =
@@ -24,7 +24,7 @@ pub(super) fn command(request: &InvokeRequest, stream: bool, route: &Route) -> S
     format!("grpcurl {way}-d {} {} {SERVICE}/{method}", quoted(&message.to_string()), route.address)
 }
 
-/// The flags that reach the node, each with a space behind it. The token stays in the environment.
+/// Returns grpcurl's connection flags, each followed by a space. The token is referenced by its environment variable.
 fn way(route: &Route) -> String {
     let file = |path: &Path| quoted(&path.display().to_string());
     let mut flags = match &route.tls {
@@ -41,7 +41,7 @@ fn way(route: &Route) -> String {
     flags
 }
 
-/// The request by the ProtoJSON rules, fields without a value left out.
+/// Converts the request to ProtoJSON, omitting empty fields.
 fn message(request: &InvokeRequest) -> Map<String, Value> {
     let mut fields = Map::new();
     if let Some(actor) = &request.actor {

@@ -1,7 +1,7 @@
-//! A call with JSON, on the wire so that nodes of every version take it.
+//! Encodes a call with a JSON argument so that nodes of every version accept it.
 //!
-//! Newer nodes take JSON as text, older ones as a `google.protobuf.Value` only. Of the members of a oneof the last one on
-//! the wire counts, and a member that a node does not know is passed over: so both travel, the text last.
+//! Newer nodes accept JSON as text, but older nodes only as a `google.protobuf.Value`. In a oneof, the last field on
+//! the wire wins and unknown fields are ignored. The request therefore contains both forms, with the text last.
 
 use callboard_proto::{
     gateway::v1::{InvokeRequest, InvokeResponse, invoke_request::Argument},
@@ -20,7 +20,7 @@ use crate::{connection::Line, payload::SENT_BYTES_MAX};
 
 const METHOD: &str = "/callboard.gateway.v1.GatewayService/Invoke";
 
-/// Two requests that a node reads as one.
+/// Two requests that are encoded back to back, which a node decodes as one merged request.
 #[derive(Debug)]
 struct Both {
     first: InvokeRequest,
@@ -44,8 +44,10 @@ pub(super) async fn invoke(
     client.unary(Request::new(Both { first, last }), PathAndQuery::from_static(METHOD), codec).await
 }
 
-/// What an older node gets. It refuses a number that is none, which is better than to run the call with another one. So does
-/// it if both forms together would be too much for any node: a list takes several times as much as its text.
+/// Returns the argument in the form that older nodes read.
+///
+/// Returns NaN if a `Value` cannot represent the JSON exactly, or if both forms together would exceed the message size
+/// limit. An older node rejects NaN, which is safer than running the call with an altered argument.
 fn for_older(text: &str) -> Value {
     let json = Json::parse(text).unwrap_or_default();
     if json.fits_value() {
@@ -87,7 +89,7 @@ impl Message for Both {
 mod tests {
     use super::*;
 
-    /// The argument as nodes knew it before there was JSON text.
+    /// The request as older nodes decode it, without the JSON text field.
     #[derive(Clone, PartialEq, Message)]
     struct Older {
         #[prost(message, optional, tag = "4")]

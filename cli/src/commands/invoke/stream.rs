@@ -40,7 +40,8 @@ impl Noun for ActionMessage {
     }
 }
 
-/// Makes the call and prints its messages as they come. Returns its end, with all the metadata that the action attached.
+/// Makes the call and prints its messages as they arrive. Returns the final response, with all metadata that the action
+/// attached.
 pub(super) async fn print(
     global: &Global,
     replies: &mut Replies<'_>,
@@ -66,6 +67,6 @@ pub(super) async fn print(
             Some(Item::Message(_)) | None => {}
         }
     }
-    let text = "the stream ended before the node said that its turn has committed";
+    let text = "the stream ended before the node confirmed that the turn was committed";
     Err(Failure::new(Exit::Unavailable, "STREAM_INTERRUPTED", text).retry(Retry::SameId))
 }

@@ -16,34 +16,34 @@ use crate::{
     output::{self, Noun},
 };
 
-/// Which key to make.
+/// The arguments of `callboard keys create`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard keys create web --role caller --on Bank\n  \
     callboard keys create ops --role admin --everywhere --expires 90d\n  \
     export CALLBOARD_TOKEN=$(callboard keys create web --role caller -o name)")]
 pub(crate) struct CreateArgs {
-    /// The key's name; rules call its holder key:NAME
+    /// Name of the key. Rules refer to it as key:NAME
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// What its holder may do; may be given again
+    /// Role to grant to the key, repeatable
     #[arg(long = "role", value_enum, required = true, value_name = "ROLE")]
     roles: Vec<Role>,
 
-    /// TYPE, TYPE/KEY or #CHANNEL; everything in the system if left out
+    /// Scope of the roles: TYPE, TYPE/KEY or #CHANNEL. Default: the whole system
     #[arg(long, value_name = "TYPE/KEY")]
     on: Option<Scope>,
 
     #[command(flatten)]
     more: More,
 
-    /// How long the key holds, for example 12h or 90d; for ever if left out
+    /// How long the key is valid, for example 12h or 90d. Default: no expiry
     #[arg(long, value_parser = crate::duration::parse, value_name = "TIME")]
     expires: Option<Duration>,
 }
 
-/// A key with what nobody is told again.
+/// A new API key with its secret, which cannot be retrieved later.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct NewKey {
@@ -61,7 +61,7 @@ impl Noun for NewKey {
         vec![self.name.clone(), self.secret.clone(), output::time(self.expires_at_ms)]
     }
 
-    /// What others take of a new key is its secret.
+    /// Returns the secret, because that is the value that other commands need.
     fn name(&self) -> String {
         self.secret.clone()
     }
@@ -70,12 +70,12 @@ impl Noun for NewKey {
 // === impl CreateArgs ===
 
 impl CreateArgs {
-    /// Makes the key and prints it.
+    /// Creates the key and prints it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let lasts_ms = match self.expires.map(|lasts| lasts.as_millis()) {
             None => 0,
-            // Which means for ever on the wire.
-            Some(0) => return Err(Failure::usage("--expires 0 makes a key that nobody can use")),
+            // In the protocol, 0 would mean that the key never expires.
+            Some(0) => return Err(Failure::usage("--expires 0 would create a key that has already expired")),
             Some(lasts) => u64::try_from(lasts).unwrap_or(u64::MAX),
         };
         let rules =
@@ -85,7 +85,7 @@ impl CreateArgs {
         let made = connection.answer(connection.access().create_api_key(request)).await?;
         let key = made.key.unwrap_or_default();
         global.talk().note(&format!(
-            "the secret of key:{} is shown this once; only its hash is kept",
+            "the secret of key:{} is shown only once; the cluster stores only its hash",
             key.name
         ));
         Ok(global.printer().one(&NewKey {

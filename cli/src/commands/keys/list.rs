@@ -44,7 +44,7 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
         connection.answer(connection.access().list_api_keys(ListApiKeysRequest {})).await?;
     let keys: Vec<ApiKey> = answer.keys.into_iter().map(ApiKey::from).collect();
     if keys.is_empty() {
-        global.talk().note("there is no API key: make one with `callboard keys create`");
+        global.talk().note("no API keys found; create one with `callboard keys create`");
     }
     Ok(global.printer().list(&keys, false)?)
 }

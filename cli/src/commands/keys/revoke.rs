@@ -9,7 +9,7 @@ use crate::{
     failure::Failure,
 };
 
-/// Which key to end.
+/// The arguments of `callboard keys revoke`.
 #[derive(Args)]
 pub(crate) struct RevokeArgs {
     /// The key's name
@@ -20,13 +20,13 @@ pub(crate) struct RevokeArgs {
 // === impl RevokeArgs ===
 
 impl RevokeArgs {
-    /// Ends the key.
+    /// Revokes the key.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let warning = review::warning(&connection, Change::RevokeKey(&self.name)).await;
         let request = RevokeApiKeyRequest { name: self.name.clone() };
         connection.answer(connection.access().revoke_api_key(request)).await?;
-        global.talk().note(&format!("the key {} has ended", self.name));
+        global.talk().note(&format!("revoked the key {}", self.name));
         if let Some(warning) = warning {
             global.talk().warn(&warning);
         }

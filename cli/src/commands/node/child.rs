@@ -1,4 +1,4 @@
-//! The command that `callboard dev -- COMMAND` and `callboard types check` run, usually a host.
+//! Manages the child process, usually a host, that `callboard dev -- COMMAND` and `callboard types check` run.
 
 use std::{
     ffi::OsString,
@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use crate::failure::{Exit, Failure};
 
-/// The command, if there is one. Killed if it is dropped while it runs.
+/// An optional child process, which is killed when this value is dropped.
 pub(in crate::commands) struct Child {
     process: Option<tokio::process::Child>,
 }
@@ -19,7 +19,7 @@ pub(in crate::commands) struct Child {
 // === impl Child ===
 
 impl Child {
-    /// Starts the command with the node's address in CALLBOARD_SERVER. No words, no command.
+    /// Starts the command with the node's address in CALLBOARD_SERVER. Starts nothing if `command` is empty.
     pub(super) fn start(
         command: &[OsString],
         server: SocketAddr,
@@ -28,7 +28,7 @@ impl Child {
         Self::with_output(command, server, has_tls, Stdio::inherit())
     }
 
-    /// Starts the command so that what it prints is talk, and no data of ours.
+    /// Starts the command with its stdout redirected to stderr, so that it does not mix with the CLI's data.
     pub(in crate::commands) fn start_quietly(
         command: &[OsString],
         server: SocketAddr,
@@ -50,20 +50,20 @@ impl Child {
             process.env("CALLBOARD_SERVER", format!("https://{server}"));
         } else {
             process.env("CALLBOARD_SERVER", server.to_string());
-            // They are another node's, and would have the command speak TLS.
+            // These variables belong to another node and would make the child use TLS.
             for name in ["CALLBOARD_CA", "CALLBOARD_CERT", "CALLBOARD_CERT_KEY"] {
                 process.env_remove(name);
             }
         }
         let process =
             process.args(arguments).stdout(output).kill_on_drop(true).spawn().map_err(|error| {
-                let message = format!("{} cannot be run: {error}", program.display());
+                let message = format!("cannot run {}: {error}", program.display());
                 Failure::new(Exit::Other, "COMMAND", message)
             })?;
         Ok(Self { process: Some(process) })
     }
 
-    /// Waits for the command's own end; for ever if there is none. Gives its exit code on.
+    /// Waits for the child to exit and returns its exit code. Never completes if there is no child.
     pub(in crate::commands) async fn ended(&mut self) -> Result<ExitCode, Failure> {
         match &mut self.process {
             Some(process) => Ok(code_of(process.wait().await?)),
@@ -71,7 +71,7 @@ impl Child {
         }
     }
 
-    /// Asks the command to end, and waits until it has.
+    /// Sends SIGTERM to the child and waits for it to exit.
     pub(in crate::commands) async fn stop(&mut self) {
         let Some(process) = &mut self.process else {
             return;
@@ -79,19 +79,19 @@ impl Child {
         if let Some(pid) = process.id().and_then(|pid| i32::try_from(pid).ok()) {
             terminate(pid);
         }
-        // It was started by this process, so that waiting cannot fail in a way that matters here.
+        // The process is our own child, so a wait error can be ignored.
         let _ = process.wait().await;
     }
 }
 
-/// A command that a signal ended has no code; 128 and the signal's number is what shells say.
+/// Returns the exit code, or 128 plus the signal number if a signal killed the process, as shells do.
 fn code_of(status: ExitStatus) -> ExitCode {
     use std::os::unix::process::ExitStatusExt as _;
     let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1);
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-/// Sends SIGTERM. A process that has ended meanwhile is still ours to wait for, so the id names no other process.
+/// Sends SIGTERM. The child has not been reaped yet, so its process id cannot have been reused.
 fn terminate(pid: i32) {
     #[expect(unsafe_code, reason = "std offers no way to send a signal other than SIGKILL")]
     // SAFETY: kill touches no memory; the id is that of a child that has not been waited for.

@@ -5,10 +5,10 @@ use clap::Args;
 
 use crate::{args::Global, failure::Failure};
 
-/// Whose quota to take away.
+/// The arguments of `callboard quotas delete`.
 #[derive(Args)]
 pub(crate) struct DeleteArgs {
-    /// The system
+    /// Name of the system
     #[arg(value_name = "SYSTEM")]
     of: String,
 }
@@ -16,12 +16,12 @@ pub(crate) struct DeleteArgs {
 // === impl DeleteArgs ===
 
 impl DeleteArgs {
-    /// Takes the quota away.
+    /// Deletes the quota.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DeleteQuotaRequest { system: self.of.clone() };
         connection.answer(connection.quotas().delete_quota(request)).await?;
-        global.talk().note(&format!("system {} has no quota any more", self.of));
+        global.talk().note(&format!("deleted the quota of system {}", self.of));
         Ok(())
     }
 }

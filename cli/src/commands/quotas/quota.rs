@@ -1,11 +1,11 @@
-//! A quota, as it is shown.
+//! The output form of a quota.
 
 use callboard_proto::control::v1 as control;
 use serde::Serialize;
 
 use crate::output::Noun;
 
-/// How much a system may use, and uses.
+/// A system's limits and current usage.
 #[derive(Serialize)]
 pub(super) struct Quota {
     system: String,
@@ -13,7 +13,7 @@ pub(super) struct Quota {
     used: Amounts,
 }
 
-/// None is any amount, or one that nobody measures.
+/// An amount per resource. `None` means unlimited for a limit, and not measured for usage.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Amounts {
@@ -62,7 +62,7 @@ impl Noun for Quota {
         "STREAMS",
     ];
 
-    /// Amounts as `used of limit`.
+    /// Formats each amount as `used of limit`.
     fn cells(&self) -> Vec<String> {
         let text = |amount: Option<u64>| amount.map_or("-".to_owned(), |amount| amount.to_string());
         let amounts = self.used.in_order().into_iter().zip(self.limits.in_order());

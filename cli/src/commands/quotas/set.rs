@@ -6,16 +6,15 @@ use clap::Args;
 use super::quota::Quota;
 use crate::{args::Global, failure::Failure};
 
-/// Which system, and how much it may use.
+/// The arguments of `callboard quotas set`.
 #[derive(Args)]
 #[command(
-    after_help = "Limits that are not named stay as they are; `callboard quotas delete` lifts them all.\n\n\
-    Examples:\n  \
-    callboard quotas set shop --calls-per-second 500 --concurrent-calls 100\n  \
-    callboard quotas set trial --actors 1000 --stored-bytes 100MB --schedules 10 --streams 5"
+    after_help = "Limits that you omit keep their values. `callboard quotas delete` removes all limits.\n\nExamples:\n  \
+         callboard quotas set shop --calls-per-second 500 --concurrent-calls 100\n  callboard quotas set trial \
+         --actors 1000 --stored-bytes 100MB --schedules 10 --streams 5"
 )]
 pub(crate) struct SetArgs {
-    /// The system
+    /// Name of the system
     #[arg(value_name = "SYSTEM")]
     of: String,
 
@@ -26,37 +25,37 @@ pub(crate) struct SetArgs {
 #[derive(Args)]
 #[group(required = true, multiple = true)]
 struct Limits {
-    /// Calls that come in a second
+    /// Maximum number of calls per second
     #[arg(long, value_name = "N")]
     calls_per_second: Option<u64>,
 
-    /// Calls that run or wait at a time
+    /// Maximum number of running or queued calls
     #[arg(long, value_name = "N")]
     concurrent_calls: Option<u64>,
 
-    /// Actors with a stored state
+    /// Maximum number of actors with stored state
     #[arg(long, value_name = "N")]
     actors: Option<u64>,
 
-    /// What the stored states take, for example 500MB or 2GiB
+    /// Maximum total size of stored state, for example 500MB or 2GiB
     #[arg(long, value_parser = size, value_name = "SIZE")]
     stored_bytes: Option<u64>,
 
-    /// Schedules, with delayed calls among them
+    /// Maximum number of schedules, including delayed calls
     #[arg(long, value_name = "N")]
     schedules: Option<u64>,
 
-    /// Streams of calls and subscriptions that are open at a time
+    /// Maximum number of open call streams and subscriptions
     #[arg(long, value_name = "N")]
     streams: Option<u64>,
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    callboard_server::config::size(text).ok_or_else(|| "write a size like 500MB or 2GiB".to_owned())
+    callboard_server::config::size(text).ok_or_else(|| "expected a size such as 500MB or 2GiB".to_owned())
 }
 
 impl Limits {
-    /// These limits, and of the others those that there are.
+    /// Returns these limits, with unset ones taken from the existing limits in `there`.
     fn over(self, there: Amounts) -> Amounts {
         Amounts {
             calls_per_second: self.calls_per_second.or(there.calls_per_second),
@@ -84,7 +83,7 @@ impl SetArgs {
         let answer = connection.answer(connection.quotas().set_quota(request)).await?;
         if !answer.system_exists {
             global.talk().note(&format!(
-                "no host has registered anything in system {} yet; it has the quota from the start",
+                "system {} has no registered types yet; the quota applies as soon as it does",
                 self.of
             ));
         }

@@ -1,4 +1,4 @@
-//! A rollout, as it is shown.
+//! Prints the status of rollouts.
 
 use std::{
     collections::BTreeSet,
@@ -21,17 +21,17 @@ use crate::{
 struct Rollout {
     r#type: String,
     versions: Vec<Version>,
-    /// What the versions without a weight share.
+    /// The percentage shared by the versions that have no weight.
     rest_percent: u32,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Version {
-    /// Empty for hosts that name none.
+    /// The host version. Empty for hosts that report none.
     version: String,
     percent: Option<u32>,
-    /// Connected to the node that was asked.
+    /// The number of hosts of this version on the connected node.
     hosts: usize,
     pinned_keys: Vec<String>,
     pinned_prefixes: Vec<String>,
@@ -117,7 +117,7 @@ pub(super) async fn show(
     {
         global
             .talk()
-            .note(&format!("no host of version {version} is connected: others run its actors"));
+            .note(&format!("no host of version {version} is connected: other versions run its actors"));
     }
     let mut connected = rollout.versions.iter().filter(|it| it.hosts > 0).peekable();
     if connected.peek().is_some() && connected.all(|it| it.percent == Some(0)) {
@@ -134,7 +134,7 @@ pub(super) async fn list(global: &Global, connection: &Connection) -> Result<(),
     let rollouts: Vec<_> =
         all.into_iter().map(|of| Rollout::new(&global.system, of, &hosts)).collect();
     if rollouts.is_empty() {
-        global.talk().note("no type has a rollout: begin one with `callboard rollout set`");
+        global.talk().note("no type has a rollout; start one with `callboard rollout set`");
     }
     Ok(global.printer().list(&rollouts, false)?)
 }

@@ -41,7 +41,7 @@ pub(crate) struct UpdateArgs {
     #[arg(long, value_enum, value_delimiter = ',', value_name = "OPTION")]
     clear: Vec<Part>,
 
-    /// Only if the schedule still has this generation, as `callboard schedule get` shows it
+    /// Update only if the schedule still has this generation, as shown by `callboard schedule get`
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     if_generation: u64,
 }
@@ -77,7 +77,7 @@ impl UpdateArgs {
             match connection.answer(connection.schedules().get_schedule(request)).await {
                 Ok(answer) => {
                     let current = answer.schedule.unwrap_or_default();
-                    // Otherwise this would undo a change that someone else makes meanwhile.
+                    // Require the generation just read, so that a concurrent change is not overwritten.
                     if if_generation == 0 {
                         if_generation = current.generation;
                     }
@@ -105,7 +105,7 @@ impl UpdateArgs {
         if let Some(kept) = kept {
             global.talk().note(&kept);
         }
-        // Also with --quiet, because these report a loss.
+        // These warnings report lost settings, so they are printed even with --quiet.
         if is_unread {
             output::say(
                 "warning: you may not view this schedule, so its argument, metadata, time zone and limits are now only \
@@ -115,7 +115,7 @@ impl UpdateArgs {
         if let Some(zone) = carried.lost_zone {
             let zone = output::visible(&zone);
             output::say(&format!(
-                "warning: the time zone {zone} is removed; only --cron and months have one"
+                "warning: the time zone {zone} is removed; only --cron and intervals in months use a time zone"
             ));
         }
         let next = answer.schedule.as_ref().map_or(0, |schedule| schedule.next_ms);
@@ -134,7 +134,7 @@ impl UpdateArgs {
     /// Copies the parts of the current spec that the command neither gives nor clears.
     fn carry_over(&self, mut current: ScheduleSpec, new: &mut ScheduleSpec) -> Carried {
         let mut carried = Carried::default();
-        // An SDK may have made a schedule for an actor of another system, which the command line cannot say.
+        // Keep the target's system: an SDK can schedule an actor in another system, which the CLI cannot express.
         if let (Some(from), Some(to)) = (current.target.take(), &mut new.target)
             && from.r#type == to.r#type
         {
@@ -199,7 +199,7 @@ impl UpdateArgs {
     }
 }
 
-/// What became of the current spec's optional parts.
+/// The optional parts of the current spec that an update kept or lost.
 #[derive(Default)]
 struct Carried {
     kept: Vec<&'static str>,

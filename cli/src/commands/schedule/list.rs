@@ -6,17 +6,17 @@ use clap::Args;
 use super::shown::Schedule;
 use crate::{args::Global, failure::Failure};
 
-/// The largest page that the server gives.
+/// The server's maximum page size.
 const PAGE_SIZE_MAX: u32 = 1_000;
 
-/// Which schedules to list.
+/// The arguments of `callboard schedule list`.
 #[derive(Args)]
 pub(crate) struct ListArgs {
-    /// Only names that begin with this
+    /// List only schedules whose name starts with this prefix
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     prefix: String,
 
-    /// How many schedules to list at most; 0 for all
+    /// Maximum number of schedules to list. 0 means no limit
     #[arg(long, default_value_t = 100, value_name = "N")]
     limit: usize,
 }
@@ -47,7 +47,7 @@ impl ListArgs {
         let truncated = !page_token.is_empty();
         if truncated {
             global.talk().note(&format!(
-                "only the first {limit} are shown: narrow with --prefix or raise --limit"
+                "showing only the first {limit}; narrow the list with --prefix or raise --limit"
             ));
         }
         if schedules.is_empty() {

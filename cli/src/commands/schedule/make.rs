@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{args::Global, failure::Failure};
 
-/// What to have called, and when.
+/// The arguments of `callboard schedule create`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard schedule create report Report/daily Send --cron '0 9 * * MON-FRI' --zone Europe/Berlin\n  \
@@ -28,16 +28,16 @@ pub(crate) struct CreateArgs {
     #[command(flatten)]
     times: Times,
 
-    /// Replace a schedule that has the name already; --in counts from now
+    /// Replace an existing schedule with the same name. --in is measured from now
     #[arg(long)]
     replace: bool,
 
-    /// Make it paused
+    /// Create the schedule in the paused state
     #[arg(long)]
     paused: bool,
 
-    /// Names the request: the same one again makes nothing anew, even if the schedule has fired or was deleted since. Drawn
-    /// anew if left out
+    /// Request id (idempotency key): repeating it creates nothing, even if the schedule has since fired or been
+    /// deleted. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct CreateArgs {
 // === impl CreateArgs ===
 
 impl CreateArgs {
-    /// Makes the schedule and shows it.
+    /// Creates the schedule and prints it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let spec = self.call.fill(self.times.spec()?)?;
         let request = CreateScheduleRequest {
@@ -60,7 +60,7 @@ impl CreateArgs {
         global.talk().detail(&format!("request id {}", request.request_id));
         let answer = connection.answer(connection.schedules().create_schedule(request)).await?;
         if answer.gone {
-            global.talk().note("an earlier attempt made it, and it has fired or was deleted since");
+            global.talk().note("an earlier attempt created the schedule, and it has since fired or been deleted");
         }
         let schedule = Schedule::from_answer(answer.schedule)?;
         if !answer.gone {

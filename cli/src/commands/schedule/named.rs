@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::shown::Schedule;
 use crate::{args::Global, failure::Failure};
 
-/// Which schedule is meant.
+/// The arguments of `callboard schedule get`, `pause` and `resume`.
 #[derive(Args)]
 pub(crate) struct NamedArgs {
     /// The schedule's name
@@ -18,26 +18,27 @@ pub(crate) struct NamedArgs {
     name: String,
 }
 
-/// Which schedule to delete.
+/// The arguments of `callboard schedule delete`.
 #[derive(Args)]
 pub(crate) struct DeleteArgs {
     /// The schedule's name
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// Names the request: the same one again does not delete what was made under the name since. Drawn anew if left out
+    /// Request id (idempotency key): repeating it does not delete a newer schedule with the same name. Default: a new
+    /// id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }
 
-/// Which schedule to fire.
+/// The arguments of `callboard schedule trigger`.
 #[derive(Args)]
 pub(crate) struct TriggerArgs {
     /// The schedule's name
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// Names the trigger: the same one again does not fire twice. Drawn anew if left out
+    /// Request id (idempotency key): repeating it does not fire the schedule again. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }
@@ -63,7 +64,7 @@ impl NamedArgs {
         Ok(global.printer().one(&Schedule::from_answer(answer.schedule)?)?)
     }
 
-    /// Ends a pause and shows the schedule.
+    /// Resumes the schedule and shows it.
     pub(super) async fn resume(self, global: &Global) -> Result<(), Failure> {
         let (system, name) = (global.system.clone(), self.name);
         let connection = global.connect().await?;
@@ -78,7 +79,7 @@ impl NamedArgs {
 impl DeleteArgs {
     /// Deletes the schedule.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let done = format!("there is no schedule \"{}\" any more", self.name);
+        let done = format!("deleted schedule \"{}\", if it existed", self.name);
         let request = DeleteScheduleRequest {
             system: global.system.clone(),
             name: self.name,

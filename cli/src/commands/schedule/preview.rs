@@ -11,7 +11,7 @@ use crate::{
     output::{self, Noun},
 };
 
-/// Which times to tell.
+/// The arguments of `callboard schedule preview`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard schedule preview --cron '30 2 * * *' --zone Europe/Berlin --count 10\n  \
@@ -20,11 +20,11 @@ pub(crate) struct PreviewArgs {
     #[command(flatten)]
     times: Times,
 
-    /// How many times to tell
+    /// Number of firing times to show
     #[arg(short, long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     count: u32,
 
-    /// From when on; now if left out
+    /// Show firing times after this time. Default: now
     #[arg(long, value_name = "TIME", value_parser = time)]
     after: Option<i64>,
 }
@@ -52,7 +52,7 @@ impl Noun for Firing {
 // === impl PreviewArgs ===
 
 impl PreviewArgs {
-    /// Tells the times.
+    /// Prints the next firing times.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let request = PreviewScheduleRequest {
             spec: Some(self.times.spec()?),
@@ -67,7 +67,7 @@ impl PreviewArgs {
             .map(|time_ms| Firing { time_ms, time: output::time(time_ms) })
             .collect();
         if firings.is_empty() {
-            global.talk().note("it would never fire");
+            global.talk().note("the schedule would never fire");
         }
         Ok(global.printer().list(&firings, false)?)
     }
