@@ -1,4 +1,4 @@
-//! `callboard serve`: a node that is configured like a service.
+//! `callboard serve`: runs a production node.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -12,7 +12,7 @@ use crate::{
     output,
 };
 
-/// How much is logged with `-q`, without flags, with `-v` and with `-vv`.
+/// The log filters for `-q`, no flag, `-v` and `-vv`.
 const LOG_LEVELS: [&str; 4] = [
     "warn,openraft=error,sqlx::postgres::notice=error",
     "info,openraft=error,sqlx::postgres::notice=error",
@@ -20,84 +20,83 @@ const LOG_LEVELS: [&str; 4] = [
     "trace",
 ];
 
-/// A node, and the cluster that it is to be part of.
+/// The arguments of `callboard serve`.
 #[derive(Args)]
 #[command(
-    after_help = "Settings come from flags, then CALLBOARD__SECTION__KEY in the environment, then the file, \
-    then defaults; `callboard config view --origin` shows them all.\n\nA node without --join and --peers is alone. Nodes of a \
-    cluster need the same cluster.secret and a store.url that they share:\n  \
-    callboard serve --peers a:7072,b:7072,c:7072 --bootstrap-expect 3 --config callboard.toml"
+    after_help = "Settings come from flags, then CALLBOARD__SECTION__KEY in the environment, then the file, then \
+         defaults; `callboard config view --origin` shows them all.\n\nWithout --join or --peers, the node runs \
+         standalone. All nodes of a cluster need the same cluster.secret and store.url:\n  callboard serve \
+         --peers a:7072,b:7072,c:7072 --bootstrap-expect 3 --config callboard.toml"
 )]
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     settings: Settings,
 
-    /// Join the cluster of the node at this peer address; may be given many times (cluster.peers)
+    /// Join the cluster of the node at this peer address, repeatable (cluster.peers)
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["peers", "bootstrap_expect"])]
     join: Vec<String>,
 
-    /// Where nodes are: host:port, dns:name:port or srv:_service._tcp.name, with commas (cluster.peers)
+    /// Comma-separated peer addresses: host:port, dns:name:port or srv:_service._tcp.name (cluster.peers)
     #[arg(long, value_name = "PLACES")]
     peers: Option<String>,
 
-    /// Begin a cluster once so many nodes see each other; 1 begins it at once (cluster.bootstrap_expect)
+    /// Form a new cluster once this many nodes can reach each other; 1 forms it immediately (cluster.bootstrap_expect)
     #[arg(long, value_name = "NODES")]
     bootstrap_expect: Option<u16>,
 }
 
-/// The settings that have flags of their own; `--set` takes every other.
+/// The settings that have dedicated flags. All others are set with `--set`.
 #[derive(Args)]
 pub(crate) struct Settings {
     /// The configuration file, in TOML
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Where callers and hosts connect (listen.gateway)
+    /// Address to listen on for callers and hosts (listen.gateway)
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<String>,
 
-    /// Where health and metrics are (listen.admin)
+    /// Address to listen on for health checks and metrics (listen.admin)
     #[arg(long, value_name = "IP:PORT")]
     admin: Option<String>,
 
-    /// Where other nodes connect (listen.peer)
+    /// Address to listen on for other nodes (listen.peer)
     #[arg(long, value_name = "IP:PORT")]
     peer_listen: Option<String>,
 
-    /// The certificate for callers and hosts, who must speak TLS then; see `callboard certs` (listen.tls_cert)
+    /// TLS certificate of the gateway. Callers and hosts must then use TLS; see `callboard certs` (listen.tls_cert)
     #[arg(long, value_name = "FILE")]
     tls_cert: Option<String>,
 
-    /// The certificate's key, if it is in another file (listen.tls_key)
+    /// Private key of the certificate, if it is in a separate file (listen.tls_key)
     #[arg(long, value_name = "FILE")]
     tls_key: Option<String>,
 
-    /// Whose client certificates are good: CA certificates (listen.tls_client_ca)
+    /// CA certificates for verifying client certificates (listen.tls_client_ca)
     #[arg(long, value_name = "FILE")]
     tls_client_ca: Option<String>,
 
-    /// Ask callers and hosts who they are; whoever has the key in this file may do everything (access.required,
-    /// access.admin_key_file)
+    /// Require authentication, and grant full access to the key in this file (access.required, access.admin_key_file)
     #[arg(long, value_name = "FILE")]
     admin_key_file: Option<String>,
 
-    /// What `callboard cluster token` made, in place of the cluster's secret (cluster.join_token)
+    /// Token from `callboard cluster token`, used instead of the cluster secret (cluster.join_token)
     #[arg(long, value_name = "TOKEN")]
     join_token: Option<String>,
 
-    /// A file with that token, which keeps it out of the list of processes (cluster.join_token_file)
+    /// File that contains the join token, which keeps the token out of the process list (cluster.join_token_file)
     #[arg(long, value_name = "FILE", conflicts_with = "join_token")]
     join_token_file: Option<String>,
 
-    /// The data folder (node.data)
+    /// Data directory (node.data)
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
 
-    /// Let the gateway listen beyond loopback without TLS or without authentication (listen.insecure)
+    /// Allow the gateway to listen on a non-loopback address without TLS or without authentication (listen.insecure)
     #[arg(long)]
     insecure: bool,
 
-    /// Any setting, as SECTION.KEY=VALUE; may be given many times
+    /// Set any setting, as SECTION.KEY=VALUE, repeatable
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     set: Vec<(String, String)>,
 }
@@ -105,7 +104,7 @@ pub(crate) struct Settings {
 fn key_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if key.contains('.') => Ok((key.into(), value.into())),
-        _ => Err("write it as SECTION.KEY=VALUE".into()),
+        _ => Err("expected SECTION.KEY=VALUE".into()),
     }
 }
 
@@ -129,13 +128,13 @@ impl ServeArgs {
 // === impl Settings ===
 
 impl Settings {
-    /// Makes it a node that joins.
+    /// Configures the node to join the cluster of `peers`.
     pub(super) fn join(&mut self, peers: &[String]) {
         self.set.push(("cluster.peers".into(), peers.join(",")));
         self.set.push(("cluster.bootstrap_expect".into(), "0".into()));
     }
 
-    /// Puts all layers together.
+    /// Merges the flags with the environment, the configuration file and the defaults.
     pub(super) fn load(&self, global: &Global) -> Result<Loaded, Failure> {
         let mut flags: Vec<(&str, String)> =
             self.set.iter().map(|(key, value)| (key.as_str(), value.clone())).collect();
@@ -166,7 +165,7 @@ impl Settings {
         Ok(loaded)
     }
 
-    /// Runs a node with them.
+    /// Runs a node with these settings.
     pub(super) fn serve(self, global: &Global) -> Result<ExitCode, Failure> {
         let loaded = self.load(global)?;
         let talk = global.talk();

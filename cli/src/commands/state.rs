@@ -6,17 +6,17 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about state.
+/// The subcommands of `callboard state`.
 #[derive(Subcommand)]
 pub(crate) enum StateCommand {
-    /// Print the committed state of an actor as JSON; neither activates it nor needs a host
+    /// Print the committed state of an actor as JSON, without activating the actor or needing a host
     Get(get::GetArgs),
 }
 
 // === impl StateCommand ===
 
 impl StateCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Get(args) => args.run(global).await,

@@ -23,21 +23,21 @@ use crate::{
     payload,
 };
 
-/// What to hear.
+/// The arguments of `callboard subscribe`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard subscribe news\n  \
     callboard subscribe news sports -o jsonl --count 10")]
 pub(crate) struct SubscribeArgs {
-    /// The channels
+    /// Channels to subscribe to
     #[arg(value_name = "CHANNEL", required = true)]
     channels: Vec<String>,
 
-    /// Go on after a message that was heard before, by its resume token
+    /// Resume after the message with this resume token
     #[arg(long, value_name = "TOKEN")]
     resume: Option<String>,
 
-    /// End after so many messages
+    /// Exit after this many messages
     #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
 }
@@ -75,7 +75,7 @@ impl Noun for Heard {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Missed {
-    /// How many; 0 if that is not known.
+    /// The number of missed messages, or 0 if unknown.
     messages: u64,
 }
 
@@ -92,7 +92,7 @@ impl Noun for Missed {
     }
 
     fn describe(&self, _: &mut dyn Write) -> io::Result<()> {
-        // People are told on stderr: stdout is for messages.
+        // In table output, missed messages are reported on stderr, so that stdout contains only messages.
         Ok(())
     }
 }
@@ -100,7 +100,7 @@ impl Noun for Missed {
 // === impl SubscribeArgs ===
 
 impl SubscribeArgs {
-    /// Prints messages as they come. Ends with an interrupt, with the node, or after as many as were asked for.
+    /// Prints messages as they arrive, until the user interrupts, the node stops, or `--count` is reached.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let mut token = self.resume.unwrap_or_default();
@@ -118,7 +118,7 @@ impl SubscribeArgs {
                 Some(Ok(message)) => message.item,
                 Some(Err(status)) => return Err(resumed_by(status.into(), &token)),
                 None => {
-                    let text = "the node ended the stream; is it stopping?";
+                    let text = "the node closed the stream; it may be shutting down";
                     let ended = Failure::new(Exit::Unavailable, "STREAM_ENDED", text);
                     return Err(resumed_by(ended.retry(Retry::Safe), &token));
                 }
@@ -131,7 +131,7 @@ impl SubscribeArgs {
                 Some(Item::Missed(missed)) => {
                     let missed = Missed { messages: missed.messages };
                     global.talk().note(&match missed.messages {
-                        0 => "messages were missed, nobody knows how many".to_owned(),
+                        0 => "an unknown number of messages were missed".to_owned(),
                         count => format!("{count} messages were missed"),
                     });
                     if global.output != Format::Name {
@@ -158,7 +158,7 @@ impl From<ChannelMessage> for Heard {
             id: message.id,
             message: match message.body {
                 Some(Body::JsonText(text)) => Json::parse(&text).unwrap_or(Json::String(text)),
-                // From a node of an older version.
+                // Older nodes send this form.
                 Some(Body::Json(json)) => payload::from_value(json),
                 Some(Body::Payload(bytes)) => payload::readable(&bytes, &[]),
                 None => Json::Null,
@@ -172,7 +172,7 @@ impl From<ChannelMessage> for Heard {
 }
 
 fn resumed_by(failure: Failure, token: &str) -> Failure {
-    failure.advice_also(&format!("then go on with --resume {token}, here or at another node"))
+    failure.advice_also(&format!("then continue with --resume {token}, on this or another node"))
 }
 
 #[cfg(test)]

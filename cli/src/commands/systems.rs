@@ -6,7 +6,7 @@ use clap::Subcommand;
 
 use crate::{args::Global, failure::Failure};
 
-/// What can be asked about systems.
+/// The subcommands of `callboard systems`.
 #[derive(Subcommand)]
 pub(crate) enum SystemsCommand {
     /// List the systems by name
@@ -16,7 +16,7 @@ pub(crate) enum SystemsCommand {
 // === impl SystemsCommand ===
 
 impl SystemsCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::List => list::run(global).await,

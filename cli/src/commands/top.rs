@@ -1,4 +1,4 @@
-//! `callboard top [TYPE]`: what the cluster did between two looks at its counters.
+//! `callboard top [TYPE]`: shows cluster activity, computed from consecutive samples of its counters.
 
 use std::{
     collections::HashMap,
@@ -20,25 +20,25 @@ use crate::{
     output::{self, Format, Noun},
 };
 
-/// Rows of each table on a terminal, where more would scroll the first ones away.
+/// The maximum rows per table on a terminal, so that the first rows do not scroll off the screen.
 const ROWS_MAX: usize = 20;
 
-/// What to show, and how often.
+/// The arguments of `callboard top`.
 #[derive(Args)]
 #[command(
-    after_help = "WAIT is the time in the mailbox, HOST that in your code, COMMIT that of the store: each as\n\
-    p50/p99 of the last interval. TURNS and FAILED count since the nodes started."
+    after_help = "WAIT is the time spent in the mailbox, HOST in your code, and COMMIT in the store. Each shows\np50/p99 \
+         for the last interval. TURNS and FAILED are totals since the nodes started."
 )]
 pub(crate) struct TopArgs {
-    /// Only this type; all types of the system if left out
+    /// Show only this type. Default: all types in the system
     #[arg(value_name = "TYPE")]
     actor_type: Option<String>,
 
-    /// The interval
+    /// Refresh interval
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = crate::duration::parse)]
     every: Duration,
 
-    /// End after this many intervals [default: never on a terminal, else 1]
+    /// Exit after this many intervals [default: unlimited on a terminal, otherwise 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
 }
@@ -89,7 +89,7 @@ struct Percentiles {
 // === impl TopArgs ===
 
 impl TopArgs {
-    /// Shows one interval after the other.
+    /// Prints the activity of each interval.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = GetActivityRequest {
@@ -114,7 +114,8 @@ impl TopArgs {
                 Exit::Unavailable => node_gone(&connection),
                 _ => failure,
             })?;
-            // What a node counted in its whole life would pass for the last interval when it answers again.
+            // When an unresponsive node responds again, its lifetime totals would be counted as one interval's
+            // activity.
             let comparable = before.0.silent_nodes == now.0.silent_nodes;
             let then = if comparable { &before.0 } else { &now.0 };
             let mut activity = Activity::between(then, &now.0, (now.1 - before.1).as_secs_f64());
@@ -139,7 +140,7 @@ impl TopArgs {
 }
 
 impl Activity {
-    /// Those that need somebody come first, then the busiest.
+    /// Computes the activity between two samples. Stuck types and failing actions come first, then the busiest.
     fn between(before: &GetActivityResponse, now: &GetActivityResponse, seconds: f64) -> Self {
         let (earlier, none) =
             (actions(before).collect::<HashMap<_, _>>(), ActionActivity::default());
@@ -198,7 +199,8 @@ impl From<&TypeActivity> for Type {
 }
 
 impl Percentiles {
-    /// Of what came between two looks at a histogram, as if spread evenly in each bucket. `None` if nothing did.
+    /// Computes percentiles of the values recorded between two samples of a histogram, interpolating linearly within
+    /// each bucket. Returns `None` if no values were recorded.
     fn between(before: Option<&Timing>, now: &Timing, bounds: &[u64]) -> Option<Self> {
         let earlier =
             before.iter().flat_map(|it| it.buckets.iter().copied()).chain(std::iter::repeat(0));
@@ -282,7 +284,7 @@ impl Noun for Activity {
         ];
         output::columns(out, &headings, actions)?;
         if self.types.len().max(self.actions.len()) > self.rows_max {
-            writeln!(out, "\n(there are more: name a type, or say --count 1)")?;
+            writeln!(out, "\n(more rows are hidden: specify a type, or use --count 1)")?;
         }
         Ok(())
     }
@@ -302,6 +304,6 @@ mod tests {
         assert_eq!(between(&[], &[100, 0, 0]), Some((50, 99)));
         assert_eq!(between(&[100, 0, 0], &[100, 10, 0]), Some((150, 199)));
         assert_eq!(between(&[], &[0, 0, 1]), Some((200, 200)));
-        assert_eq!(between(&[5, 5, 0], &[1, 5, 0]), None, "a node began anew");
+        assert_eq!(between(&[5, 5, 0], &[1, 5, 0]), None, "a node restarted");
     }
 }

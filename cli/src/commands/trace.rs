@@ -1,4 +1,4 @@
-//! `callboard trace TYPE[/KEY]`: turns as they end.
+//! `callboard trace TYPE[/KEY]`: prints turns as they complete.
 
 mod play;
 
@@ -23,13 +23,14 @@ use crate::{
     output::{Format, Printer},
 };
 
-/// The largest value of a recording, unless somebody says: a turn with one that is cut cannot be played.
+/// The default for `--value-bytes` when recording. It is larger than usual, because a turn with an omitted value cannot
+/// be replayed.
 const RECORDED_BYTES_DEFAULT: u32 = 64 * 1_024;
 
-/// By how much a node's clock may be faster over a whole trace.
+/// The tolerance for a node's clock running fast over the duration of a trace.
 const CLOCKS_DIFFER_MS: u64 = 2_000;
 
-/// Which turns to show, and for how long.
+/// The arguments of `callboard trace`.
 #[derive(Args)]
 #[command(
     subcommand_negates_reqs = true,
@@ -43,7 +44,7 @@ pub(crate) struct TraceArgs {
     #[command(subcommand)]
     command: Option<TraceCommand>,
 
-    /// The actors of a type, or one of them
+    /// Type or single actor to trace
     #[arg(value_name = "TYPE[/KEY]", required = true)]
     actor: Option<ActorRef>,
 
@@ -55,7 +56,7 @@ pub(crate) struct TraceArgs {
     #[arg(long)]
     errors: bool,
 
-    /// Only turns whose wait, host and commit times add up to this, for example 50ms
+    /// Only turns whose wait, host and commit times total at least this, for example 50ms
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse)]
     slower_than: Option<Duration>,
 
@@ -67,7 +68,7 @@ pub(crate) struct TraceArgs {
     #[arg(long, value_name = "N", default_value_t = limits::TRACE_TURNS_DEFAULT, value_parser = up_to(limits::TRACE_TURNS_MAX))]
     count: u32,
 
-    /// Leave out what comes faster than this many turns a second at a node
+    /// Maximum turns per second from each node; additional turns are dropped
     #[arg(long, value_name = "N", default_value_t = limits::TRACE_RATE_DEFAULT, value_parser = up_to(limits::TRACE_RATE_MAX))]
     rate: u32,
 
@@ -75,18 +76,18 @@ pub(crate) struct TraceArgs {
     #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = crate::duration::parse)]
     lasts: Duration,
 
-    /// Leave out values that are larger [default: 4096, with --record 65536]
+    /// Omit values larger than this many bytes [default: 4096, with --record 65536]
     #[arg(long, value_name = "N", value_parser = up_to(limits::TRACE_VALUE_BYTES_MAX))]
     value_bytes: Option<u32>,
 
-    /// Write the turns with their values into a new file too, for `trace play`
+    /// Also write the turns and their values to this new file, for `trace play`
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
 enum TraceCommand {
-    /// Run the turns of a recording on a development node, and show where replies or states differ
+    /// Replay recorded turns on a development node, and show differences in replies and state
     Play(play::PlayArgs),
 }
 
@@ -167,14 +168,15 @@ impl TraceArgs {
     }
 }
 
-/// A file that only its owner reads: it holds states. Each turn is in it before it is shown.
+/// Creates a recording file that only its owner can read, because it contains actor state.
 fn recording(path: &Path) -> Result<Printer<std::io::BufWriter<File>>, Failure> {
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     let file = file.map_err(|error| new_file::unwritable(path, &error))?;
     Ok(Printer::new(Format::Jsonl, std::io::BufWriter::new(file)))
 }
 
-/// The actions of the type, if the one that is asked for is none of them. A host of another version may still have it.
+/// Returns the type's action names if the requested action is not among them. A host of another version may still
+/// implement it.
 async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Option<String> {
     if asked.action.is_empty() {
         return None;
@@ -187,11 +189,11 @@ async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Op
     (!names.contains(&asked.action)).then(|| names.join(", "))
 }
 
-/// The node that was being watched has gone.
+/// Returns the error for when the watched node stops or becomes unreachable.
 pub(super) fn node_gone(connection: &Connection) -> Failure {
     let text = format!(
         "the node at {} has stopped, or cannot be reached any longer",
         connection.address()
     );
-    Failure::new(Exit::Unavailable, "WATCH_ENDED", text).advice("watch another node, with --server")
+    Failure::new(Exit::Unavailable, "WATCH_ENDED", text).advice("watch another node with --server")
 }

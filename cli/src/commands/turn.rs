@@ -1,4 +1,4 @@
-//! A turn that has ended, as `failures` and `trace` show it, and as a line of a recording.
+//! The output form of a completed turn, used by `failures`, `trace` and recordings.
 
 use std::{
     fmt,
@@ -72,7 +72,7 @@ pub(super) struct Value {
     content_type: String,
     type_url: String,
     bytes: u64,
-    /// In base64; `None` if it was cut.
+    /// The bytes in base64. `None` if the value was omitted because of its size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) data: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
@@ -111,10 +111,10 @@ impl From<control::TracedValue> for Value {
 }
 
 impl Value {
-    /// Its bytes, which it has unless it was cut.
+    /// Decodes the value into a payload. An omitted value gives an empty payload.
     pub(super) fn payload(&self) -> Result<Payload, String> {
         let data = BASE64_STANDARD.decode(self.data.as_deref().unwrap_or_default());
-        let data = data.map_err(|error| format!("the data of a value is no base64: {error}"))?;
+        let data = data.map_err(|error| format!("the data of a value is not valid base64: {error}"))?;
         let (content_type, type_url) = (self.content_type.clone(), self.type_url.clone());
         Ok(Payload { content_type, type_url, data: data.into() })
     }
@@ -161,14 +161,14 @@ impl From<control::EndedTurn> for Turn {
 }
 
 impl Turn {
-    /// Each of its values with its name.
+    /// Returns the turn's values with their labels.
     pub(super) fn values(&self) -> impl Iterator<Item = (&'static str, &Value)> {
         let all = [&self.argument, &self.reply, &self.state_before, &self.state_after];
         let named = ["argument", "reply", "before", "after"].into_iter().zip(all);
         named.filter_map(|(name, value)| Some((name, value.as_ref()?)))
     }
 
-    /// Shows it without its values from here on.
+    /// Removes the argument, reply and states from the turn.
     pub(super) fn drop_values(&mut self) {
         (self.argument, self.reply, self.state_before, self.state_after) = Default::default();
     }
@@ -191,7 +191,8 @@ impl Noun for Turn {
         ActorRef { actor_type: self.r#type.clone(), key: self.key.clone() }.to_string()
     }
 
-    /// A line, and the rest below it. What came from others is indented, so that it cannot pass for a turn.
+    /// Writes a summary line followed by details. The details contain user data and are indented, so that they cannot
+    /// pose as another turn.
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut line = self.cells().join("  ");
         let times = [

@@ -13,29 +13,29 @@ use clap::Subcommand;
 
 use crate::{args::Global, connection::Connection, failure::Failure};
 
-/// What can be asked about actor types.
+/// The subcommands of `callboard types`.
 #[derive(Subcommand)]
 pub(crate) enum TypesCommand {
     /// List the types of the system by name
     List(list::ListArgs),
     /// Show a type's settings, actions and shard owners
     Describe(describe::DescribeArgs),
-    /// Let a new version of a host read what is stored, before it is deployed
+    /// Check that a new host version can read the stored state, before you deploy it
     Check(check::CheckArgs),
     /// List the breaking changes between two versions of protos
     Diff(diff::DiffArgs),
-    /// Show or set which breaking changes of a type are refused
+    /// Show or set a type's compatibility policy, which decides the breaking changes to reject
     Policy(evolution::PolicyArgs),
-    /// Forget the fields and actions of a type that no connected host has any more
+    /// Remove the fields and actions of a type that no connected host still defines
     Prune(evolution::PruneArgs),
-    /// Remove a type that is not used any more; its name is free for any other
+    /// Remove an unused type, so that its name can be reused
     Remove(remove::RemoveArgs),
 }
 
 // === impl TypesCommand ===
 
 impl TypesCommand {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::List(args) => args.run(global).await,

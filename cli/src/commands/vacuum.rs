@@ -9,14 +9,13 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// Which store.
+/// The arguments of `callboard vacuum`.
 #[derive(Args)]
 #[command(
-    after_help = "A store gives free space back while its node runs, unless an earlier release made it: such a store needs \
-    this once.\nIt takes room for a copy of the data in DIR, and for another one in TMPDIR."
+    after_help = "A store reclaims free space while its node runs. A store created by an earlier release needs this command once.\nThe command needs disk space for one copy of the data in DIR and another in TMPDIR."
 )]
 pub(crate) struct VacuumArgs {
-    /// The folder with store.db
+    /// Directory that contains store.db
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 }

@@ -4,13 +4,13 @@ use serde::Serialize;
 
 use crate::{args::Global, failure::Failure, output::Noun};
 
-/// What this binary is.
+/// The versions of this binary.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Version {
     version: &'static str,
     protocol: &'static str,
-    /// The rules of time zones that a node on this machine would go by.
+    /// The version of the time zone database that a node on this machine would use.
     time_zones: String,
 }
 

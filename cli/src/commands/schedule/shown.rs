@@ -1,4 +1,4 @@
-//! A schedule as `callboard schedule` shows it.
+//! The output form of a schedule in `callboard schedule`.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) struct Schedule {
     name: String,
     actor: String,
     action: String,
-    /// As it is kept; protobuf arguments as base64.
+    /// The stored argument. A protobuf argument is shown as base64.
     argument: Json,
     when: String,
     paused: bool,
@@ -49,23 +49,23 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// What becomes of calls that cannot be made in time.
+    /// Returns a note that explains the schedule's catch-up policy for missed runs.
     pub(super) fn catch_up(&self) -> String {
         let limit = match self.catch_up_ms {
-            0 if self.is_single => "however late".to_owned(),
-            0 => "until the next one is due".to_owned(),
+            0 if self.is_single => "after any delay".to_owned(),
+            0 => "unless the next run is already due".to_owned(),
             limit => {
                 let limit = in_days(Duration::from_millis(limit));
-                format!("up to {limit} later")
+                format!("with a delay of up to {limit}")
             }
         };
-        format!("a call that cannot be made in time is made up for {limit}; --catch-up limits it")
+        format!("a missed run starts late, {limit}; set a limit with --catch-up")
     }
 
-    /// What a node answered.
+    /// Converts the schedule in a node's response. Fails if the response has none.
     pub(super) fn from_answer(answer: Option<control::Schedule>) -> Result<Self, Failure> {
         answer.map(Self::from).ok_or_else(|| {
-            let text = "the node answered without the schedule; it runs another version";
+            let text = "the node's response contains no schedule; the node runs a different version";
             Failure::new(Exit::NotFound, "UNKNOWN_SCHEDULE", text)
         })
     }
@@ -110,7 +110,7 @@ impl From<control::Schedule> for Schedule {
     }
 }
 
-/// A duration in days and less: a month is no number of days.
+/// Formats a duration with days as the largest unit, because months vary in length.
 fn in_days(duration: Duration) -> String {
     const DAY: u64 = 86_400;
     let (days, rest) = (duration.as_secs() / DAY, duration.as_secs() % DAY);
@@ -120,7 +120,7 @@ fn in_days(duration: Duration) -> String {
     days.into_iter().chain(rest).collect::<Vec<_>>().join(" ")
 }
 
-/// The times in words.
+/// Describes when a schedule fires.
 fn when(when: Option<When>, zone: &str) -> String {
     let zone = if zone.is_empty() { "UTC" } else { zone };
     let duration = |ms| in_days(Duration::from_millis(ms));

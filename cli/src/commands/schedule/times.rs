@@ -1,4 +1,4 @@
-//! The flags that say when and what a schedule calls.
+//! The flags that define a schedule's timing and its call.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,39 +13,39 @@ use crate::{
     payload,
 };
 
-/// Which times a schedule has.
+/// The flags that define when a schedule fires.
 #[derive(Args)]
 pub(super) struct Times {
-    /// Once, at this time, as 2027-01-31T09:00:00Z
+    /// Fire once at this time, for example 2027-01-31T09:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time, group = "when")]
     at: Option<i64>,
 
-    /// Once, after this time, for example 90s or 2h
+    /// Fire once after this delay, for example 90s or 2h
     #[arg(long = "in", value_name = "DURATION", value_parser = crate::duration::parse, group = "when")]
     delay: Option<Duration>,
 
-    /// Again and again at this interval, for example 500ms, 15m or 1month; months keep the day and the hour, and the 31st is
-    /// the last day of shorter ones
+    /// Fire repeatedly at this interval, for example 500ms, 15m or 1month. Monthly intervals keep the day and time, and
+    /// use the last day of a month that is too short
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::interval, group = "when")]
     every: Option<Interval>,
 
-    /// Again and again by a cron line: five fields, six with seconds first, or @daily and its like
+    /// Fire repeatedly by a cron expression: five fields, six with seconds first, or a shortcut such as @daily
     #[arg(long, value_name = "LINE", group = "when")]
     cron: Option<String>,
 
-    /// The time zone of the cron line or of the months, for example Europe/Berlin; UTC if left out
+    /// Time zone for --cron or a monthly interval, for example Europe/Berlin. Default: UTC
     #[arg(long, value_name = "ZONE", conflicts_with_all = ["at", "delay"], requires = "when")]
     zone: Option<String>,
 
-    /// Put each occurrence off by up to this long
+    /// Delay each run by a varying amount, up to this long
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     pub(super) jitter: Option<Duration>,
 
-    /// No occurrence before this time
+    /// Do not fire before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<i64>,
 
-    /// No occurrence after this time
+    /// Do not fire after this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<i64>,
 
@@ -53,53 +53,53 @@ pub(super) struct Times {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     times: Option<u64>,
 
-    /// What to do when an occurrence is due while the one before it still runs
+    /// What to do when a run is due while the previous run is still in progress
     #[arg(long, value_enum, value_name = "POLICY")]
     overlap: Option<OverlapFlag>,
 
-    /// Occurrences that are later than this count as missed. If left out, the latest is made up for until the next is
-    /// due, and a single one however late
+    /// Maximum delay of a late run; after that it counts as missed. Default: a late run starts unless the next one is
+    /// already due, and a one-time schedule fires after any delay
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     pub(super) catch_up: Option<Duration>,
 }
 
-/// What a schedule calls.
+/// The call that a schedule makes.
 #[derive(Args)]
 pub(super) struct Call {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 
-    /// The action, exactly as the actor defines it
+    /// Name of the action, exactly as the actor defines it
     action: String,
 
     /// The argument as JSON; @FILE reads a file, - reads stdin
     #[arg(short, long, value_name = "JSON|@FILE|-", allow_negative_numbers = true)]
     data: Option<String>,
 
-    /// Text that travels with each call; may be given many times
+    /// Metadata to send with each call, repeatable
     #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value)]
     metadata: Vec<(String, String)>,
 }
 
-/// The policies by the names that people type.
+/// The values of `--overlap`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum OverlapFlag {
-    /// It is missed.
+    /// Skip the new run and count it as missed.
     Skip,
-    /// It waits; of several that wait, one is made up for.
+    /// Start the new run when the previous one ends. At most one run waits.
     Queue,
-    /// It is called at once.
+    /// Start the new run immediately.
     Allow,
 }
 
 // === impl Times ===
 
 impl Times {
-    /// The spec without a call.
+    /// Builds a spec with the timing fields set and the call fields empty.
     ///
     /// # Errors
-    /// A usage error if no time is given.
+    /// Returns a usage error if no time is given.
     pub(super) fn spec(&self) -> Result<ScheduleSpec, Failure> {
         let when = match (self.at, self.delay, self.every, &self.cron) {
             (Some(at), ..) => When::AtMs(at),
@@ -108,14 +108,14 @@ impl Times {
                 return Err(Failure::usage(
                     "an interval of hours or days has no time zone".to_owned(),
                 )
-                .advice("leave --zone out, or say --cron, or --every with months"));
+                .advice("omit --zone, or use --cron, or use --every with months"));
             }
             (_, _, Some(Interval::Fixed(every)), _) => When::IntervalMs(millis(every)),
             (_, _, Some(Interval::Months(months)), _) => When::IntervalMonths(months),
             (.., Some(line)) => When::Cron(line.clone()),
             (None, None, None, None) => {
-                return Err(Failure::usage("a schedule needs its times".to_owned())
-                    .advice("say one of --at, --in, --every and --cron"));
+                return Err(Failure::usage("a schedule needs a time".to_owned())
+                    .advice("pass one of --at, --in, --every or --cron"));
             }
         };
         let overlap = match self.overlap {
@@ -141,9 +141,9 @@ impl Times {
 // === impl Call ===
 
 impl Call {
-    /// Fills in whom a spec calls, and how.
+    /// Adds the target, action, argument and metadata to a spec.
     pub(super) fn fill(&self, spec: ScheduleSpec) -> Result<ScheduleSpec, Failure> {
-        // The schedule's own system is the target's as well.
+        // An empty system means the schedule's own system.
         let target = self.actor.in_system("");
         let argument = payload::argument(self.data.as_deref())?;
         Ok(ScheduleSpec {
@@ -160,10 +160,10 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Reads a point in time.
+/// Parses an RFC 3339 timestamp into Unix milliseconds.
 pub(super) fn time(text: &str) -> Result<i64, String> {
     let time: SystemTime = humantime::parse_rfc3339_weak(text)
-        .map_err(|error| format!("write it as 2027-01-31T09:00:00Z: {error}"))?;
-    let since = time.duration_since(UNIX_EPOCH).map_err(|_| "it is before 1970".to_owned())?;
+        .map_err(|error| format!("expected a time such as 2027-01-31T09:00:00Z: {error}"))?;
+    let since = time.duration_since(UNIX_EPOCH).map_err(|_| "the time is before 1970".to_owned())?;
     i64::try_from(since.as_millis()).map_err(|error| error.to_string())
 }

@@ -22,10 +22,10 @@ use crate::{
     payload,
 };
 
-/// Whose state to print.
+/// The arguments of `callboard state get`.
 #[derive(Args)]
 pub(crate) struct GetArgs {
-    /// The actor, as TYPE/KEY, or TYPE alone for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 }
@@ -51,7 +51,7 @@ impl Noun for State {
         self.actor.clone()
     }
 
-    /// The state is the data; what stands around it is talk.
+    /// Writes only the state. The actor's name and revision go to stderr.
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         serde_json::to_writer_pretty(&mut *out, &self.state)?;
         writeln!(out)
@@ -61,7 +61,7 @@ impl Noun for State {
 // === impl GetArgs ===
 
 impl GetArgs {
-    /// Prints the state; an actor that never had a committed turn is exit code 3.
+    /// Prints the state. Fails with exit code 3 if the actor has no committed state.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let actor = self.actor.in_system(&global.system);
@@ -81,7 +81,7 @@ impl GetArgs {
     }
 }
 
-/// Takes the server's JSON if it could make any; otherwise reads the payload here.
+/// Returns the state as JSON, using the server's conversion if present and decoding the payload otherwise.
 async fn read(
     connection: &Connection,
     system: &str,

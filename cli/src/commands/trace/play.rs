@@ -1,4 +1,5 @@
-//! `callboard trace play FILE`: each recorded turn runs on the state that it began with, so one difference causes no others.
+//! `callboard trace play FILE`: replays recorded turns. Each turn starts from its recorded state, so one difference
+//! does not cause others.
 
 use std::{
     collections::{BTreeMap, HashSet, btree_map::Entry},
@@ -28,29 +29,29 @@ use crate::{
     payload,
 };
 
-/// Reasons with which a turn ended that its action had no part in.
+/// Error reasons that the action itself did not cause.
 const NOT_THE_ACTIONS: [&str; 3] = ["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"];
-/// Differences that are named for one value.
+/// The maximum number of differences reported per turn.
 const DIFFERENCES_MAX: usize = 20;
 
-/// What to play.
+/// The arguments of `callboard trace play`.
 #[derive(Args)]
 #[command(
-    after_help = "The actions really run, with all that they do to other actors and outside Callboard.\n\
-    They run in the recorded system, unless --system names one other than `default`.\n\
-    It exits with 1 if a turn differs."
+    after_help = "The actions really run, including their side effects on other actors and outside Callboard.\nThey run \
+         in the recorded system, unless --system names one other than `default`.\nThe exit code is 1 if any turn \
+         differs."
 )]
 pub(crate) struct PlayArgs {
-    /// What `callboard trace --record` wrote
+    /// File written by `callboard trace --record`
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Play even if actors of the recording have a state at the node; a stored one is lost
+    /// Replay even if the recorded actors already have state on the node. Their stored state is overwritten
     #[arg(long)]
     overwrite: bool,
 }
 
-/// What is needed of a type.
+/// The properties of an actor type that a replay needs.
 struct Type {
     kind: Kind,
     stores: bool,
@@ -63,7 +64,7 @@ struct Difference {
     line: usize,
     actor: String,
     action: String,
-    /// `outcome`, `reply` or `state`, and the way to the member.
+    /// The location of the difference: `outcome`, `reply` or `state`, followed by the path to the field.
     at: String,
     recorded: Option<Json>,
     played: Option<Json>,
@@ -82,13 +83,14 @@ impl PlayArgs {
         if turns.iter().all(|(_, turn)| turn.values().next().is_none()) {
             let text = format!("none of the {all} turns of {} can be played", self.file.display());
             let advice =
-                "make it with `callboard trace --record`; raise --value-bytes if values are large";
+                "record with `callboard trace --record`; raise --value-bytes if values are large";
             return Err(Failure::usage(text).advice(advice));
         }
         let types = self.prepare(&connection, &turns).await?;
         for ((_, name), _) in types.iter().filter(|(_, of)| !of.stores && of.kind != Kind::Pooled) {
             global.talk().warn(&format!(
-                "{name} is volatile, so its actors cannot be given their recorded states; turns may differ for that"
+                "{name} is volatile, so its actors cannot be given their recorded states; turns may differ \
+                     as a result"
             ));
         }
         let (mut differences, mut differ) = (Vec::new(), 0);
@@ -129,7 +131,7 @@ impl PlayArgs {
         format!("{}, line {line}", self.file.display())
     }
 
-    /// The turns with their lines. Nothing is played of a file with a fault.
+    /// Reads the turns with their line numbers. Fails if any line is invalid, so that nothing is replayed.
     fn read(&self) -> Result<Vec<(usize, Turn)>, Failure> {
         let bytes = std::fs::read(&self.file).map_err(|error| error.to_string());
         let text = bytes.and_then(text::decode);
@@ -139,11 +141,11 @@ impl PlayArgs {
         let turn = |line: &str| {
             let turn: Turn = serde_json::from_str(line).map_err(|error| match error.is_eof() {
                 true => "the line is cut off".to_owned(),
-                false => format!("it is no turn of a recording: {error}"),
+                false => format!("the line is not a recorded turn: {error}"),
             })?;
             if turn.r#type.is_empty() || turn.action.is_empty() {
                 return Err(
-                    "it is no turn of a recording: it names no type or no action".to_owned()
+                    "the line is not a recorded turn: it has no type or no action".to_owned()
                 );
             }
             turn.values().try_for_each(|(_, value)| value.payload().map(drop))?;
@@ -157,7 +159,8 @@ impl PlayArgs {
         turns.collect()
     }
 
-    /// Learns the types, and makes sure that this is not the cluster that the recording came from.
+    /// Fetches the actor types. Unless `--overwrite` is set, fails if a recorded actor already has state, which
+    /// suggests that this is the original cluster.
     async fn prepare(
         &self,
         connection: &Connection,
@@ -180,7 +183,7 @@ impl PlayArgs {
                     connection.address()
                 );
                 return Err(Failure::new(Exit::Conflict, "ACTOR_EXISTS", text)
-                    .advice("play against `callboard dev --ephemeral`, or say --overwrite if the state may be lost"));
+                    .advice("play against `callboard dev --ephemeral`, or pass --overwrite to discard the state"));
             }
         }
         Ok(types)
@@ -233,7 +236,7 @@ type Found = Vec<(String, Option<Json>, Option<Json>)>;
 async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, Failure> {
     let id = id_of(turn, of);
     let bytes = |value: &Option<Value>| value.as_ref().and_then(|value| value.payload().ok());
-    // Nobody but its turns can give a volatile actor a state.
+    // The state of a volatile actor cannot be imported; only its own turns can set it.
     match bytes(&turn.state_before) {
         _ if !of.stores => {}
         None => {
@@ -281,7 +284,7 @@ async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, 
     Ok(found)
 }
 
-/// Names the members that differ. Their order does not count, nor how a language writes a number.
+/// Collects the paths of fields that differ, ignoring field order and number formatting.
 fn compare(at: &str, recorded: Option<Json>, played: Option<Json>, found: &mut Found) {
     match (recorded, played) {
         _ if found.len() >= DIFFERENCES_MAX => {}
@@ -306,7 +309,7 @@ fn compare(at: &str, recorded: Option<Json>, played: Option<Json>, found: &mut F
 }
 
 fn is_same(a: &str, b: &str) -> bool {
-    // Whole numbers may be too large for a float to tell apart.
+    // Compare integers as text, because large ones lose precision as floats.
     let has_fraction = a.contains(['.', 'e', 'E']) || b.contains(['.', 'e', 'E']);
     a == b || (has_fraction && a.parse::<f64>().is_ok_and(|a| b.parse() == Ok(a)))
 }

@@ -1,4 +1,4 @@
-//! An actor type as `callboard types` shows it.
+//! The output form of an actor type in `callboard types`.
 
 use callboard_proto::{
     control::v1 as control,
@@ -100,7 +100,7 @@ impl Noun for ActorType {
     }
 }
 
-/// The words that the documentation uses. Unset means UNNAMED.
+/// Returns the documented name of a kind. An unspecified kind means UNNAMED.
 fn kind(kind: Kind) -> &'static str {
     match kind {
         Kind::Named => "named",
@@ -109,7 +109,7 @@ fn kind(kind: Kind) -> &'static str {
     }
 }
 
-/// The words that the documentation uses. Unset means durable.
+/// Returns the documented name of a durability. An unspecified durability means durable.
 fn durability(durability: Durability) -> &'static str {
     match durability {
         Durability::Unspecified | Durability::Durable => "durable",

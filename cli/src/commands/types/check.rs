@@ -1,7 +1,7 @@
-//! `callboard types check TYPE -- COMMAND…`: whether new code can read what is stored.
+//! `callboard types check TYPE -- COMMAND…`: checks that new code can read the stored state.
 //!
-//! The command is a host program. It is started against a small server of this command's own, which hands it stored
-//! states of the real cluster with the read-only action `$check`. It never meets the cluster itself.
+//! COMMAND is a host program. It connects to a small local server, which sends it states from the real cluster with the
+//! read-only action `$check`. The program never connects to the cluster itself.
 
 mod host;
 mod sample;
@@ -22,22 +22,21 @@ use crate::{
     output::Noun,
 };
 
-/// Which states, and the program that is to read them.
+/// The arguments of `callboard types check`.
 #[derive(Args)]
-#[command(after_help = "Examples:\n  \
-    callboard types check Counter -- python counter.py\n  \
-    callboard types check Order --all -o jsonl -- node dist/orders.js\n\n\
-    The program must take the node's address from CALLBOARD_SERVER, as the SDKs do unless they are told another one.")]
+#[command(after_help = "Examples:\n  callboard types check Counter -- python counter.py\n  callboard types check Order --all -o \
+     jsonl -- node dist/orders.js\n\nThe program must read the node's address from CALLBOARD_SERVER, as the SDKs \
+     do by default.")]
 pub(crate) struct CheckArgs {
     /// The type's name
     #[arg(value_name = "TYPE")]
     actor_type: String,
 
-    /// How many states to try; the same ones each time
+    /// Number of states to check. Every run selects the same sample
     #[arg(long, value_name = "N", default_value_t = 1_000, conflicts_with = "all")]
     sample: usize,
 
-    /// Try every stored state
+    /// Check every stored state
     #[arg(long)]
     all: bool,
 
@@ -77,7 +76,7 @@ impl Noun for Unreadable {
 // === impl CheckArgs ===
 
 impl CheckArgs {
-    /// Tries the states, and lists those that cannot be read; any is exit code 1.
+    /// Checks the states and lists the unreadable ones. Fails with exit code 1 if there are any.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let most = if self.all { usize::MAX } else { self.sample };
@@ -93,7 +92,7 @@ impl CheckArgs {
             checked = self.check(global, &connection, port, &keys) => checked,
             ended = program.ended() => {
                 ended?;
-                let text = "the program ended before it had read the states; its own words say why";
+                let text = "the program ended before it had read the states; see its output above";
                 Err(Failure::new(Exit::Other, "COMMAND", text))
             }
         };
@@ -123,7 +122,8 @@ impl CheckArgs {
         let mut session = connection
             .within_timeout(
                 port.session(&global.system, &self.actor_type),
-                "the program did not connect, or offers other types; does it take its node from CALLBOARD_SERVER?",
+                "the program did not connect, or did not register this type; check that it reads the node's \
+                     address from CALLBOARD_SERVER",
             )
             .await?;
         let mut unreadable = Vec::new();

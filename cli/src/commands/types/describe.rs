@@ -13,8 +13,8 @@ use crate::{
     output::{self, Noun},
 };
 
-/// Which type to show. What is marked as fixed stays so for ever, unless the type is removed; the rest is as the newest host
-/// registered it.
+/// The arguments of `callboard types describe`. Settings marked as fixed cannot change until the type is removed. The
+/// others come from the latest registration.
 #[derive(Args)]
 pub(crate) struct DescribeArgs {
     /// The type's name
@@ -93,7 +93,7 @@ impl Noun for Described {
     }
 }
 
-/// Something that no registration can change.
+/// Marks a setting that no registration can change.
 fn fixed(text: &str) -> String {
     format!("{text} (fixed)")
 }

@@ -1,4 +1,4 @@
-//! `callboard types diff OLD NEW`: what registration would say, before a deploy.
+//! `callboard types diff OLD NEW`: reports the breaking changes that registration would find, before a deployment.
 
 mod source;
 
@@ -16,23 +16,23 @@ use crate::{
     output::Noun,
 };
 
-/// Stands for what the cluster has, in place of a path.
+/// The argument that selects the cluster's registered types instead of a path.
 const REGISTERED: &str = "registered";
 
-/// What to compare.
+/// The arguments of `callboard types diff`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard types diff registered proto/\n  \
     callboard types diff released.binpb cart.proto --policy json -o json\n\n\
     The exit code is 6 if the policy refuses a change.")]
 pub(crate) struct DiffArgs {
-    /// A proto file, a folder of them, a descriptor set, or the word `registered`
+    /// Old version: a proto file, a directory of proto files, a descriptor set, or the word `registered`
     old: PathBuf,
 
-    /// The same, for the new version
+    /// New version, in the same forms as OLD
     new: PathBuf,
 
-    /// A further folder that imports start from; may be repeated
+    /// Additional directory to search for imports, repeatable
     #[arg(short = 'I', long = "include", value_name = "DIR")]
     includes: Vec<PathBuf>,
 
@@ -40,11 +40,11 @@ pub(crate) struct DiffArgs {
     #[arg(long = "type", value_name = "TYPE")]
     actor_type: Option<String>,
 
-    /// What is refused [default: the registered type's policy, else wire]
+    /// Compatibility policy to apply [default: the registered type's policy, otherwise wire]
     #[arg(long, value_enum)]
     policy: Option<PolicyArg>,
 
-    /// Leave states out: the new hosts raise the state's version and migrate
+    /// Ignore changes to the state, because the new hosts raise the state version and migrate it
     #[arg(long)]
     migrates: bool,
 }
@@ -106,11 +106,11 @@ impl DiffArgs {
         }
         let text = format!("the policy refuses {refused} of the changes");
         Err(Failure::new(Exit::Conflict, "INCOMPATIBLE_TYPE", text).advice(
-            "undo them; if they are in the state only, raise its version and give --migrates",
+            "undo the changes; if they affect only the state, raise its version and pass --migrates",
         ))
     }
 
-    /// `None` for what is registered.
+    /// Reads the schemas at `path`. Returns `None` for the word `registered`.
     fn read(&self, path: &std::path::Path) -> Result<Option<Schemas>, Failure> {
         if path.as_os_str() == REGISTERED {
             return Ok(None);
@@ -124,7 +124,8 @@ impl DiffArgs {
         let breaks = match new {
             Some(new) => {
                 let mut interface = new.interface.clone();
-                // Protos do not say the state's version, and a service without Callboard's option not even its message.
+                // Proto files do not contain the state version. A service without Callboard's option does not name its
+                // state message either.
                 interface.state_version =
                     old.interface.state_version.wrapping_add(self.migrates.into());
                 let mut before = old.interface.clone();

@@ -10,16 +10,16 @@ use serde::Serialize;
 
 use crate::{args::Global, connection::Connection, failure::Failure, output::Noun};
 
-/// Which breaking changes are refused.
+/// A compatibility policy, which selects the breaking changes to reject.
 #[derive(Clone, Copy, ValueEnum)]
 pub(super) enum PolicyArg {
-    /// None
+    /// Reject nothing
     None,
-    /// Those after which encoded messages are misread
+    /// Reject changes that make encoded messages decode incorrectly
     Wire,
-    /// Also those that change names or the JSON form
+    /// Also reject changes to names or the JSON form
     Json,
-    /// Also removals
+    /// Also reject removals
     Strict,
 }
 
@@ -43,18 +43,18 @@ pub(super) fn policy(policy: CompatibilityPolicy) -> Policy {
     }
 }
 
-/// Whose policy to show or set.
+/// The arguments of `callboard types policy`.
 #[derive(Args)]
 pub(crate) struct PolicyArgs {
     /// The type's name
     #[arg(value_name = "TYPE")]
     actor_type: String,
-    /// What is refused from now on
+    /// New policy. Omit it to show the current one
     #[arg(value_enum)]
     policy: Option<PolicyArg>,
 }
 
-/// Which type to prune.
+/// The arguments of `callboard types prune`.
 #[derive(Args)]
 pub(crate) struct PruneArgs {
     /// The type's name
@@ -114,7 +114,7 @@ impl PruneArgs {
     }
 }
 
-/// One type, or without a name those for which anything is set.
+/// Fetches the policy and rollout of one type, or, if `name` is empty, of all types that have any.
 pub(crate) async fn list(
     connection: &Connection,
     system: &str,
@@ -124,7 +124,7 @@ pub(crate) async fn list(
     Ok(connection.answer(connection.evolution().list_evolutions(request)).await?.evolutions)
 }
 
-/// One type.
+/// Fetches the policy and rollout of one type.
 pub(crate) async fn get(
     connection: &Connection,
     system: &str,
@@ -134,7 +134,7 @@ pub(crate) async fn get(
     found.ok_or_else(|| Failure::usage("the type's name is empty"))
 }
 
-/// Makes a change, and returns the type as it stands afterwards.
+/// Applies a change and returns the type's resulting policy and rollout.
 pub(crate) async fn update(
     connection: &Connection,
     system: &str,

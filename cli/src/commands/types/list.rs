@@ -5,10 +5,10 @@ use clap::Args;
 
 use crate::{args::Global, commands::types::actor_type::ActorType, failure::Failure};
 
-/// Which types to list.
+/// The arguments of `callboard types list`.
 #[derive(Args)]
 pub(crate) struct ListArgs {
-    /// The types of every system, not only of --system
+    /// List the types of all systems instead of only --system
     #[arg(long)]
     all_systems: bool,
 }

@@ -5,10 +5,10 @@ use clap::Args;
 
 use crate::{args::Global, failure::Failure};
 
-/// Which type to remove.
+/// The arguments of `callboard types remove`.
 #[derive(Args)]
 pub(crate) struct RemoveArgs {
-    /// The type's name. No host may offer it, and no actor of it may be stored
+    /// Name of the type. It must have no connected hosts and no stored actors
     #[arg(value_name = "TYPE")]
     actor_type: String,
 }
@@ -25,14 +25,14 @@ impl RemoveArgs {
         let removed =
             connection.answer(connection.types().remove_actor_type(request.clone())).await;
         if let Err(failure) = removed {
-            // The node that had the last host of the type is the one to ask.
+            // The error may redirect to the node that had the type's last host. Retry there.
             let Some(other) = failure.fact("address").filter(|other| !other.is_empty()) else {
                 return Err(failure);
             };
             let connection = connection.to(other).await?;
             connection.answer(connection.types().remove_actor_type(request)).await?;
         }
-        global.talk().note(&format!("there is no type {name} any more; its name is free"));
+        global.talk().note(&format!("removed type {name}; its name can be reused"));
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! A server that speaks the host protocol with one program, and nothing else.
+//! A minimal server that implements only the host protocol, for the program being checked.
 
 use std::{collections::VecDeque, net::SocketAddr, pin::Pin};
 
@@ -26,16 +26,16 @@ use tonic::{Request, Response, Status, Streaming};
 use super::sample::State;
 use crate::failure::{Exit, Failure};
 
-/// A turn that only decodes the state.
+/// The built-in action that only decodes the state.
 const CHECK: &str = "$check";
-/// Messages on their way to the program.
+/// The capacity of the queue of messages to the program.
 const QUEUE: usize = 16;
-/// States that a program gets at a time, however many it would take: they are all in memory here.
+/// The maximum number of states sent at once, regardless of the program's credits, because all are held in memory.
 const AT_A_TIME_MAX: usize = 64;
 /// How long the program may take for one state, in milliseconds.
 const TURN_TIMEOUT_MS: u32 = 30_000;
 
-/// Where the program connects.
+/// The local server that the program connects to.
 pub(super) struct HostPort {
     address: SocketAddr,
     sessions: Mutex<mpsc::Receiver<Session>>,
@@ -70,7 +70,7 @@ impl HostPort {
         Ok(Self { address, sessions: Mutex::new(sessions) })
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
@@ -107,12 +107,13 @@ impl HostService for Host {
 // === impl Session ===
 
 impl Session {
-    /// How many states the program takes at a time.
+    /// Returns the number of states to send at once.
     pub(super) fn at_a_time(&self) -> usize {
         self.credits.clamp(1, AT_A_TIME_MAX)
     }
 
-    /// Greets the program until it offers the type. False if it goes before.
+    /// Handles the handshake and registrations until the program registers the type. Returns false if it disconnects
+    /// first.
     async fn begin(&mut self, system: &str, actor_type: &str) -> Result<bool, Failure> {
         while let Some(frame) = self.next().await? {
             match frame {
@@ -138,7 +139,7 @@ impl Session {
         Ok(false)
     }
 
-    /// Hands the program states to read, which it answers by their places.
+    /// Sends states for the program to decode. Each turn id is the state's position, starting at 1.
     pub(super) async fn send(&mut self, states: Vec<State>) -> Result<(), Failure> {
         for (turn_id, state) in (1_u64..).zip(states) {
             let turn = Turn {
@@ -165,7 +166,7 @@ impl Session {
         Ok(())
     }
 
-    /// The next answer: the place of its state, and why the program cannot read it, if it cannot.
+    /// Returns the next result: the index of the state, and the error if the program could not read it.
     pub(super) async fn result(&mut self) -> Result<(usize, Option<CallError>), Failure> {
         while let Some(frame) = self.next().await? {
             let FromHost::Result(result) = frame else { continue };
@@ -173,19 +174,19 @@ impl Session {
             return match result.outcome {
                 Some(Outcome::Reply(_)) => Ok((at, None)),
                 Some(Outcome::Error(error)) if error.reason == "UNKNOWN_ACTION" => {
-                    Err(odd("does not know how to check a state; build it with a newer SDK"))
+                    Err(odd("does not support state checks; build it with a newer SDK"))
                 }
                 Some(Outcome::Error(error)) => Ok((at, Some(error))),
-                Some(Outcome::Cancelled(_)) | None => Err(odd("gave a turn up")),
+                Some(Outcome::Cancelled(_)) | None => Err(odd("cancelled a turn")),
             };
         }
-        Err(odd("went before it had read the states"))
+        Err(odd("disconnected before it had read the states"))
     }
 
     async fn next(&mut self) -> Result<Option<FromHost>, Failure> {
         loop {
             if let Some(frame) = self.heard.pop_front() {
-                // Frames of later versions are passed over.
+                // Skip unknown frames from newer protocol versions.
                 if frame.frame.is_some() {
                     return Ok(frame.frame);
                 }
@@ -223,7 +224,7 @@ fn welcome(address: SocketAddr) -> Welcome {
     }
 }
 
-/// The program does what a host does not do.
+/// Returns the error for a program that does not behave like a host.
 pub(super) fn odd(what: &str) -> Failure {
     Failure::new(Exit::Other, "COMMAND", format!("the program {what}"))
 }

@@ -1,4 +1,4 @@
-//! Which stored states are tried, and what they are.
+//! Selects and reads the stored states to check.
 
 use std::{
     collections::BinaryHeap,
@@ -14,9 +14,9 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::{connection::Connection, failure::Failure};
 
-/// The largest page that the server gives.
+/// The server's maximum page size.
 const PAGE_SIZE_MAX: u32 = 1_000;
-/// States that are read at a time.
+/// The number of states that are read concurrently.
 const READS: usize = 16;
 
 /// A stored state.
@@ -27,8 +27,8 @@ pub(super) struct State {
     pub(super) revision: u64,
 }
 
-/// The keys of at most so many stored actors, and how many there are. Hashes choose: the same ones each time, from
-/// everywhere.
+/// Returns the keys of up to `most` stored actors, and the total number of stored actors. Keys are selected by hash, so
+/// the sample is repeatable and evenly spread.
 pub(super) async fn keys(
     connection: &Connection,
     system: &str,
@@ -45,7 +45,7 @@ pub(super) async fn keys(
             ..ListActorsRequest::default()
         };
         let mut page = connection.answer(connection.actors().list_actors(request)).await?;
-        // The others are in memory only.
+        // Skip actors that exist only in memory.
         page.actors.retain(|actor| actor.updated_at_ms != 0);
         stored += page.actors.len();
         for key in page.actors.into_iter().filter_map(|actor| Some(actor.actor?.key)) {

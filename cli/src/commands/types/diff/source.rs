@@ -1,4 +1,4 @@
-//! One side of a comparison: from files, or from a node.
+//! Loads one side of a schema comparison, from files or from a node.
 
 use std::{
     collections::BTreeMap,
@@ -21,14 +21,14 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// By the type's name.
+/// Schemas by type name.
 pub(super) type Schemas = BTreeMap<String, Schema>;
 
 pub(super) struct Schema {
     pub(super) interface: Interface,
     pub(super) pool: DescriptorPool,
     pub(super) policy: Policy,
-    /// False if only the host's code knows what holds the state.
+    /// False if the state's message type is declared only in the host's code.
     pub(super) names_state: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failur
     let model = if path.is_dir() || path.extension().is_some_and(|it| it == "proto") {
         let folder = if path.is_dir() { Some(path) } else { path.parent() };
         let folder = folder.filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // Each side finds its own imports first.
+        // Put this side's own directory first in the import path.
         let own = includes.iter().find(|it| path.starts_with(it)).map_or(folder, PathBuf::as_path);
         sources::compile(&[path.to_owned()], &[&[own.to_owned()], includes].concat())
     } else {
@@ -73,7 +73,7 @@ pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failur
     Ok(schemas)
 }
 
-/// Those of the other side's types that are registered.
+/// Fetches the registered schemas of the types that appear in `other`.
 pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schemas, Failure> {
     let connection = global.connect().await?;
     let mut schemas = Schemas::new();
@@ -81,7 +81,7 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
         let request = GetActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
         let found = match connection.answer(connection.types().get_actor_type(request)).await {
             Err(failure) if failure.exit() == Exit::NotFound => {
-                // A first deploy looks the same as a mistyped system.
+                // Report this, because a mistyped system looks the same as a first deployment.
                 global.talk().note(&format!(
                     "system {:?} has no type {name} to compare with",
                     global.system
