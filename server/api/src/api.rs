@@ -1,4 +1,4 @@
-//! What every adapter needs of its node.
+//! The node's state and the helpers that all protocol adapters share.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(crate) struct Api {
     pub(crate) services: Services,
 }
 
-/// A body on its way in, which weighs as calls do.
+/// A partly received request body. Its bytes count against the memory budget for calls until it is dropped.
 struct Arriving<'a> {
     data: Vec<u8>,
     weighed: i64,
@@ -40,24 +40,25 @@ impl Drop for Arriving<'_> {
 }
 
 impl Api {
-    /// Sends away whoever may do nothing in a system, before an answer could tell what is there.
+    /// Rejects a caller that has no permission at all in `system`. Call this first, so that a response cannot reveal
+    /// what the system contains.
     pub(crate) fn enter(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
         visitor.check_within(&self.gateway.router().catalog().view.access, system)
     }
 
-    /// True if the visitor may know which services a system has.
+    /// Returns true if the caller may see which services `system` has.
     pub(crate) fn describes(&self, visitor: &Visitor, system: &str) -> bool {
         let access = &self.gateway.router().catalog().view.access;
         Permission::ALL.into_iter().any(|any| access.has_within(&visitor.caller, any, system))
     }
 
-    /// Reads the body of a request, within the limits of size, time and memory.
+    /// Reads a request body, enforcing the limits on size, time and memory.
     pub(crate) async fn read(&self, mut body: Body) -> Result<Bytes, CallError> {
         let memory = self.gateway.router().budget();
         let mut arriving = Arriving { data: Vec::new(), weighed: 0, memory };
         let reading = async {
             while let Some(frame) = body.frame().await {
-                let frame = frame.map_err(|_| invalid("the request broke off; nothing was run"))?;
+                let frame = frame.map_err(|_| invalid("the request body ended unexpectedly; nothing was run"))?;
                 let Some(data) = frame.data_ref() else { continue };
                 if arriving.data.len() + data.len() > limits::MESSAGE_BYTES_MAX {
                     return Err(too_large());
@@ -72,19 +73,21 @@ impl Api {
             }
             Ok(())
         };
-        let late = "the body of the request did not arrive in time; nothing was run";
+        let late = "timed out while reading the request body; nothing was run";
         let read = tokio::time::timeout(BODY_TIMEOUT, reading).await;
         read.map_err(|_| CallError::new(ErrorKind::DeadlineExceeded, late))??;
         Ok(std::mem::take(&mut arriving.data).into())
     }
 
-    /// The same bytes, which weigh until the caller has read them.
+    /// Wraps a reply so that its bytes count against the memory budget until the caller has read them.
     pub(crate) fn hold(&self, reply: impl Into<Bytes>) -> Bytes {
         self.gateway.router().budget().hold(Part::Replies, reply.into())
     }
 
-    /// Calls a streaming action: what came with its first item, for the headers, and its messages. So an action that fails
-    /// at once has a status of its own in every protocol.
+    /// Calls a streaming action. Returns its first item, from which the response headers are built, and the stream of
+    /// its messages.
+    ///
+    /// Waiting for the first item lets every protocol report an immediate failure as an error status.
     pub(crate) async fn stream(
         &self,
         visitor: Visitor,
@@ -100,7 +103,7 @@ impl Api {
         Ok((head.unwrap_or_default(), messages.boxed()))
     }
 
-    /// The same items, which end with an error once the visitor's key or right is gone.
+    /// Wraps a stream so that it ends with an error when the caller's credentials or permissions are revoked.
     pub(crate) fn while_welcome<T: Send + 'static>(
         &self,
         visitor: Visitor,
@@ -115,6 +118,6 @@ impl Api {
 
 pub(crate) fn too_large() -> CallError {
     let most = limits::MESSAGE_BYTES_MAX;
-    let text = format!("the body of a request has at most {most} bytes; nothing was run");
+    let text = format!("the request body exceeds the limit of {most} bytes; nothing was run");
     CallError::new(ErrorKind::PayloadTooLarge, text).with("limit", most)
 }

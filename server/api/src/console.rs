@@ -1,4 +1,5 @@
-//! The files of the console. They are the same for everybody and hold no data: what a page shows, it asks for at the door.
+//! Serves the static files of the web console. They contain no data and need no authentication; the console loads its
+//! data with authenticated API calls.
 
 use std::{io::Write as _, sync::LazyLock};
 
@@ -11,7 +12,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::headers;
 
-/// Users' text stays text even if a page forgets to escape it, and no other site can frame the buttons.
+/// The Content-Security-Policy. It blocks injected scripts even if a page fails to escape user text, and prevents other
+/// sites from framing the console.
 const POLICY: &str = "default-src 'self'; img-src 'self' data:; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'";
 
 struct File {
@@ -36,15 +38,16 @@ static STYLE: LazyLock<File> = file!("app.css", "text/css");
 
 impl File {
     fn new(content_type: &'static str, plain: &'static [u8]) -> Self {
-        // A worker's thread does this, once.
+        // This runs once per file, on a worker thread.
         let mut gzip = GzEncoder::new(Vec::new(), Compression::new(4));
         let gzip = gzip.write_all(plain).and_then(|()| gzip.finish());
-        let gzip = gzip.expect("a vector takes everything").into();
+        let gzip = gzip.expect("writing to a Vec cannot fail").into();
         Self { content_type, plain, gzip, tag: format!("W/\"{:016x}\"", xxh3_64(plain)) }
     }
 }
 
-/// The answer, if the request is for the console. Users' own rules keep `/` and `/console` for all but browsers.
+/// Returns the response if the request is for the console. `/` and `/console` redirect only browsers, so users' own
+/// HTTP rules can still serve those paths.
 pub(crate) fn serve<B>(request: &Request<B>) -> Option<Response<Body>> {
     if ![Method::GET, Method::HEAD].contains(request.method()) {
         return None;
@@ -55,7 +58,7 @@ pub(crate) fn serve<B>(request: &Request<B>) -> Option<Response<Body>> {
         "/console/app.js" => &SCRIPT,
         "/console/app.css" => &STYLE,
         "/" | "/console" if said(header::ACCEPT).contains("text/html") => {
-            // Relative, so that a proxy's prefix stays.
+            // The redirect is relative, which preserves the path prefix of a proxy.
             let moved = Response::builder().status(StatusCode::FOUND);
             return moved.header(header::LOCATION, "console/").body(Body::empty()).ok();
         }

@@ -1,4 +1,5 @@
-//! Errors as each protocol tells them. All say what `callboard_transport::status` says.
+//! Converts errors to the format of each protocol. Every format is derived from the status that
+//! `callboard_transport::status` builds.
 
 use std::sync::LazyLock;
 
@@ -22,13 +23,13 @@ use tonic_types::pb as rpc;
 
 use crate::{headers::Attached, rest::response};
 
-/// The fact of an error that lists the HTTP methods which a path has.
+/// The key of the error metadata that lists the HTTP methods allowed for a path.
 pub(crate) const ALLOWED: &str = "allowed";
 
-/// The details of `google.rpc`.
+/// The descriptors of the standard `google.rpc` error details.
 pub(crate) static STANDARD_DETAILS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::global();
-    pool.decode_file_descriptor_set(rpc::FILE_DESCRIPTOR_SET).expect("they are sound");
+    pool.decode_file_descriptor_set(rpc::FILE_DESCRIPTOR_SET).expect("the built-in descriptors are valid");
     pool
 });
 
@@ -38,7 +39,8 @@ pub(crate) fn invalid(message: impl Into<String>) -> CallError {
 
 fn status(error: &CallError) -> rpc::Status {
     let mut status = rpc::Status::decode(to_status(error).details()).unwrap_or_default();
-    // An action that gives no reason has its own contract with its callers: they get its details, and no other.
+    // An action error without a reason follows the action's own error contract, so the caller receives only the
+    // action's details.
     let own = error.from_actor.as_ref().filter(|own| own.reason == ErrorKind::ActionError.reason());
     if error.retry() == Retry::Never
         && to_proto(error).metadata.is_empty()
@@ -62,10 +64,10 @@ fn attached(error: &CallError) -> Attached {
     attached
 }
 
-/// For gRPC, gRPC-Web and Connect.
+/// Converts an error for gRPC, gRPC-Web and Connect.
 pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
     let (status, Attached { headers, trailers }) = (status(error), attached(error));
-    // The protocols have these two themselves, without details.
+    // The protocols define these two errors themselves, without details.
     let mut told = match error.kind {
         ErrorKind::UnknownAction => {
             return ConnectError::unimplemented(status.message)
@@ -82,7 +84,8 @@ pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
     told.with_headers(headers).with_trailers(trailers)
 }
 
-/// As a `google.rpc.Status` in JSON. Details that neither `google.rpc` nor the service's protos describe stay in base64.
+/// Encodes an error as a `google.rpc.Status` in JSON. A detail whose type is in neither `google.rpc` nor the service's
+/// protos is written in base64.
 pub(crate) fn as_json(error: &CallError, protos: Option<&DescriptorPool>) -> Vec<u8> {
     let status = status(error);
     let pools: Vec<_> = [&*STANDARD_DETAILS].into_iter().chain(protos).collect();
@@ -92,7 +95,7 @@ pub(crate) fn as_json(error: &CallError, protos: Option<&DescriptorPool>) -> Vec
             json!({ "@type": detail.type_url, "value": value }).to_string().into()
         })
     });
-    // Joined as text: a detour through `serde_json::Value` would round the numbers of the details.
+    // Join the details as text, because converting them to `serde_json::Value` would round their numbers.
     let details = details.collect::<Vec<_>>().join(&b',');
     let (code, details) = (status.code, String::from_utf8_lossy(&details));
     format!(r#"{{"code":{code},"details":[{details}],"message":{}}}"#, json!(status.message)).into()
@@ -108,7 +111,7 @@ fn name_in(type_url: &str) -> &str {
     type_url.rsplit('/').next().unwrap_or_default()
 }
 
-/// An error of HTTP/JSON.
+/// An error response of the HTTP/JSON API.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) status: StatusCode,

@@ -1,4 +1,4 @@
-//! Which adapter a request at the gateway's port is for.
+//! Routes each request on the gateway port to the adapter for its protocol.
 
 use std::{
     convert::Infallible,
@@ -23,12 +23,12 @@ use crate::{
     rpc::Rpc, services::Services,
 };
 
-/// How the paths of Callboard's own methods begin.
+/// The path prefixes of Callboard's built-in gRPC methods.
 const OWN: [&str; 4] = ["/callboard.gateway.", "/callboard.host.", "/callboard.control.", "/grpc."];
 
 type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
-/// Everything that the gateway's port serves. Cheap to clone.
+/// The service that handles all requests on the gateway port. Cheap to clone.
 #[derive(Clone)]
 pub struct Front(Arc<Adapters>);
 
@@ -40,7 +40,8 @@ struct Adapters {
 }
 
 impl Front {
-    /// Callboard's `own` gRPC services, those of users, and reflection of both, all behind the door.
+    /// Combines Callboard's `own` gRPC services, users' services, and reflection for both. The auth layer covers all of
+    /// them.
     #[must_use]
     pub fn new(gateway: Gateway, door: Door, own: Routes, origins: Origins) -> Self {
         let services = Services::new(gateway.router().catalog_reader());
@@ -49,7 +50,7 @@ impl Front {
         Self(Arc::new(Adapters { own, rpc: Rpc::new(&api), api, origins }))
     }
 
-    /// Lets in the web pages that may call.
+    /// Serves the console's files, or checks the request's origin, applies CORS and routes the request.
     fn admit(&self, request: Request<Body>) -> Answer {
         if let Some(file) = console::serve(&request) {
             return Box::pin(std::future::ready(Ok(file)));
@@ -72,7 +73,7 @@ impl Front {
             Some(spoken) if spoken.protocol != Protocol::Connect && is_own(&request) => {
                 Box::pin(GrpcWebLayer::new().layer(adapters.own.clone()).oneshot(request))
             }
-            // gRPC-Web in base64 is the one form that connectrpc does not read: it becomes gRPC first.
+            // connectrpc cannot read base64-encoded gRPC-Web, so convert it to gRPC first.
             Some(spoken) if spoken.is_text_mode => {
                 let rpc = service_fn(move |request| Arc::clone(&adapters).rpc(request));
                 Box::pin(GrpcWebLayer::new().layer(rpc).oneshot(request))
@@ -92,7 +93,7 @@ impl Adapters {
 impl Service<Request<Body>> for Front {
     type Response = Response<Body>;
     type Error = Infallible;
-    /// What SDKs send goes to Callboard's own services without a further box.
+    /// Requests from SDKs reach the built-in services without an extra boxed future.
     type Future = Either<<Guarded<Routes> as Service<Request<Body>>>::Future, Answer>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
@@ -114,7 +115,8 @@ fn is_own(request: &Request<Body>) -> bool {
     OWN.iter().any(|start| request.uri().path().starts_with(start))
 }
 
-/// True for gRPC, gRPC-Web and Connect. A unary call of Connect need not say that it is one: then its path tells.
+/// Returns true for gRPC, gRPC-Web and Connect requests. A unary Connect call may lack an identifying header, in which
+/// case the shape of its path decides.
 fn is_rpc(request: &Request<Body>) -> bool {
     let content_type = headers::text(request.headers(), CONTENT_TYPE);
     if ["application/grpc", "application/connect+"].iter().any(|it| content_type.starts_with(it))

@@ -1,4 +1,5 @@
-//! What headers say about a call, and what a reply says in them: the same in every protocol.
+//! Reads call options from request headers and writes reply metadata to response headers. All protocols use the same
+//! headers.
 
 use std::{borrow::Cow, collections::HashMap};
 
@@ -17,30 +18,31 @@ pub(crate) const TIMEOUT: &str = "callboard-timeout";
 const REQUEST_ID: &str = "callboard-request-id";
 pub(crate) const REVISION: &str = "callboard-revision";
 
-/// What is percent-encoded in a name.
+/// The characters that are percent-encoded in a name.
 pub(crate) const ENCODED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// A header as text; empty if it is missing, or is none.
+/// Returns a header's value as text, or an empty string if the header is missing or is not UTF-8.
 pub(crate) fn text(headers: &HeaderMap, name: impl AsHeaderName) -> &str {
     let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
     std::str::from_utf8(value).unwrap_or_default().trim()
 }
 
-/// Text in percent-encoding.
+/// Decodes percent-encoded text. `what` names the value in the error.
 pub(crate) fn decoded<'a>(what: &str, encoded: &'a [u8]) -> Result<Cow<'a, str>, CallError> {
-    percent_decode(encoded).decode_utf8().map_err(|_| invalid(format!("{what} is not in UTF-8")))
+    percent_decode(encoded).decode_utf8().map_err(|_| invalid(format!("{what} is not valid UTF-8")))
 }
 
-/// A header that says whom a call is for, or which call it is. A mistake in it must not pass for its absence.
+/// Reads a header that identifies the call or its target. A malformed or conflicting value is an error, so that it is
+/// never treated as absent.
 fn single<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, CallError> {
     let mut values = headers.get_all(name).iter();
     let Some(first) = values.next() else { return Ok(None) };
     if values.any(|other| other != first) {
-        return Err(invalid(format!("the request has the header {name} twice")));
+        return Err(invalid(format!("the request has conflicting values for the header {name}")));
     }
     let value = std::str::from_utf8(first.as_bytes());
-    Ok(Some(value.map_err(|_| invalid(format!("the header {name} is not in UTF-8")))?.trim()))
+    Ok(Some(value.map_err(|_| invalid(format!("the header {name} is not valid UTF-8")))?.trim()))
 }
 
 pub(crate) fn system(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> {
@@ -52,15 +54,15 @@ pub(crate) fn actor_key(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> 
     decoded(ACTOR_KEY, single(headers, ACTOR_KEY)?.unwrap_or_default().as_bytes())
 }
 
-/// A call with the request id, the time and the metadata of these headers.
+/// Builds a call from the request id, timeout and metadata in `headers`.
 pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
-    // The header's specification has the key in quotes; most callers leave them out.
+    // The specification of Idempotency-Key requires quotes around the key, but most callers omit them.
     let request_id = single(headers, IDEMPOTENCY_KEY)?.map(|key| key.trim_matches('"'));
     if request_id == Some("") {
-        return Err(invalid("Idempotency-Key is empty, so that a retry would be applied again"));
+        return Err(invalid("the Idempotency-Key header is empty, so retries could not be deduplicated; set a key or omit the header"));
     }
     let timeout = single(headers, TIMEOUT)?.map(humantime::parse_duration).transpose();
-    let timeout = timeout.map_err(|_| invalid(format!("{TIMEOUT} is a time like 500ms or 2m")))?;
+    let timeout = timeout.map_err(|_| invalid(format!("the header {TIMEOUT} must be a duration such as 500ms or 2m")))?;
     let mut metadata = HashMap::<String, String>::new();
     for (name, value) in headers.iter().filter(|(name, _)| is_metadata(name.as_str())) {
         // Browsers and Python send Latin-1.
@@ -74,13 +76,14 @@ pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
         timeout_ms: timeout
             .map_or(0, |time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)),
         metadata,
-        // Without an age, the gateway would take the call's time from a key that is a UUIDv7.
+        // Without an age, the gateway would derive the call's creation time from a key that is a UUIDv7.
         age_ms: request_id.map(|_| 0),
         ..InvokeRequest::default()
     })
 }
 
-/// False for what belongs to the connection, the protocol or the door. Metadata may be stored, so credentials stay out.
+/// Returns false for connection, protocol and authentication headers. Call metadata may be stored, so it must not
+/// contain credentials.
 fn is_metadata(name: &str) -> bool {
     const NAMES: [&str; 23] = [
         "accept",
@@ -112,7 +115,7 @@ fn is_metadata(name: &str) -> bool {
     !NAMES.contains(&name) && !STARTS.iter().any(|start| name.starts_with(start))
 }
 
-/// What an action attached to its reply.
+/// The metadata that an action attached to its reply, as headers and trailers.
 #[derive(Debug, Default)]
 pub(crate) struct Attached {
     pub(crate) headers: HeaderMap,
@@ -120,7 +123,7 @@ pub(crate) struct Attached {
 }
 
 impl Attached {
-    /// Leaves out what can be no header, and what is not the action's to say.
+    /// Converts reply metadata. Skips entries that are not valid headers and names that an action may not set.
     pub(crate) fn new(metadata: &HashMap<String, String>) -> Self {
         let mut attached = Self::default();
         for (name, value) in metadata {
@@ -138,11 +141,11 @@ impl Attached {
         attached
     }
 
-    /// The same with what the node says about the call.
+    /// Converts a reply's metadata and adds the request id and revision.
     pub(crate) fn to(reply: &InvokeResponse) -> Self {
         let mut attached = Self::new(&reply.metadata);
         if let Ok(mut id) = HeaderValue::try_from(&reply.request_id) {
-            // It never comes again, and would only push others out of HTTP/2's table of headers.
+            // Each id is unique, so indexing it would only evict useful entries from the HTTP/2 header table.
             id.set_sensitive(true);
             attached.headers.insert(REQUEST_ID, id);
         }
@@ -152,7 +155,7 @@ impl Attached {
         attached
     }
 
-    /// All as headers: plain HTTP clients do not show trailers.
+    /// Merges the trailers into the headers, because plain HTTP clients do not expose trailers.
     pub(crate) fn into_headers(mut self) -> HeaderMap {
         self.headers.extend(self.trailers);
         self.headers

@@ -1,7 +1,8 @@
-//! The users' own services on the wire: what hosts registered, as gRPC, gRPC-Web, Connect and HTTP/JSON.
+//! Serves the services that hosts registered over gRPC, gRPC-Web, Connect and HTTP/JSON.
 //!
-//! Each protocol is an adapter: it makes an `InvokeRequest` of what it reads, and hands that to the data plane's gateway,
-//! which checks rights and limits and knows no protocol. [`Front`] says which adapter a request is for.
+//! Each protocol has an adapter that converts a request to an `InvokeRequest` and passes it to the data plane's
+//! gateway. The gateway checks permissions and limits, independently of the protocol. [`HttpRouter`] selects the
+//! adapter for a request.
 
 mod api;
 mod console;

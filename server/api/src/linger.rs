@@ -1,5 +1,7 @@
-//! Bodies of HTTP/1 requests that were answered before they were read. hyper closes the connection of such a request without
-//! a word: a client that still sends never sees the answer, and one with a pool loses its next request.
+//! Drains the body of an HTTP/1 request whose response was sent before the body was read.
+//!
+//! Otherwise hyper closes the connection without notice. A client that is still sending would never see the response,
+//! and a client with a connection pool would lose its next request.
 
 use std::{
     pin::Pin,
@@ -13,15 +15,16 @@ use http::{Request, Version, header::EXPECT};
 use http_body_util::BodyExt as _;
 use tonic::{Status, body::Body};
 
-/// How much is read and thrown away at most, and for how long. Beyond that the connection is closed.
+/// The maximum size and time for draining a body. The connection is closed if either is exceeded.
 const LINGER_BYTES_MAX: usize = 64 * 1024 * 1024;
 const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Lingering(Body);
 
-/// The same request, whose body is read to its end whoever drops it.
+/// Wraps the request so that its body is read to the end even if the handler drops it.
 pub(crate) fn lingering(request: Request<Body>) -> Request<Body> {
-    // Who waits for 100 Continue may never send the body, and its next request must not be taken for that.
+    // A client that waits for 100 Continue may never send the body, and its next request must not be mistaken for the
+    // body.
     if request.version() == Version::HTTP_2 || request.headers().contains_key(EXPECT) {
         return request;
     }

@@ -1,4 +1,4 @@
-//! `/openapi.json`: what a system serves over HTTP/JSON, as OpenAPI 3.1.
+//! Generates `/openapi.json`, the OpenAPI 3.1 description of a system's HTTP/JSON API.
 
 mod declared;
 mod parameters;
@@ -34,14 +34,14 @@ use parameters::{Fields, add_description, parameter};
 use path::{Path, Shapes};
 use schemas::{Schemas, Side, described};
 
-/// What OpenAPI has operations for.
+/// The HTTP methods that OpenAPI can describe.
 const HTTP_METHODS: [&str; 8] =
     ["get", "put", "post", "delete", "options", "head", "patch", "trace"];
 
-/// A document may have megabytes: one is written at a time.
+/// Allows only one document to be generated at a time, because a document can be several megabytes.
 static WRITING: Semaphore = Semaphore::const_new(1);
 
-/// The document of a system.
+/// Generates the OpenAPI document of a system.
 pub(crate) async fn text(api: &Api, system: String) -> Result<Bytes, CallError> {
     let writing = WRITING.acquire().await;
     api.gateway.router().budget().admit()?;
@@ -98,15 +98,15 @@ struct Document<'a> {
     paths: Value,
     shapes: Shapes,
     schemas: Schemas,
-    /// The operation ids that are taken.
+    /// The operation ids already in use.
     ids: HashSet<String>,
 }
 
-/// An operation, before it has a place in the document.
+/// An operation that has not been added to the document yet.
 struct Operation {
     http_method: String,
     json: Value,
-    /// Those of the query and the headers.
+    /// The query and header parameters.
     parameters: Vec<Value>,
 }
 
@@ -140,7 +140,7 @@ impl Document<'_> {
         }
         self.tags.push(tag);
         listed.extend(definition.init_action());
-        // During a rollout the service has methods that the newest host has not.
+        // During a rollout, the service can have methods that the newest host lacks.
         let methods = service.iter().flat_map(|service| service.methods.keys());
         let actions: BTreeSet<_> = definition.actions.keys().chain(methods).collect();
         for action in actions.into_iter().filter(|action| !listed.contains(action.as_str())) {
@@ -164,7 +164,7 @@ impl Document<'_> {
         }
     }
 
-    /// Returns false if the rule is not listed.
+    /// Adds the operation for an HTTP rule. Returns false if the rule is left out of the document.
     fn add_rule(&mut self, rule: &Arc<Rule>) -> bool {
         if !HTTP_METHODS.contains(&rule.http_method.to_ascii_lowercase().as_str())
             || !self.is_reachable(rule)
@@ -188,7 +188,8 @@ impl Document<'_> {
         self.add(path, (&view.name, method.descriptor.name()), operation)
     }
 
-    /// False if a built-in path or another rule gets the requests that the document would describe for this rule.
+    /// Returns false if a built-in path or another rule would handle the requests that the document describes for this
+    /// rule.
     fn is_reachable(&self, rule: &Arc<Rule>) -> bool {
         let example = rule.template.example();
         match example.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
@@ -226,7 +227,7 @@ impl Document<'_> {
 
         if self.rule_for("POST", &["v1", "channels", ANY_VALUE]).is_none() {
             let any = content(JSON, &json!({}));
-            let mut operation = Operation::new("post", "The message is published.", &any);
+            let mut operation = Operation::new("post", "The message was published.", &any);
             operation.json["requestBody"] = json!({ "content": any });
             operation.parameters =
                 vec![parameters::idempotency_header(), parameters::timeout_header()];
@@ -235,7 +236,7 @@ impl Document<'_> {
         }
     }
 
-    /// Returns false if another operation has the same path and HTTP method.
+    /// Adds an operation. Returns false if another operation has the same path and HTTP method.
     fn add(&mut self, path: Path, (tag, name): (&str, &str), operation: Operation) -> bool {
         let Operation { http_method, mut json, parameters } = operation;
         let (template, variables) = self.shapes.name(path);
@@ -275,7 +276,7 @@ impl Document<'_> {
         }
         let (query, is_complete) = fields.query(&mut self.schemas);
         if !is_complete {
-            let text = "The query also accepts nested fields that are too many to list.";
+            let text = "The query also accepts further nested fields, which are too numerous to list.";
             add_description(&mut operation.json, text);
         }
         operation.parameters.splice(..0, query);
@@ -309,12 +310,12 @@ impl Operation {
     fn new(http_method: &str, description: &str, reply: &Value) -> Self {
         let json = json!({ "responses": {
             "200": { "description": description, "content": reply },
-            "default": { "description": "Why it failed.", "content": content(JSON, &schemas::status()) },
+            "default": { "description": "The error.", "content": content(JSON, &schemas::status()) },
         } });
         Self { http_method: http_method.to_ascii_lowercase(), json, parameters: Vec::new() }
     }
 
-    /// An operation that calls an action.
+    /// Creates an operation that calls an action.
     fn of_call(http_method: &str, reply: &Value) -> Self {
         let mut operation = Self::new(http_method, "The reply.", reply);
         if http_method != "GET" {
@@ -328,13 +329,14 @@ impl Operation {
         operation
     }
 
-    /// An action without a proto. Its definition does not say whether it streams.
+    /// Creates the operation for an action without a proto. It lists both unary and streaming responses, because the
+    /// definition does not specify whether the action streams.
     fn of_json_action(argument: &Value, reply: &Value) -> Self {
         let mut replies = stream_of(reply);
         replies[JSON] = json!({ "schema": reply });
         let mut operation = Self::of_call("POST", &replies);
         operation.json["requestBody"] = json!({ "content": content(JSON, argument) });
-        // A declared schema usually refuses an absent argument.
+        // A declared schema usually rejects a missing argument.
         if *argument != json!({}) {
             operation.json["requestBody"]["required"] = true.into();
         }

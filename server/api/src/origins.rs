@@ -1,5 +1,5 @@
-//! Which web pages may call. A browser sends some requests without asking first, so the others are refused, and not only
-//! kept from reading the answer.
+//! Decides which web origins may call the node (CORS). Browsers send some requests without a preflight, so a request
+//! from any other origin is rejected. Hiding only the response would not be enough.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -13,10 +13,10 @@ use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 
 use crate::headers;
 
-/// How long a browser may remember that it asked.
+/// How long a browser may cache a preflight response.
 const PREFLIGHT_AGE: Duration = Duration::from_secs(7_200);
 
-/// The web pages that may call.
+/// The web origins that may call the node.
 #[derive(Clone, Debug)]
 pub struct Origins {
     listed: Vec<Origin>,
@@ -42,23 +42,24 @@ impl Origin {
 }
 
 impl Origins {
-    /// Those that are `listed`, and the node's own. If a node listens on `loopback` and `asks` nobody who they are, because
-    /// only its own machine reaches it, pages of that machine may call it too.
+    /// Allows the `listed` origins and the node's own origin. If the node listens on `loopback` without authentication,
+    /// it also allows pages that are served from the same machine.
     ///
     /// # Errors
-    /// Names what is no origin.
+    /// Returns a message that names the invalid origin.
     pub fn new(listed: &[String], loopback: bool, asks: bool) -> Result<Self, String> {
         let (all, named): (Vec<_>, Vec<_>) = listed.iter().partition(|text| text.trim() == "*");
         let parse = |text: &String| {
             Origin::parse(text).ok_or_else(|| {
-                format!("{text:?} is no origin: write it as https://shop.example, without a path, or * for all")
+                format!("{text:?} is not a valid origin; use the form https://shop.example, without a path, or * to \
+                     allow all origins")
             })
         };
         let listed = named.into_iter().map(parse).collect::<Result<_, _>>()?;
         Ok(Self { listed, all: !all.is_empty(), is_local: loopback && !asks, asks })
     }
 
-    /// What tells a browser that a page which was let in may do all.
+    /// Returns the CORS layer for requests that passed the origin check. It allows all methods and headers.
     pub(crate) fn cors() -> CorsLayer {
         CorsLayer::new()
             .allow_origin(AllowOrigin::mirror_request())
@@ -81,10 +82,11 @@ impl Origins {
             let is_own = |it: &Origin| {
                 let here =
                     asked.as_ref().and_then(|at| Origin::parse(&format!("{}://{at}", it.scheme)));
-                // A proxy may change the host. No page can make a browser say this falsely.
+                // A proxy may rewrite the Host header, so also trust Sec-Fetch-Site, which a page cannot forge.
                 let is_same =
                     here.as_ref() == Some(it) || header("sec-fetch-site") == "same-origin";
-                // Anybody can let a name of theirs lead here, which must not be all that it takes.
+                // Anyone can point a DNS name at this node. Without authentication, a matching name is therefore not
+                // enough.
                 is_same && (self.asks || is_loopback(&it.host) || address(&it.host).is_some())
             };
             let may = |it: Origin| {
@@ -94,17 +96,17 @@ impl Origins {
                 return Ok(());
             }
             return refused(format!(
-                "pages of {said:?} may not call; add that to listen.cors_origins"
+                "origin {said:?} is not allowed to call this node; add it to listen.cors_origins"
             ));
         }
-        // Only pages are in question, and none sends this without its origin.
+        // The check only concerns browsers, and they never send such a request without an Origin header.
         if request.method() == http::Method::POST && request.headers().contains_key(CONTENT_TYPE) {
             return Ok(());
         }
         if header("sec-fetch-site") == "cross-site" {
-            return refused("a page of another site made the request without saying which; use fetch, or the attribute crossorigin".into());
+            return refused("a cross-site request must have an Origin header; use fetch() or the crossorigin attribute".into());
         }
-        // Anybody's page is of the same origin once its name leads to this machine (DNS rebinding).
+        // Any page becomes same-origin once its DNS name points at this machine (DNS rebinding).
         let Some(host) = asked.filter(|_| self.is_local) else { return Ok(()) };
         let host = host.host().to_ascii_lowercase();
         if is_loopback(&host)
@@ -114,7 +116,8 @@ impl Origins {
             return Ok(());
         }
         refused(format!(
-            "this node asks nobody who they are, and does not know itself as {host}; add that site to listen.cors_origins"
+            "host name {host} is not allowed, because this node runs without authentication; add that site \
+                 to listen.cors_origins"
         ))
     }
 }
@@ -136,7 +139,7 @@ mod tests {
         let may = |asks, origin: &str, host: &str, site: &str| {
             let request = Request::post("/").header(ORIGIN, origin).header(HOST, host);
             let request = request.header("sec-fetch-site", site).body(()).expect("a request");
-            Origins::new(&[], false, asks).expect("none is listed").check(&request).is_ok()
+            Origins::new(&[], false, asks).expect("an empty list is valid").check(&request).is_ok()
         };
         assert!(may(true, "https://node.example:7070", "node.example:7070", ""));
         assert!(may(true, "https://ops.example", "node.example:7070", "same-origin"));

@@ -1,5 +1,5 @@
-//! gRPC reflection of Callboard's own services and of those that a system has now. tonic's knows only what it was built
-//! with.
+//! gRPC reflection for Callboard's built-in services and the services currently registered in a system. tonic's
+//! implementation supports only a fixed set of descriptors.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -36,12 +36,12 @@ static OWN: LazyLock<DescriptorPool> = LazyLock::new(|| {
         v1::FILE_DESCRIPTOR_SET,
         v1alpha::FILE_DESCRIPTOR_SET,
     ] {
-        pool.decode_file_descriptor_set(set).expect("the protocol's own descriptors are sound");
+        pool.decode_file_descriptor_set(set).expect("the built-in descriptors are valid");
     }
     pool
 });
 
-/// Adds both versions.
+/// Adds the `v1` and `v1alpha` reflection services to `routes`.
 pub(crate) fn add(routes: Routes, api: &Arc<Api>) -> Routes {
     let server = ServerReflectionServer::new(Reflection(Arc::clone(api)));
     routes.add_service(Alpha(server.clone())).add_service(server)
@@ -125,11 +125,12 @@ fn file_of(pool: &DescriptorPool, symbol: &str) -> Option<FileDescriptor> {
             .or_else(|| pool.get_enum_by_name(name).map(|it| it.parent_file()))
             .or_else(|| pool.get_extension_by_name(name).map(|it| it.parent_file()))
     };
-    // A method, a field or a value stands where its parent does.
+    // A method, field or enum value is in the same file as its parent.
     declares(symbol).or_else(|| declares(symbol.rsplit_once('.')?.0))
 }
 
-/// Imports go with their file: asked for by name, they might be those of another service.
+/// Encodes a file together with all its imports. If the client requested an import by name, it might get another
+/// service's version of that file.
 fn with_imports(file: FileDescriptor) -> Vec<Vec<u8>> {
     let (mut waiting, mut seen, mut encoded) = (vec![file], HashSet::new(), Vec::new());
     while let Some(file) = waiting.pop() {
@@ -143,14 +144,14 @@ fn with_imports(file: FileDescriptor) -> Vec<Vec<u8>> {
 
 fn not_found() -> MessageResponse {
     let error_message =
-        format!("no host registered that in the system of the header {}", headers::SYSTEM);
+        format!("no host has registered that name in this system; the header {} selects the system", headers::SYSTEM);
     MessageResponse::ErrorResponse(ErrorResponse {
         error_code: Code::NotFound.into(),
         error_message,
     })
 }
 
-/// `v1alpha`, which differs from `v1` by its name only.
+/// The `v1alpha` service, which differs from `v1` only in its name.
 #[derive(Clone)]
 struct Alpha(ServerReflectionServer<Reflection>);
 

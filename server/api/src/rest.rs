@@ -1,4 +1,4 @@
-//! HTTP/JSON: the paths that every actor and channel has, and those of `google.api.http` rules.
+//! The HTTP/JSON adapter. Routes requests to the built-in paths of actors and channels, and to `google.api.http` rules.
 
 mod accept;
 mod actors;
@@ -29,7 +29,7 @@ use request::Asked;
 
 type Answer = Result<Response<Body>, Failure>;
 
-/// The rule that a request goes by, and the segments of the path that it matched.
+/// The rule that matched a request, and the path segments that it matched.
 struct Found<'a>(Arc<Rule>, &'a [&'a str]);
 
 impl AsRef<Method> for Found<'_> {
@@ -62,7 +62,8 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
     response
 }
 
-/// Users' rules may begin with `/v1` too. They cannot take away the paths of types that exist, nor those of `EventSource`.
+/// Dispatches a request by its path. Users' rules may also start with `/v1`, but the paths of existing actor types and
+/// `EventSource` subscriptions take precedence over them.
 async fn route(asked: &Asked, body: Body) -> Answer {
     let sent: Vec<&str> = match asked.head.uri().path() {
         "/" => Vec::new(),
@@ -91,7 +92,7 @@ async fn route(asked: &Asked, body: Body) -> Answer {
     }
     let system = crate::headers::system(asked.head.headers())?;
     let look = |system: &System| {
-        // The path of a service without a package does not look like a method's.
+        // The path of a service without a package is not recognized as an RPC path, so it is handled here.
         let plain = || match path[..] {
             [service, method] if asked.is("POST") => system.method(service, method),
             _ => None,
@@ -112,8 +113,10 @@ async fn route(asked: &Asked, body: Body) -> Answer {
     }
 }
 
-/// A final slash belongs to the value of a `**`. Other rules ignore it, unless it may be a forgotten value: `DELETE /books/`
-/// must not delete all books when `DELETE /books/{id}` was meant.
+/// Finds the rule for a request.
+///
+/// A trailing slash is part of the value of a `**`. Other rules ignore the slash, unless it could indicate a missing
+/// value: `DELETE /books/` must not delete all books when `DELETE /books/{id}` was intended.
 fn find_rule<'a>(asked: &Asked, system: &System, sent: &'a [&'a str]) -> Option<Found<'a>> {
     let rule_for =
         |path: &[&str]| system.rules_for(path).find(|rule| asked.is(&rule.http_method)).cloned();
@@ -129,7 +132,7 @@ fn find_rule<'a>(asked: &Asked, system: &System, sent: &'a [&'a str]) -> Option<
     }
 }
 
-/// Why nothing has this path, as far as the visitor may know it.
+/// Returns the error for a path that matches no route, with only the detail that the caller is allowed to see.
 async fn unrouted(asked: &Asked, system: &str, encoded: &[&str], path: &[&str]) -> Failure {
     let (api, router) = (&asked.api, asked.api.gateway.router());
     let services = if api.describes(&asked.visitor, system) {
@@ -163,8 +166,8 @@ async fn unrouted(asked: &Asked, system: &str, encoded: &[&str], path: &[&str]) 
     router.unless_behind(error).into()
 }
 
-/// Refuses a caller who may do nothing in the system. The audit record names the system of the path if that system
-/// exists. The answer is the same either way, so that it does not reveal which systems exist.
+/// Rejects a caller that has no permission in the system. The audit record names the system from the path if that
+/// system exists. The response is the same either way, so that it does not reveal which systems exist.
 fn check_system(asked: &Asked, system: &str, path: &[&str]) -> Result<(), CallError> {
     let (api, visitor) = (&asked.api, &asked.visitor);
     let named = match path {
@@ -179,8 +182,8 @@ fn check_system(asked: &Asked, system: &str, path: &[&str]) -> Result<(), CallEr
         Err(refusal)
             if refusal.kind == ErrorKind::PermissionDenied && path.first() == Some(&"v1") =>
         {
-            let text = "the caller has no role in the system of this request; nothing was run. `callboard access explain` \
-                        shows the rules that apply";
+            let text = "the caller has no role in the requested system; nothing was run. Run `callboard access explain` \
+                 to see the rules that apply";
             Err(CallError::new(ErrorKind::PermissionDenied, text))
         }
         entered => entered,
@@ -188,8 +191,8 @@ fn check_system(asked: &Asked, system: &str, path: &[&str]) -> Result<(), CallEr
 }
 
 fn no_such_path() -> CallError {
-    let text = "no system that you may use has this path. /openapi.json lists what hosts registered; an action is called by \
-                POST /v1/SYSTEM/TYPE/KEY/ACTION, with %2F for a slash in the key";
+    let text = "this path does not exist in any system that you can access. See /openapi.json for the registered paths. \
+         To call an action, POST to /v1/SYSTEM/TYPE/KEY/ACTION and encode a slash in the key as %2F";
     CallError::new(ErrorKind::UnknownAction, text)
 }
 
@@ -199,7 +202,7 @@ fn not_allowed(methods: &[&str]) -> Failure {
     allowed.sort_unstable();
     allowed.dedup();
     let allowed = allowed.join(", ");
-    let error = CallError::new(ErrorKind::InvalidArgument, format!("this path takes {allowed}"));
+    let error = CallError::new(ErrorKind::InvalidArgument, format!("method not allowed; this path accepts {allowed}"));
     Failure { status: StatusCode::METHOD_NOT_ALLOWED, error: error.with(ALLOWED, allowed) }
 }
 

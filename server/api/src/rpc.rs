@@ -1,4 +1,5 @@
-//! `package.Service/Method` over gRPC, gRPC-Web and Connect. The protocols are connectrpc's; binary messages pass through.
+//! Serves `package.Service/Method` over gRPC, gRPC-Web and Connect. The connectrpc crate implements the protocols.
+//! Binary messages are passed through without decoding.
 
 use std::sync::Arc;
 
@@ -27,8 +28,8 @@ use crate::{
     services::{Method, System},
 };
 
-/// The library asks for the kind of a method by its path alone, which means another method in each system. So the method
-/// is found first, and there is a service for each kind.
+/// The RPC adapter. connectrpc determines a method's kind from its path alone, but the same path can be a different
+/// method in each system. So the adapter resolves the method first, and has one service per kind.
 pub(crate) struct Rpc {
     api: Arc<Api>,
     unary: ConnectRpcService<Methods>,
@@ -36,10 +37,10 @@ pub(crate) struct Rpc {
     streaming: ConnectRpcService<Methods>,
 }
 
-/// All methods of a kind.
+/// The dispatcher for all methods of one kind.
 struct Methods(MethodDescriptor);
 
-/// Who calls what. Travels among the extensions of the request.
+/// The authenticated caller and the method that it calls. Passed to the dispatcher in the request's extensions.
 #[derive(Clone)]
 struct Asked {
     api: Arc<Api>,
@@ -53,7 +54,7 @@ impl Rpc {
     pub(crate) fn new(api: &Arc<Api>) -> Self {
         let most = limits::MESSAGE_BYTES_MAX;
         let limits = Limits::default().with_max_request_body_size(most).with_max_message_size(most);
-        // Compressing replies would take the time of the threads that run actors.
+        // Compressing replies would take CPU time from the threads that run actors.
         let service = |kind| {
             let service = ConnectRpcService::new(Methods(kind)).with_limits(limits);
             service.with_compression_policy(CompressionPolicy::disabled())
@@ -69,7 +70,7 @@ impl Rpc {
     pub(crate) async fn serve(&self, request: Request<Body>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let mut head = Request::from_parts(head, ());
-        // What `curl -d` and `fetch` call their JSON.
+        // `curl -d` and `fetch` send JSON with these content types by default.
         let said = headers::text(head.headers(), CONTENT_TYPE);
         if ["application/x-www-form-urlencoded", "text/plain"]
             .iter()
@@ -92,8 +93,8 @@ impl Rpc {
                 response
             }
         };
-        // The library tells a failure in headers and trailers. Clients that find it in the former do not wait for its
-        // details.
+        // connectrpc reports an error in both headers and trailers. A client that finds it in the headers does not wait
+        // for the details in the trailers.
         if response.headers_mut().remove("grpc-status").is_some() {
             response.headers_mut().remove("grpc-message");
         }
@@ -112,8 +113,8 @@ impl Rpc {
         let look = |system: &System| system.method(service, name);
         let Some(method) = self.api.services.find(&system, look).await else {
             let text = format!(
-                "no host registered the method {path:?} in system {system:?}; start its host, check the name, or name its \
-                 system in the header {}",
+                "no host has registered the method {path:?} in system {system:?}; start its host, check the \
+                     name, or select its system with the header {}",
                 headers::SYSTEM
             );
             return Err(self
@@ -126,7 +127,8 @@ impl Rpc {
         if method.descriptor.is_server_streaming() && is_unary() {
             let actor_type = &method.view.name;
             return Err(invalid(format!(
-                "{path} answers a stream: use a client of gRPC or Connect, or POST /v1/{system}/{actor_type}/KEY/{name}"
+                "{path} returns a stream; use a gRPC or Connect streaming client, or POST \
+                     /v1/{system}/{actor_type}/KEY/{name}"
             )));
         }
         Ok(Asked { api: Arc::clone(&self.api), visitor, method })
@@ -137,7 +139,7 @@ impl Rpc {
 
 impl Asked {
     fn of(context: &mut RequestContext) -> Self {
-        context.extensions_mut().remove().expect("`serve` has put it there")
+        context.extensions_mut().remove().expect("`serve` inserted the extension")
     }
 
     fn call(
@@ -241,5 +243,5 @@ fn response<B>(Attached { headers, trailers }: Attached, body: B) -> connectrpc:
 }
 
 fn one_request() -> ConnectError {
-    ConnectError::unimplemented("an action takes one request")
+    ConnectError::unimplemented("client streaming is not supported; an action takes exactly one request")
 }

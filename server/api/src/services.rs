@@ -1,7 +1,7 @@
-//! The services that hosts registered, by the names and paths under which callers ask for them.
+//! An index of the services that hosts registered, by service name and HTTP path.
 //!
-//! Reading descriptors takes time and memory. So the index is made when somebody first asks, on a thread that serves no
-//! calls, and callers of services that did not change do not wait for the next one.
+//! Parsing descriptors takes time and memory, so the index is built on first use, on a thread that does not serve
+//! calls. Calls to unchanged services do not wait for a rebuild.
 
 pub(crate) mod method;
 pub(crate) mod parameter;
@@ -29,27 +29,27 @@ use rule::Rule;
 pub(crate) struct Services {
     catalog: CatalogReader,
     index: Arc<ArcSwap<Index>>,
-    /// Held while the next index is made.
+    /// Held while the index is being rebuilt.
     making: Arc<Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
 struct Index {
-    /// Of the view that it was made from.
+    /// The version of the cluster view that the index was built from.
     version: u64,
-    /// The types that name a service, the oldest first.
+    /// The types that declare a service, oldest first.
     types: Vec<Arc<TypeView>>,
     systems: HashMap<Arc<str>, Arc<System>>,
 }
 
-/// The services of one system. Of types that claim the same name or path, the oldest has it.
+/// The services of one system. If several types register the same name or path, the oldest type wins.
 #[derive(Debug, Default)]
 pub(crate) struct System {
-    /// By the name of their type.
+    /// The services by actor type name.
     pub(crate) types: BTreeMap<Arc<str>, Arc<Service>>,
-    /// By their own full name.
+    /// The services by full service name.
     pub(crate) services: BTreeMap<String, Arc<Service>>,
-    /// The most specific first.
+    /// The HTTP rules of all services, most specific first.
     pub(crate) rules: Vec<Arc<Rule>>,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Service {
     pub(crate) descriptor: ServiceDescriptor,
     pub(crate) methods: BTreeMap<String, Arc<Method>>,
     pub(crate) rules: Vec<Arc<Rule>>,
-    /// What is wrong with the HTTP rules that are left out.
+    /// An error message for each HTTP rule that is invalid and therefore not served.
     pub(crate) faults: Vec<String>,
 }
 
@@ -70,7 +70,7 @@ impl Services {
         Self { catalog, index: Arc::default(), making: Arc::default() }
     }
 
-    /// The services of a system, with all that this node has heard of.
+    /// Returns the services of a system, first rebuilding the index if it is older than the cluster view.
     pub(crate) async fn of(&self, system: &str) -> Arc<System> {
         let version = self.catalog.load().view.version;
         if self.index.load().version < version {
@@ -82,7 +82,8 @@ impl Services {
         self.index.load().systems.get(system).cloned().unwrap_or_default()
     }
 
-    /// Looks for a method of a system, or for something that leads to one.
+    /// Uses `lookup` to find a method or an HTTP rule in a system. Waits for a rebuild only if nothing is found or the
+    /// service has changed.
     pub(crate) async fn find<T: AsRef<Method>>(
         &self,
         system: &str,
@@ -120,7 +121,7 @@ impl Services {
     }
 }
 
-/// True if a type has the same service as before, wherever its shards are.
+/// Returns true if the type's service is unchanged. Shard assignments are ignored.
 fn is_same(before: &TypeView, now: &TypeView) -> bool {
     before.id == now.id
         && before.descriptor_hash == now.descriptor_hash
@@ -175,7 +176,8 @@ impl System {
         self.services.get(service)?.methods.get(name).cloned()
     }
 
-    /// The rules that have a path, the most specific first. A `:verb` that one of them knows is no part of a name.
+    /// Returns the rules that match a path, most specific first. If a rule matches the path's `:verb`, rules that would
+    /// treat the verb as part of a name are excluded.
     pub(crate) fn rules_for(&self, path: &[&str]) -> impl Iterator<Item = &Arc<Rule>> {
         let mut fitting = self.rules.iter().filter(|rule| rule.template.fits(path)).peekable();
         let verb = fitting.peek().copied().map(|first| &first.template.verb);
@@ -197,7 +199,7 @@ impl Service {
                 match rule {
                     Ok(rule) => rules.push(Arc::new(rule)),
                     Err(why) => faults.push(format!(
-                        "an HTTP rule of {} is not served: {why}",
+                        "an HTTP rule of {} is invalid and is not served: {why}",
                         method.full_name()
                     )),
                 }

@@ -9,15 +9,16 @@ use serde_json::{Map, Value};
 
 use super::schemas::COMPONENTS;
 
-/// Keywords with the definitions of a document.
+/// The keywords that contain a document's definitions.
 const DEFINITIONS: [&str; 2] = ["$defs", "definitions"];
 /// Keywords that map names to schemas.
 const SCHEMA_MAPS: [&str; 5] =
     ["properties", "patternProperties", "dependentSchemas", "$defs", "definitions"];
-/// Keywords that hold data, in which `$ref` is no reference.
+/// Keywords whose values are data. A `$ref` inside them is not a reference.
 const DATA: [&str; 5] = ["const", "enum", "default", "example", "examples"];
 
-/// Adds a document and its definitions to the components, and returns its name. `None` if it has no schema object.
+/// Adds a JSON Schema document and its definitions to the components, and returns its component name. Returns `None` if
+/// `text` is not a JSON object.
 pub(super) fn add(components: &mut Map<String, Value>, name: &str, text: &str) -> Option<String> {
     let mut root: Map<String, Value> = serde_json::from_str(text).ok()?;
     let name = reserve(components, name);
@@ -42,7 +43,7 @@ pub(super) fn add(components: &mut Map<String, Value>, name: &str, text: &str) -
     Some(name)
 }
 
-/// Takes an unused component name with only the characters that OpenAPI allows.
+/// Reserves an unused component name that contains only the characters that OpenAPI allows.
 fn reserve(components: &mut Map<String, Value>, wanted: &str) -> String {
     let mut name =
         wanted.replace(|it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it), "_");
@@ -56,19 +57,19 @@ fn reserve(components: &mut Map<String, Value>, wanted: &str) -> String {
 /// The component names of one document.
 struct Names {
     root: String,
-    /// By JSON pointer, such as `$defs/Item`.
+    /// The component name of each definition, keyed by JSON pointer such as `$defs/Item`.
     definitions: HashMap<String, String>,
 }
 
 impl Names {
-    /// The JSON parser has limited the depth of the recursion.
+    /// Rewrites the references in `schema` to point at components. The JSON parser's depth limit bounds the recursion.
     fn rewrite(&self, schema: &mut Value) {
         let object = match schema {
             Value::Array(schemas) => return schemas.iter_mut().for_each(|it| self.rewrite(it)),
             Value::Object(object) => object,
             _ => return,
         };
-        // An id would change what the references mean.
+        // An `$id` would change how references are resolved.
         object.retain(|keyword, _| !["$id", "$schema"].contains(&keyword.as_str()));
         let mapping = object.get_mut("discriminator").and_then(|it| it.get_mut("mapping"));
         if let Some(Value::Object(mapping)) = mapping {
@@ -91,7 +92,8 @@ impl Names {
         }
     }
 
-    /// `None` for a reference out of the document, which tools would try to download, or to a missing definition.
+    /// Returns the reference to the matching component. Returns `None` for a missing definition, and for an external
+    /// reference, which tools would try to download.
     fn resolve(&self, reference: &str) -> Option<String> {
         let pointer = reference.strip_prefix('#')?;
         let parts: Vec<&str> = pointer.splitn(4, '/').collect();

@@ -1,4 +1,5 @@
-//! The query parameters and headers of operations, and what a rule demands of a body beyond its message type.
+//! Describes the query parameters and headers of operations, and the extra constraints that an HTTP rule places on a
+//! request body.
 
 use std::collections::VecDeque;
 
@@ -18,7 +19,8 @@ use crate::{
     },
 };
 
-/// Nested fields that are considered for the query of one operation. Their number can grow exponentially with the depth.
+/// The maximum number of nested fields considered as query parameters of one operation. Their number can grow
+/// exponentially with the depth.
 const NESTED_FIELDS_MAX: usize = 2_048;
 
 pub(super) fn parameter(place: &str, name: &str, required: bool, mut schema: Value) -> Value {
@@ -69,10 +71,11 @@ pub(super) fn key_header() -> Value {
     header(headers::ACTOR_KEY, true, &pattern, "The key of the actor, percent-encoded.")
 }
 
-/// It has no example, because tools would send that same key with every request.
+/// Describes the Idempotency-Key header. It has no example, because tools would send the example key with every
+/// request.
 pub(super) fn idempotency_header() -> Value {
     let pattern = format!("^[!#-~]{{1,{}}}$", limits::REQUEST_ID_BYTES_MAX);
-    let description = "The same in each retry, so that the call is applied once.";
+    let description = "Send the same key with each retry, so that the call is applied only once.";
     header(headers::IDEMPOTENCY_KEY, false, &pattern, description)
 }
 
@@ -84,7 +87,7 @@ pub(super) fn timeout_header() -> Value {
 }
 
 pub(super) fn prefer_header() -> Value {
-    let description = "Answers 202 as soon as the call is accepted.";
+    let description = "Makes the server respond with 202 as soon as the call is accepted.";
     let schema = json!({ "type": "string", "enum": ["respond-async"], "description": description });
     parameter("header", "prefer", false, schema)
 }
@@ -99,12 +102,12 @@ pub(super) fn resume() -> [Value; 2] {
 
 // === fields ===
 
-/// Where the fields of one operation's request message go.
+/// Assigns the fields of an operation's request message to the path, the query and the body.
 pub(super) struct Fields<'a> {
     rule: &'a Rule,
     /// The fields that the path sets.
     bound: Vec<&'a FieldPath>,
-    /// The actor's key, if the query or the body must give it.
+    /// The field with the actor's key, if the query or the body must supply it.
     key: Option<&'a FieldPath>,
 }
 
@@ -116,8 +119,10 @@ impl<'a> Fields<'a> {
         Self { rule, key: key.filter(|key| !bound.contains(key)), bound }
     }
 
-    /// The fields that neither path nor body set and that text can give, outermost first. The flag is false if the limit
-    /// cut the list short. A message is not expanded inside itself.
+    /// Returns a query parameter for each field that has a text form and is set by neither the path nor the body,
+    /// outermost first. A recursive message is not expanded inside itself.
+    ///
+    /// The returned flag is false if the list was truncated at the limit.
     pub(super) fn query(&self, schemas: &mut Schemas) -> (Vec<Value>, bool) {
         let mut paths: VecDeque<_> = self.rule.method.input.fields().map(|it| vec![it]).collect();
         let (mut parameters, mut nested) = (Vec::new(), 0);
@@ -139,7 +144,7 @@ impl<'a> Fields<'a> {
         (parameters, nested <= NESTED_FIELDS_MAX)
     }
 
-    /// False if the field is already set, or would displace a field of its oneof that is.
+    /// Returns false if the field is already set, or if setting it would clear another field of the same oneof.
     fn is_free(&self, path: &[FieldDescriptor]) -> bool {
         let mut set = self.bound.iter().copied().chain(&self.rule.body);
         let displaces = |set: &FieldPath| {
@@ -190,8 +195,8 @@ impl<'a> Fields<'a> {
         Some(parameter)
     }
 
-    /// Adds to the schema of a JSON body: it must have the actor's key if nothing else gives it, and must not displace a
-    /// field that the path sets.
+    /// Adds constraints to the schema of a JSON body. The body must contain the actor's key if nothing else supplies
+    /// it, and must not set a field that shares a oneof with a path field.
     pub(super) fn constrain_body(&self, body: &[FieldDescriptor], schema: &mut Value) {
         let mut constraints = Vec::new();
         if let Some(key) = self.key.and_then(|key| key.strip_prefix(body)) {
@@ -212,12 +217,12 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The oneof of a field, unless it has no other field, like the one that stands for `optional`.
+/// Returns the field's oneof, unless the field is its only member, as in the synthetic oneof of an `optional` field.
 fn oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|oneof| oneof.fields().len() > 1)
 }
 
-/// The schema of an object that has a value of the schema `leaf` at a path.
+/// Returns the schema of an object whose value at `path` matches the schema `leaf`.
 fn containing(path: &[FieldDescriptor], leaf: Value) -> Value {
     path.iter()
         .rev()

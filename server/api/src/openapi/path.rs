@@ -1,4 +1,4 @@
-//! Path templates as OpenAPI writes them.
+//! Converts path templates to OpenAPI syntax.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// Marks the place of a variable in a shape. Literals are percent-encoded, so none contains it.
+/// The placeholder for a variable in a path's shape. Literals are percent-encoded, so they cannot contain it.
 const VARIABLE: &str = "{}";
 
 /// The path of an operation.
@@ -31,7 +31,7 @@ pub(super) struct Path {
     variables: Vec<(String, Value)>,
 }
 
-/// The names of the variables of each shape. OpenAPI forbids two paths that differ only in those names.
+/// The variable names chosen for each path shape. OpenAPI forbids two paths that differ only in their variable names.
 #[derive(Default)]
 pub(super) struct Shapes(HashMap<String, Vec<String>>);
 
@@ -44,7 +44,7 @@ impl Path {
     }
 
     pub(super) fn variable(mut self, name: &str, mut schema: Value) -> Self {
-        // An empty segment would make it another path.
+        // With an empty segment, the URL would match a different path.
         if schema["type"] == "string" {
             schema["minLength"] = 1.into();
         }
@@ -57,8 +57,8 @@ impl Path {
         self
     }
 
-    /// OpenAPI has no parameter of several segments. Each wildcard of such a variable is a parameter, named after the
-    /// literal before it.
+    /// Builds the path of an HTTP rule. An OpenAPI parameter cannot span several segments, so each wildcard of a
+    /// multi-segment variable becomes a parameter, named after the preceding literal.
     pub(super) fn of(rule: &Rule, schemas: &mut Schemas) -> Self {
         let (mut path, mut before) = (Self::default(), "segment");
         for (at, segment) in rule.template.segments.iter().enumerate() {
@@ -83,7 +83,8 @@ impl Path {
     }
 }
 
-/// A `json_name` may contain characters that a template cannot.
+/// Returns the parameter name for a field path. Falls back to the proto names if a `json_name` contains characters that
+/// a template cannot.
 fn name_of(fields: &[FieldDescriptor]) -> String {
     match dotted(fields) {
         name if !name.contains(['{', '}', '/', '?', '#']) => name,
@@ -94,7 +95,7 @@ fn name_of(fields: &[FieldDescriptor]) -> String {
 // === impl Shapes ===
 
 impl Shapes {
-    /// The template of a path and its parameters, with the names that the first path of this shape had.
+    /// Returns the path's template and parameters, using the variable names of the first path that had this shape.
     pub(super) fn name(&mut self, Path { shape, variables }: Path) -> (String, Vec<Value>) {
         let own = || variables.iter().map(|(name, _)| name.clone()).collect();
         let names = self.0.entry(shape.clone()).or_insert_with(own);
@@ -103,7 +104,7 @@ impl Shapes {
             .fold(shape, |text, name| text.replacen(VARIABLE, &format!("{{{name}}}"), 1));
         let parameters = names.iter().zip(variables).map(|(name, (own, mut schema))| {
             if *name != own {
-                add_description(&mut schema, &format!("In this operation it is `{own}`."));
+                add_description(&mut schema, &format!("In this operation, the parameter sets `{own}`."));
             }
             parameter("path", name, true, schema)
         });

@@ -1,4 +1,4 @@
-//! JSON Schemas of scalars and well-known types. Those of requests also have the bounds that the node enforces.
+//! JSON Schemas of scalars and well-known types. Request schemas also include the bounds that the node enforces.
 
 use callboard_schema::json::WellKnown;
 use prost_reflect::{Kind, MessageDescriptor};
@@ -8,7 +8,7 @@ use super::schemas::Side;
 
 const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$";
 const DURATION: &str = r"^-?[0-9]{1,11}(\.[0-9]{1,9})?s$";
-/// The format `date-time` also allows a lower-case `t` and `z`, and ProtoJSON does not.
+/// Excludes a lower-case `t` and `z`, which the `date-time` format allows but ProtoJSON does not.
 const UPPER_CASE: &str = "^[^tz]*$";
 
 pub(super) fn scalar(kind: &Kind, side: Side) -> Value {
@@ -41,7 +41,8 @@ pub(super) fn scalar(kind: &Kind, side: Side) -> Value {
     schema
 }
 
-/// The pattern of a value that is written as a string, as map keys and 64-bit integers are. `None` allows any string.
+/// Returns the pattern for a value that is written as a string, such as a map key or a 64-bit integer. `None` means any
+/// string.
 pub(super) fn text_pattern(kind: &Kind) -> Option<String> {
     let signed = |max: u64| format!("^(-?({})|-{})$", up_to(max), max + 1);
     Some(match kind {
@@ -55,7 +56,8 @@ pub(super) fn text_pattern(kind: &Kind) -> Option<String> {
     })
 }
 
-/// A regular expression for the numbers from 0 to `max`. `maximum` does not apply to strings.
+/// Returns a regular expression for the numbers from 0 to `max`. The `maximum` keyword cannot be used, because it does
+/// not apply to strings.
 fn up_to(max: u64) -> String {
     let digits = max.to_string();
     let shorter = format!("0|[1-9][0-9]{{0,{}}}", digits.len() - 2);
@@ -68,7 +70,7 @@ fn up_to(max: u64) -> String {
     [shorter].into_iter().chain(smaller).chain([digits.clone()]).collect::<Vec<_>>().join("|")
 }
 
-/// The schema of a message that has a JSON form of its own.
+/// Returns the schema of a well-known type that has a special JSON form, or `None` for any other message.
 pub(super) fn well_known(message: &MessageDescriptor, side: Side) -> Option<Value> {
     Some(match (WellKnown::of(message)?, side) {
         (WellKnown::Timestamp, Side::Reply) => json!({ "type": "string", "format": "date-time" }),

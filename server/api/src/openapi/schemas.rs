@@ -1,4 +1,4 @@
-//! Messages and enums as JSON Schema, by the rules of ProtoJSON, with their comments as descriptions.
+//! Converts messages and enums to JSON Schema according to the ProtoJSON mapping. Proto comments become descriptions.
 
 use std::collections::HashMap;
 
@@ -13,14 +13,15 @@ use super::{
     scalars::{self, scalar, well_known},
 };
 
-/// The schema of errors.
+/// The name of the error schema.
 const STATUS: &str = "google.rpc.Status";
-/// Ends the name of a reply's schema, if the message is also used in a request. No protobuf name has a hyphen.
+/// The name suffix of a reply schema whose message is also used in a request. Protobuf names cannot contain a hyphen,
+/// so it cannot collide.
 const REPLY: &str = "-Reply";
 pub(super) const COMPONENTS: &str = "#/components/schemas/";
 
-/// A message has two schemas: a request may omit any field and has no unknown ones, and a reply has every field without
-/// presence.
+/// Selects one of a message's two schemas. A request may omit any field and must not contain unknown fields. A reply
+/// always contains every field that has no presence tracking.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
     Request,
@@ -31,16 +32,19 @@ pub(super) enum Side {
 #[derive(Default)]
 pub(super) struct Schemas {
     named: Map<String, Value>,
-    /// Referred to and not written yet. Messages may lead to each other deeper than a stack goes.
+    /// The messages that are referenced but not written yet. A work list replaces recursion, because a chain of
+    /// messages could overflow the stack.
     waiting: Vec<(MessageDescriptor, Side)>,
-    /// Begins the names of the current actor type's schemas, if its protos contradict those of an earlier type.
+    /// The name prefix for the current actor type's schemas. Empty unless its protos conflict with those of an earlier
+    /// type.
     prefix: String,
-    /// The outline of each message and enum that has no prefix.
+    /// The outline (see [`outlines`]) of each message and enum that has no prefix.
     outlines: HashMap<String, String>,
 }
 
 impl Schemas {
-    /// Begins the schemas of an actor type. Two types may have registered different versions of one message.
+    /// Starts the schemas of an actor type. Uses a name prefix if an earlier type registered a different version of the
+    /// same message.
     pub(super) fn begin_type(&mut self, name: &str, pool: &DescriptorPool) {
         self.write_waiting();
         let outlines = outlines(pool);
@@ -66,7 +70,8 @@ impl Schemas {
         reference(&name)
     }
 
-    /// A JSON Schema document that a host declared, or any value if it declared none.
+    /// Returns a reference to the JSON Schema that a host declared, or a schema that allows any value if the host
+    /// declared none.
     pub(super) fn declared(&mut self, name: &str, text: &str) -> Value {
         declared::add(&mut self.named, name, text)
             .map_or_else(|| json!({}), |name| reference(&name))
@@ -88,7 +93,7 @@ impl Schemas {
         described(schema, &field.parent_file(), field.path())
     }
 
-    /// The schema of one value of a field in a path or a query, where there is only text.
+    /// Returns the schema of a single field value in a path or query, where every value is text.
     pub(super) fn text(&mut self, field: &FieldDescriptor) -> Value {
         let schema = match field.kind() {
             Kind::Message(it) if WellKnown::of(&it) == Some(WellKnown::Value) => {
@@ -147,7 +152,8 @@ impl Schemas {
             return schema;
         }
         schema["additionalProperties"] = false.into();
-        // "If any, then exactly one". Code generators ignore `if`, and would make a union of a bare `oneOf`.
+        // This means "if any field is set, exactly one is set". Code generators ignore `if`, whereas they would turn a
+        // bare `oneOf` into a union.
         let oneofs = message.oneofs().filter(|oneof| oneof.fields().len() > 1).map(|oneof| {
             let fields: Value =
                 oneof.fields().map(|it| json!({ "required": [it.json_name()] })).collect();
@@ -182,7 +188,8 @@ impl Schemas {
     }
 }
 
-/// What the JSON form of each of the user's messages and enums depends on, by name.
+/// Returns the name and outline of each user-defined message and enum. An outline is a string of the properties that
+/// determine the JSON form.
 fn outlines(pool: &DescriptorPool) -> Vec<(String, String)> {
     let messages = pool.all_messages().map(|message| {
         let fields = message.fields().map(|field| {
@@ -219,19 +226,19 @@ fn reference(name: &str) -> Value {
     json!({ "$ref": format!("{COMPONENTS}{name}") })
 }
 
-/// Refers to the schema of errors.
+/// Returns a reference to the error schema.
 pub(super) fn status() -> Value {
     reference(&format!("{STATUS}{REPLY}"))
 }
 
-/// The same object with the comment of what stands at a path of a file.
+/// Sets the description of `object` to the proto comment of the element at `path` in `file`.
 pub(super) fn described(mut object: Value, file: &FileDescriptor, path: &[i32]) -> Value {
     let source = file.file_descriptor_proto().source_code_info.iter();
     let place = source.flat_map(|source| &source.location).find(|place| place.path == path);
     let comment =
         place.and_then(|it| it.leading_comments.as_ref().or(it.trailing_comments.as_ref()));
     if let Some(comment) = comment {
-        // What stands between (-- and --) is for the owners of the proto.
+        // Text between (-- and --) is an internal comment and is not published.
         let mut parts = comment.trim_start_matches('*').split("(--");
         let public = parts
             .next()

@@ -13,7 +13,7 @@ struct Range<'a> {
     weight: u16,
 }
 
-/// How well a request likes a media type. The greater one wins.
+/// How strongly a request prefers a media type. A greater value wins.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Preference {
     weight: u16,
@@ -29,7 +29,8 @@ enum Precision {
 }
 
 impl<'a> Accept<'a> {
-    /// Ignores a range whose weight is malformed. No header at all accepts everything.
+    /// Parses the `Accept` header, ignoring ranges with a malformed weight. A request without the header accepts
+    /// everything.
     pub(super) fn of(headers: &'a HeaderMap) -> Self {
         let lines = headers.get_all(ACCEPT).iter().filter_map(|line| line.to_str().ok());
         let ranges = lines.flat_map(|line| split_unquoted(line, ',')).filter_map(Range::parse);
@@ -40,26 +41,26 @@ impl<'a> Accept<'a> {
         Self(ranges)
     }
 
-    /// The acceptable offer that the request prefers: by weight, then by precision, then by the order of the header, and
-    /// then by the order of the offers.
+    /// Returns the acceptable offer that the request prefers. Offers are ranked by weight, then precision, then their
+    /// order in the header, and then their order in `offers`.
     pub(super) fn choose<T: Copy>(&self, offers: &[(&str, T)]) -> Option<T> {
         let rated = offers.iter().filter_map(|(name, offer)| Some((self.preference(name)?, offer)));
         let acceptable = rated.filter(|(preference, _)| preference.weight > 0);
         acceptable.rev().max_by(|one, other| one.0.cmp(&other.0)).map(|(_, offer)| *offer)
     }
 
-    /// True if the request accepts the media type by name, not only by a wildcard.
+    /// Returns true if the request accepts the media type explicitly, and not only through a wildcard.
     pub(super) fn names(&self, media_type: &str) -> bool {
         self.preference(media_type)
             .is_some_and(|it| it.weight > 0 && it.precision == Precision::Exact)
     }
 
-    /// True if the request gives the media type the weight zero.
+    /// Returns true if the request gives the media type a weight of zero.
     pub(super) fn excludes(&self, media_type: &str) -> bool {
         self.preference(media_type).is_some_and(|it| it.weight == 0)
     }
 
-    /// The most precise range that matches decides.
+    /// Returns the preference given by the most precise matching range.
     fn preference(&self, media_type: &str) -> Option<Preference> {
         let matching = self.0.iter().enumerate().filter_map(|(at, range)| {
             let precision = range.matches(media_type)?;

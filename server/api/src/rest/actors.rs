@@ -1,4 +1,4 @@
-//! Calls and states over HTTP/JSON.
+//! Calls actions and reads actor state over HTTP/JSON.
 
 use std::sync::Arc;
 
@@ -30,7 +30,8 @@ use crate::{
     services::{System, rule::Rule},
 };
 
-/// What follows `/v1/SYSTEM/TYPE`: a key, where the type has one actor for each, and an action.
+/// Serves a request under `/v1/SYSTEM/TYPE`. `path` is the remainder: the key, if the type is keyed, and the action.
+/// Without an action, it returns the actor's state.
 pub(super) async fn serve(asked: &Asked, view: &TypeView, path: &[&str], body: Body) -> Answer {
     let has_keys = view.definition.kind == Kind::Unnamed;
     let (key, action) = match *path {
@@ -70,7 +71,8 @@ pub(super) async fn serve(asked: &Asked, view: &TypeView, path: &[&str], body: B
         )
         .into());
     }
-    // Kept, and counted as memory, because the call is made again if the action turns out to stream.
+    // The body is kept, and counted against the memory budget, because the call is repeated if the action turns out to
+    // be streaming.
     let body = asked.api.gateway.router().budget().hold(Part::Calls, asked.bytes(body).await?);
     let call = || {
         Ok::<_, Failure>(InvokeRequest {
@@ -81,11 +83,11 @@ pub(super) async fn serve(asked: &Asked, view: &TypeView, path: &[&str], body: B
         })
     };
     match answer(asked, call()?, None).await {
-        // Only the actor's node knows that an action without a proto streams. It has not run the call.
+        // Only the actor's owner can detect that an action without a proto is streaming. It has not run the call.
         Err(Failure { mut error, .. }) if is_unread_stream(&error) => {
             let Some(framing) = Accept::of(asked.head.headers()).choose(&Framing::OFFERS) else {
                 error.message = format!(
-                    "the action answers a stream, and was not run; say Accept: {LINES} or {EVENTS}"
+                    "the action returns a stream and was not run; set the Accept header to {LINES} or {EVENTS}"
                 );
                 return Err(error.into());
             };
@@ -101,7 +103,8 @@ fn is_unread_stream(error: &CallError) -> bool {
         && error.metadata.contains_key("streaming")
 }
 
-/// Calls a method by a rule, with the `values` of its variables. `key` is the actor's, if the path has it beside those.
+/// Calls a method through an HTTP rule. `values` are the values of the rule's variables. `key` is the actor's key, if
+/// the path gives it separately.
 pub(super) async fn call_typed(
     asked: &Asked,
     rule: Arc<Rule>,
@@ -138,30 +141,31 @@ async fn answer(asked: &Asked, mut call: InvokeRequest, rule: Option<Arc<Rule>>)
             content(rule.as_deref(), reply)?.response(api, headers)
         }
     };
-    // An action may allow caching, by reply metadata.
+    // An action can enable caching through its reply metadata.
     if asked.is("GET") {
         response.headers_mut().append(VARY, HeaderValue::from_static("accept"));
     }
     Ok(response)
 }
 
-/// Chooses the form of the response by `Accept`. `None` is a single reply that is not framed.
+/// Chooses the response framing from the `Accept` header. `None` means a single reply without framing.
 fn negotiate(asked: &Asked, rule: Option<&Rule>) -> Result<Option<Framing>, Failure> {
     let accept = Accept::of(asked.head.headers());
     let streams = rule.is_some_and(|rule| rule.method.descriptor.is_server_streaming());
     let [lines, jsonl, events] = Framing::OFFERS.map(|(name, framing)| (name, Some(framing)));
     let offers = [(transcode::JSON, None), lines, jsonl, events];
     if rule.is_some_and(Rule::answers_bytes) {
-        // The action chooses the content type, so a wildcard means its bytes as they are.
+        // The action chooses the content type, so a wildcard selects its raw bytes.
         let named: Vec<_> = offers.into_iter().filter(|(name, _)| accept.names(name)).collect();
         return Ok(if streams { Some(Framing::Bytes) } else { accept.choose(&named).flatten() });
     }
     let offers = &offers[usize::from(streams)..];
-    // RFC 9110 lets a server ignore a header that names nothing it has, which suits clients that send one by habit.
+    // RFC 9110 allows a server to ignore an Accept header that it cannot satisfy. This helps clients that send a
+    // default header.
     let (name, default) = offers[0];
     accept.choose(offers).or((!accept.excludes(name)).then_some(default)).ok_or_else(|| {
         let names = offers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        let text = format!("the header Accept allows none of {names}; the action was not run");
+        let text = format!("the Accept header allows none of {names}; the action was not run");
         Failure { status: StatusCode::NOT_ACCEPTABLE, error: invalid(text) }
     })
 }
@@ -181,7 +185,7 @@ async fn state(asked: &Asked, actor: ActorId) -> Answer {
     if !asked.is("GET") {
         let mut failure = not_allowed(&["GET"]);
         failure.error.message +=
-            ": it is that of a state. An action is at /v1/SYSTEM/TYPE/KEY/ACTION";
+            ", because it reads an actor's state. To call an action, use /v1/SYSTEM/TYPE/KEY/ACTION";
         return Err(failure);
     }
     let mut visitor = asked.visitor.clone();

@@ -28,12 +28,13 @@ use crate::{
     headers,
 };
 
-/// The query parameter that names a channel of `/v1/channels`.
+/// The query parameter of `/v1/channels` that selects a channel.
 pub(crate) const CHANNEL: &str = "channel";
-/// The query parameter in place of `Last-Event-ID`. A page cannot set that header when it subscribes with a renewed token.
+/// The query parameter that substitutes for `Last-Event-ID`. A page cannot set that header when it resubscribes with a
+/// renewed token.
 pub(crate) const RESUME: &str = "last_event_id";
 
-/// One stream of events.
+/// The state of one event stream.
 struct Subscriber {
     api: Arc<Api>,
     system: String,
@@ -49,7 +50,7 @@ pub(super) fn serve_many(asked: &Asked) -> Answer {
     let channels: BTreeSet<_> = asked.parameters(CHANNEL).map(str::to_owned).collect();
     if channels.is_empty() {
         return Err(
-            invalid("name the channels in the query: /v1/channels?channel=A&channel=B").into()
+            invalid("no channel was specified; use /v1/channels?channel=A&channel=B").into()
         );
     }
     subscribe(asked, channels.into_iter().collect(), true)
@@ -58,7 +59,8 @@ pub(super) fn serve_many(asked: &Asked) -> Answer {
 /// Serves `/v1/channels/CHANNEL`.
 pub(super) async fn serve(asked: &Asked, channel: &str, body: Body) -> Answer {
     if asked.parameters(CHANNEL).next().is_some() {
-        let text = "both the path and the query name a channel; subscribe to several with /v1/channels?channel=A&channel=B";
+        let text = "both the path and the query specify a channel; to subscribe to several, use \
+             /v1/channels?channel=A&channel=B";
         return Err(invalid(text).into());
     }
     let (system, channel) = (asked.system()?, channel.to_owned());
@@ -84,10 +86,11 @@ pub(super) async fn serve(asked: &Asked, channel: &str, body: Body) -> Answer {
     Ok(Content::of(&json!({ "requestId": said.request_id })).response(&asked.api, HeaderMap::new()))
 }
 
-/// The gateway authorizes each channel, and refuses the whole subscription if it refuses one.
+/// Opens an event stream. The gateway authorizes each channel, and rejects the whole subscription if any channel is
+/// denied.
 fn subscribe(asked: &Asked, channels: Vec<String>, names_channel: bool) -> Answer {
     let system = asked.system()?;
-    // `EventSource` reconnects with its first URL, so the header is newer than the query.
+    // `EventSource` reconnects with its original URL, so the header is more recent than the query.
     let header = Some(asked.header(LAST_EVENT_ID)).filter(|id| !id.is_empty());
     let last_id = header.or_else(|| asked.parameters(RESUME).next()).unwrap_or_default();
     let resume_token = last_id.split('/').next().unwrap_or_default().to_owned();
@@ -99,7 +102,7 @@ fn subscribe(asked: &Asked, channels: Vec<String>, names_channel: bool) -> Answe
     };
     let api = Arc::clone(&asked.api);
     let subscriber = Arc::new(Subscriber { api, system: request.system, names_channel });
-    // Boxed, so that a subscriber needs the memory of this future only while it receives a message.
+    // The future is boxed, so that a subscriber uses its memory only while a message is being converted.
     let events = heard.then(move |heard| {
         let subscriber = Arc::clone(&subscriber);
         Box::pin(async move {
@@ -113,8 +116,8 @@ fn subscribe(asked: &Asked, channels: Vec<String>, names_channel: bool) -> Answe
     Ok(response::streamed(&asked.api, EVENTS, HeaderMap::new(), events))
 }
 
-/// Refuses a subscription. `EventSource` gives up at any other status than 200, and reconnects after a stream that has
-/// ended, so an error that may pass is sent as an event.
+/// Rejects a subscription. `EventSource` stops for good at any status other than 200, but reconnects when a stream
+/// ends. A retryable error is therefore sent as an event.
 pub(super) fn refuse(api: &Arc<Api>, error: CallError) -> Answer {
     if error.retry() == Retry::Never {
         return Err(error.into());
@@ -146,7 +149,8 @@ async fn to_event(subscriber: &Subscriber, heard: SubscribeResponse) -> Vec<u8> 
                 let start = format!(r#"{{"channel":{},"message":"#, json!(message.channel));
                 content = Content::Json([start.as_bytes(), &content.line(), b"}"].concat());
             }
-            // A page sees no other field, and needs the id to know a message that comes twice.
+            // The page needs the message id to detect duplicates, and the event id is the only field that it can read
+            // it from.
             let id = utf8_percent_encode(&message.id, headers::ENCODED);
             event("", &format!("{}/{id}", message.resume_token), content)
         }
@@ -154,7 +158,7 @@ async fn to_event(subscriber: &Subscriber, heard: SubscribeResponse) -> Vec<u8> 
     }
 }
 
-/// A protobuf message as JSON, if a service of the system describes it.
+/// Converts a protobuf message to JSON if a service in the system describes its type. Otherwise returns the raw bytes.
 async fn shown(api: &Api, system: &str, payload: Payload) -> Content {
     let (payload, services) =
         (convert::payload_from_proto(Some(payload)), api.services.of(system).await);

@@ -28,14 +28,14 @@ pub(super) fn request(
     body: Bytes,
 ) -> Result<DynamicMessage, Failure> {
     let mut message = from_body(asked, rule, body)?;
-    // The path replaces what the body says: `google.api.http` maps only the remaining fields to the body.
+    // Path values override the body, because `google.api.http` maps only the remaining fields to the body.
     for (path, text) in bound {
         set_text(&mut message, path, None, text.clone())?;
     }
     let mut given = Given::default();
     for (name, text) in &asked.query {
         let parameter = Parameter::resolve(&rule.method.input, name)
-            .map_err(|why| invalid(format!("in the query: {why}")))?;
+            .map_err(|why| invalid(format!("invalid query parameter: {why}")))?;
         let path = &parameter.path;
         if rule.body.as_ref().is_some_and(|body| overlap(path, body)) {
             return Err(invalid(format!("{name} belongs in the body, not in the query")).into());
@@ -72,18 +72,19 @@ fn from_body(asked: &Asked, rule: &Rule, body: Bytes) -> Result<DynamicMessage, 
         Some(path) => set(&mut message, path, transcode::parsed(asked.json(&body)?)?)?,
         None if matches!(body.trim_ascii(), b"" | b"{}") => {}
         None => {
-            return Err(invalid("this request has no body: its fields go into the query").into());
+            return Err(invalid("this request must not have a body; pass its fields as query parameters").into());
         }
     }
     Ok(message)
 }
 
-/// True if two paths lead to the same field, or one leads into the other.
+/// Returns true if the two field paths are equal, or if one is a prefix of the other.
 fn overlap(one: &[FieldDescriptor], other: &[FieldDescriptor]) -> bool {
     one.starts_with(other) || other.starts_with(one)
 }
 
-/// The singular fields that the query has set, by field number, so that both names of a field count as one.
+/// The singular fields that the query has set. They are tracked by field number, so that a field's JSON name and proto
+/// name are treated as the same field.
 #[derive(Default)]
 struct Given {
     fields: HashSet<Vec<u32>>,
@@ -107,10 +108,11 @@ impl Given {
 }
 
 fn twice(name: &str) -> CallError {
-    invalid(format!("the query has {name} twice"))
+    invalid(format!("the query sets {name} more than once"))
 }
 
-/// A map needs a key. A repeated field may be written as query libraries do: `ids[]=7`, or `ids[0]=7` in order.
+/// Validates the brackets after a parameter name. A map requires a key. A repeated field accepts the forms that query
+/// libraries produce: `ids[]=7`, or `ids[0]=7` with consecutive indexes.
 fn check_subscript(
     message: &mut DynamicMessage,
     name: &str,
@@ -119,7 +121,7 @@ fn check_subscript(
     let Some((field, parents)) = path.split_last() else { return Ok(()) };
     match *subscript {
         None if field.is_map() => {
-            Err(invalid(format!("in the query: {name} is a map; write {name}[KEY]=VALUE")))
+            Err(invalid(format!("invalid query parameter: {name} is a map; write {name}[KEY]=VALUE")))
         }
         Some(index) if field.is_list() && !index.is_empty() => {
             let list = within(message, parents)?.get_field(field);
@@ -128,14 +130,14 @@ fn check_subscript(
             }
             let field = dotted(path);
             Err(invalid(format!(
-                "in the query: {name:?} is not the next item of {field}; write {field}=A&{field}=B"
+                "invalid query parameter: {name:?} is not the next item of {field}; write {field}=A&{field}=B"
             )))
         }
         _ => Ok(()),
     }
 }
 
-/// The message that a path of single messages leads to.
+/// Returns the nested message at `path`, which must consist of singular message fields.
 fn within<'a>(
     message: &'a mut DynamicMessage,
     path: &[FieldDescriptor],
@@ -146,7 +148,8 @@ fn within<'a>(
     })
 }
 
-/// Sets a field to its default if it is unset. Refuses to displace another field of its oneof.
+/// Returns a field for writing, after setting it to its default if it is unset. Fails if another field of its oneof is
+/// set.
 fn field_mut<'a>(
     message: &'a mut DynamicMessage,
     field: &FieldDescriptor,
@@ -161,7 +164,7 @@ fn field_mut<'a>(
     Ok(message.get_field_mut(field))
 }
 
-/// Sets a field by the rules of ProtoJSON. Lists and maps grow.
+/// Sets a field from a ProtoJSON value. Values are appended to lists and maps.
 fn set(
     message: &mut DynamicMessage,
     path: &[FieldDescriptor],
@@ -169,7 +172,7 @@ fn set(
 ) -> Result<(), CallError> {
     let Some((field, parents)) = path.split_last() else { return Ok(()) };
     let value = json::read_field(field, json).map_err(|error| {
-        invalid(format!("the argument is not a {}: {error}", field.parent_message().full_name()))
+        invalid(format!("the argument is not a valid {}: {error}", field.parent_message().full_name()))
     })?;
     let parent = within(message, parents)?;
     let Some(value) = value else { return Ok(()) };
@@ -206,7 +209,7 @@ fn set_text(
     set(message, path, json)
 }
 
-/// ProtoJSON accepts a string for every scalar except booleans and enum numbers.
+/// Converts URL text to a JSON value. ProtoJSON accepts a string for every scalar except booleans and enum numbers.
 fn scalar(kind: &Kind, text: String) -> Json {
     match kind {
         Kind::Bool => match text.to_ascii_lowercase().as_str() {
@@ -215,7 +218,7 @@ fn scalar(kind: &Kind, text: String) -> Json {
             _ => Json::String(text),
         },
         Kind::Enum(_) if let Ok(number @ Json::Number(_)) = Json::parse(&text) => number,
-        // A plus that was not encoded has become a space, which is valid in neither base64 nor a timestamp.
+        // An unencoded plus sign was decoded to a space, which is not valid in base64 or in a timestamp.
         Kind::Bytes => Json::String(text.replace(' ', "+")),
         Kind::Message(message) => match (WellKnown::of(message), message.get_field(1)) {
             (Some(WellKnown::Timestamp), _) => Json::String(text.replace(' ', "+")),
@@ -228,7 +231,7 @@ fn scalar(kind: &Kind, text: String) -> Json {
     }
 }
 
-/// The body of the response.
+/// Converts a reply to the response body.
 pub(super) fn response(rule: &Rule, reply: InvokeResponse) -> Result<Content, CallError> {
     if rule.answers_bytes() {
         let message = rule.method.message(reply)?;

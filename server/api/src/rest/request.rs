@@ -1,4 +1,4 @@
-//! A request of HTTP/JSON: who made it, its query, and its body as people send it.
+//! Parses an HTTP/JSON request: authenticates the caller, and decodes the query and the body.
 
 use std::sync::{Arc, LazyLock};
 
@@ -21,12 +21,12 @@ use crate::{
     headers::{self, decoded},
 };
 
-/// Where `EventSource`, which can set no header, has its token (RFC 6750).
+/// The query parameter that carries the token for `EventSource`, which cannot set headers (RFC 6750).
 pub(crate) const TOKEN: &str = "access_token";
 
 static COMPRESSIONS: LazyLock<CompressionRegistry> = LazyLock::new(CompressionRegistry::default);
 
-/// A request that the door has let in.
+/// An authenticated HTTP/JSON request, without its body.
 pub(super) struct Asked {
     pub(super) api: Arc<Api>,
     pub(super) visitor: Visitor,
@@ -44,18 +44,19 @@ impl Asked {
                     let method = head.uri().path();
                     tracing::info!(target: AUDIT, outcome = "denied", method, reason = "KEY_IN_URL");
                     return Err(invalid(
-                        "access_token takes a JSON web token. URLs end up in logs: a key belongs in the header Authorization",
+                        "access_token must be a JSON Web Token. Send an API key in the Authorization header, \
+                             because URLs are often logged",
                     ));
                 }
                 let value = format!("Bearer {token}").parse();
                 head.headers_mut()
-                    .insert(AUTHORIZATION, value.map_err(|_| invalid("access_token is no token"))?);
+                    .insert(AUTHORIZATION, value.map_err(|_| invalid("access_token is not a valid token"))?);
             }
         }
         let visitor = api.door.let_in(&head, "http").map_err(|mut refusal| {
             let is_unread = query.iter().any(|(name, _)| name == TOKEN);
             if is_unread && refusal.kind == ErrorKind::Unauthenticated {
-                refusal.message += ". access_token is read only with `Accept: text/event-stream`; use the header Authorization";
+                refusal.message += ". access_token is accepted only with `Accept: text/event-stream`; use the Authorization header";
             }
             refusal
         })?;
@@ -66,7 +67,8 @@ impl Asked {
         headers::text(self.head.headers(), name)
     }
 
-    /// True if it is of this HTTP method, as a rule names it.
+    /// Returns true if the request matches the HTTP method of a rule. `*` matches any method, and `GET` also matches
+    /// `HEAD`.
     pub(super) fn is(&self, method: &str) -> bool {
         let own = self.head.method();
         own == method || method == "*" || (own == Method::HEAD && method == "GET")
@@ -76,29 +78,30 @@ impl Asked {
         wants_events(self.head.headers())
     }
 
-    /// The system, where the query is not the user's to define.
+    /// Returns the system from the `system` query parameter or the header. Only for built-in paths, whose query is not
+    /// defined by the user's protos.
     pub(super) fn system(&self) -> Result<String, CallError> {
         let is_bracketed =
             |name: &&String| ["system[", "channel["].iter().any(|it| name.starts_with(it));
         if let Some(name) = self.query.iter().map(|(name, _)| name).find(is_bracketed) {
             return Err(invalid(format!(
-                "the query has {name:?}; write the name without brackets"
+                "invalid query parameter {name:?}; write the name without brackets"
             )));
         }
         let mut named = self.parameters("system");
         match named.next() {
             Some(system) if named.all(|other| other == system) => Ok(system.to_owned()),
-            Some(_) => Err(invalid("the query has system twice")),
+            Some(_) => Err(invalid("the query has conflicting values for system")),
             None => Ok(headers::system(self.head.headers())?.into_owned()),
         }
     }
 
-    /// The values of a query parameter.
+    /// Returns all values of a query parameter.
     pub(super) fn parameters(&self, name: &'static str) -> impl Iterator<Item = &str> {
         self.query.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
     }
 
-    /// The body, unpacked.
+    /// Reads and decompresses the body.
     pub(super) async fn bytes(&self, body: Body) -> Result<Bytes, Failure> {
         let data = self.api.read(body).await?;
         let encoding = self.header(CONTENT_ENCODING).to_ascii_lowercase();
@@ -110,13 +113,14 @@ impl Asked {
         unpacked.map_err(|error| match error.code {
             ErrorCode::ResourceExhausted => too_large().into(),
             ErrorCode::Unimplemented => {
-                unsupported(format!("a body may be in gzip, but not in {encoding:?}"))
+                unsupported(format!("unsupported Content-Encoding {encoding:?}; only gzip is supported"))
             }
-            _ => invalid(format!("the body is not in {encoding}, as Content-Encoding says")).into(),
+            _ => invalid(format!("the body is not valid {encoding} data, although Content-Encoding specifies it")).into(),
         })
     }
 
-    /// The body as JSON text. `curl -d` calls that a form and `fetch` plain text, so the content counts before its type.
+    /// Returns the body as JSON text. A body that looks like JSON is accepted with any Content-Type, because `curl -d`
+    /// labels it as a form and `fetch` as plain text.
     pub(super) fn json<'a>(&self, body: &'a [u8]) -> Result<&'a str, Failure> {
         let (text, said) = (json_text(body)?, self.header(CONTENT_TYPE));
         if said.is_empty() || transcode::is(said, transcode::JSON) {
@@ -125,7 +129,7 @@ impl Asked {
         if text.trim_start().starts_with(['{', '[']) || transcode::parsed(text).is_ok() {
             return Ok(text);
         }
-        Err(unsupported(format!("the body is to be JSON, and this is {said}")))
+        Err(unsupported(format!("the body must be JSON, but its Content-Type is {said}")))
     }
 }
 
@@ -141,13 +145,13 @@ fn query(text: &str) -> Result<Vec<(String, String)>, CallError> {
     pairs.map(|(name, value)| Ok((read(name)?, read(value)?))).collect()
 }
 
-/// The text of a JSON body, without the mark that Windows puts before it. No body is `null`.
+/// Returns a JSON body as text, without the byte order mark that Windows tools add. An empty body becomes `null`.
 pub(crate) fn json_text(body: &[u8]) -> Result<&str, Failure> {
     if matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..]) {
         return Err(unsupported("the body is in UTF-16; send it in UTF-8".to_owned()));
     }
     let text = std::str::from_utf8(body).map_err(|error| {
-        unsupported(format!("the body is not in UTF-8, from byte {} on", error.valid_up_to()))
+        unsupported(format!("the body is not valid UTF-8 at byte {}", error.valid_up_to()))
     })?;
     let text = text.trim_start_matches('\u{feff}');
     Ok(if text.trim_start().is_empty() { "null" } else { text })

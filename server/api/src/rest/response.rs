@@ -1,4 +1,4 @@
-//! Responses of HTTP/JSON: their content and headers, and the format of server-sent events.
+//! Builds HTTP/JSON responses and formats server-sent events.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,15 +21,15 @@ pub(crate) const EVENTS: &str = "text/event-stream";
 pub(crate) const LINES: &str = "application/x-ndjson";
 pub(crate) const BYTES: &str = "application/octet-stream";
 pub(crate) const LAST_EVENT_ID: &str = "last-event-id";
-/// The keep-alive of server-sent events: a comment, which clients ignore.
+/// The keep-alive frame for server-sent events. It is a comment, which clients ignore.
 pub(super) const COMMENT: &[u8] = b":\n\n";
-/// How long a stream may be silent. Proxies end silent connections after 30 to 60 seconds.
+/// How long a stream may be idle before a keep-alive is sent. Proxies close idle connections after 30 to 60 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// A reply, a state or a message.
+/// The content of a reply, an actor's state or a channel message.
 pub(super) enum Content {
     Json(Vec<u8>),
-    /// With their content type.
+    /// Raw bytes and their content type.
     Bytes(String, Bytes),
 }
 
@@ -55,7 +55,8 @@ impl Content {
         }
     }
 
-    /// As JSON in one line. A line break in JSON is white space; bytes are a string in base64.
+    /// Returns the content as one line of JSON. Line breaks in JSON are only white space and are removed. Raw bytes
+    /// become a base64 string.
     pub(super) fn line(self) -> Vec<u8> {
         match self {
             Self::Json(mut text) => {
@@ -67,7 +68,7 @@ impl Content {
     }
 }
 
-/// A server-sent event. One without a name is a message.
+/// Formats a server-sent event. An empty `name` produces the default `message` event.
 pub(super) fn event(name: &str, id: &str, data: Content) -> Vec<u8> {
     let mut text = Vec::new();
     for (field, value) in
@@ -81,7 +82,7 @@ pub(super) fn event(name: &str, id: &str, data: Content) -> Vec<u8> {
     text
 }
 
-/// Adds `keep_alive` to a stream whenever it has been silent for a while.
+/// Inserts `keep_alive` into a stream whenever it has been idle for `KEEP_ALIVE_INTERVAL`.
 pub(super) fn kept_alive(frames: Items<Vec<u8>>, keep_alive: &'static [u8]) -> Items<Vec<u8>> {
     Box::pin(stream::unfold(frames, move |mut frames| async move {
         let next = tokio::time::timeout(SILENCE_MAX, frames.next()).await;
@@ -100,7 +101,7 @@ pub(super) fn streamed(
     mut headers: HeaderMap,
     frames: Items<Vec<u8>>,
 ) -> Response<Body> {
-    // nginx holds a response back until it has ended, unless it is told this.
+    // Without this header, nginx buffers the response until it ends.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     let api = Arc::clone(api);
     let frames = frames.map_ok(move |frame| Frame::data(api.hold(frame)));

@@ -1,4 +1,4 @@
-//! The response to a streaming action: server-sent events, JSON lines or plain bytes.
+//! Sends the messages of a streaming action as server-sent events, JSON lines or raw bytes.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -18,18 +18,19 @@ use super::{
 };
 use crate::{failure, headers::Attached, services::rule::Rule};
 
-/// How long the response waits for the first message. Until then an error gets its own HTTP status; after that the response
-/// begins, so that no proxy takes the silence for a dead server.
+/// How long to delay the response headers for the first message. An error within this time gets its own HTTP status.
+/// After it, the response starts, so that proxies do not time out.
 const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
-/// The id of all events of an action. Its stream cannot be resumed, and must not restart without the page knowing.
+/// The id of every event of an action's stream. The stream cannot be resumed, and this id identifies an automatic
+/// reconnect, which must not run the action again.
 const ACTION_EVENT_ID: &str = "once";
 
-/// How the messages of a stream follow each other.
+/// How the messages of a stream are delimited.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Framing {
     Events,
     Lines,
-    /// With nothing between them. An error breaks the response off.
+    /// Raw bytes without delimiters. An error aborts the response.
     Bytes,
 }
 
@@ -38,7 +39,7 @@ struct Frames {
     framing: Framing,
     rule: Option<Arc<Rule>>,
     messages: Items<InvokeResponse>,
-    /// Reply metadata that came too late for the headers, and goes with the next frame.
+    /// Reply metadata that arrived after the headers were sent. It is sent with the next frame.
     metadata: Option<Content>,
 }
 
@@ -58,7 +59,7 @@ pub(super) async fn respond(
     let (api, visitor) = (Arc::clone(&asked.api), asked.visitor.clone());
     let mut opening = async move { api.stream(visitor, call).await }.boxed();
     let opened = match framing {
-        // The first message has the content type, and plain bytes have no room for a keep-alive.
+        // The first message supplies the content type, and a raw byte stream cannot carry a keep-alive.
         Framing::Bytes => Some((&mut opening).await),
         _ => tokio::time::timeout(FIRST_MESSAGE_WAIT, &mut opening).await.ok(),
     };
@@ -79,7 +80,7 @@ pub(super) async fn respond(
                 };
                 Frames { framing, rule, messages, metadata }.into_stream()
             });
-            // Proxies hold the headers back until the body begins.
+            // Proxies buffer the headers until the body starts.
             let first = stream::iter(framing.keep_alive().map(|frame| Ok(frame.to_vec())));
             (HeaderMap::new(), first.chain(frames.flatten_stream()).boxed())
         }
@@ -105,7 +106,7 @@ impl Framing {
     pub(super) const OFFERS: [(&str, Self); 3] =
         [(LINES, Self::Lines), ("application/jsonl", Self::Lines), (EVENTS, Self::Events)];
 
-    /// What a silent stream sends.
+    /// Returns the frame to send while the stream is idle.
     fn keep_alive(self) -> Option<&'static [u8]> {
         match self {
             Self::Events => Some(response::COMMENT),
@@ -140,7 +141,7 @@ impl Frames {
         }))
     }
 
-    /// They describe the details of the action's errors.
+    /// Returns the descriptors that are used to decode the details of the action's errors.
     fn protos(&self) -> Option<&DescriptorPool> {
         self.rule.as_ref().map(|rule| rule.method.input.parent_pool())
     }

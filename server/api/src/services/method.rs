@@ -1,4 +1,4 @@
-//! A method of a user's service: how its request becomes a call, and a reply its response.
+//! A method of a user's service. Converts its requests to calls, and replies to its responses.
 
 use std::sync::Arc;
 
@@ -28,14 +28,14 @@ pub(crate) struct Method {
     pub(crate) descriptor: MethodDescriptor,
     pub(crate) input: MessageDescriptor,
     pub(crate) output: MessageDescriptor,
-    /// The field of the request that names the actor.
+    /// The request field that contains the actor's key.
     pub(crate) key: Option<FieldPath>,
     pub(crate) read_only: bool,
 }
 
 impl Method {
-    /// `bound` are the fields in the paths of its HTTP rules. Only those may be the key from inside another message: a
-    /// request may also hold messages that are about other actors.
+    /// Creates a method. `bound` lists the fields in the paths of its HTTP rules. A nested field can be the actor's key
+    /// only if it is in `bound`, because a request may also contain messages about other actors.
     pub(super) fn new(
         view: &Arc<TypeView>,
         descriptor: &MethodDescriptor,
@@ -58,7 +58,7 @@ impl Method {
         }
     }
 
-    /// The call that an encoded request stands for. `key` is the actor's, if the path has said it.
+    /// Builds the call for an encoded request. `key` is the actor's key, if the URL path gave it.
     pub(crate) fn call(
         &self,
         headers: &HeaderMap,
@@ -70,7 +70,7 @@ impl Method {
             None => self.key_in(headers, &data)?,
         };
         let call = headers::call(headers)?;
-        // A repeated call is known by its bytes, and its client encodes it anew.
+        // A retry is recognized by its bytes, but the client re-encodes it and may order map entries differently.
         if !call.request_id.is_empty() && data.len() <= limits::PAYLOAD_BYTES_MAX {
             let mut sorted = Vec::from(data);
             wire::sort_maps(&self.input, &mut sorted);
@@ -91,7 +91,7 @@ impl Method {
             wire::text_field(data, &path.iter().map(FieldDescriptor::number).collect::<Vec<_>>())
         });
         let key = match field {
-            None => return Err(invalid(format!("the request is no {}", self.input.full_name()))),
+            None => return Err(invalid(format!("the request is not a valid {}", self.input.full_name()))),
             Some("") => headers::actor_key(headers)?.into_owned(),
             Some(key) => key.to_owned(),
         };
@@ -99,7 +99,7 @@ impl Method {
             let field = self.key.as_ref().map(|key| format!("the field {} or ", dotted(key)));
             let (name, field) = (&self.view.name, field.unwrap_or_default());
             let text = format!(
-                "type {name} has an actor per key, and the call names none: set {field}the header {}",
+                "type {name} has one actor per key, but the call has no key; set {field}the header {}",
                 headers::ACTOR_KEY
             );
             return Err(CallError::new(ErrorKind::InvalidActorKey, text));
@@ -107,7 +107,8 @@ impl Method {
         Ok(key)
     }
 
-    /// The encoded response. An actor that the call was passed on to may have answered in JSON.
+    /// Returns the reply as encoded protobuf. Converts it from JSON if needed, since the call may have been passed on
+    /// to a JSON actor.
     pub(crate) fn response(&self, reply: InvokeResponse) -> Result<Payload, CallError> {
         let Some(Reply::Payload(payload)) = reply.reply else { return Ok(Payload::default()) };
         if !transcode::is(&payload.content_type, transcode::JSON) {
@@ -116,27 +117,27 @@ impl Method {
         let read =
             transcode::message_from_text(&self.output, &String::from_utf8_lossy(&payload.data));
         read.map(|message| transcode::encoded(&message)).map_err(|_| {
-            let text = format!("the call ran, but its reply is no {}", self.output.full_name());
+            let text = format!("the call ran, but its reply is not a valid {}", self.output.full_name());
             CallError::new(ErrorKind::InvalidHostAnswer, text)
         })
     }
 
-    /// The same, decoded.
+    /// Returns the reply as a decoded message.
     pub(crate) fn message(&self, reply: InvokeResponse) -> Result<DynamicMessage, CallError> {
         transcode::decoded(self.output.clone(), &self.response(reply)?)
             .map_err(|it| reply_lost(&it.message))
     }
 
-    /// The same as JSON.
+    /// Returns the reply as JSON.
     pub(crate) fn json(&self, reply: InvokeResponse) -> Result<Vec<u8>, CallError> {
         transcode::message_text(&self.message(reply)?).map_err(|it| reply_lost(&it.message))
     }
 }
 
-/// The error for a reply that cannot be converted. A retry would not help.
+/// Returns the error for a reply that cannot be converted. A retry would not help.
 pub(crate) fn reply_lost(why: &impl std::fmt::Display) -> CallError {
     CallError::new(
         ErrorKind::InvalidHostAnswer,
-        format!("the call ran, and only its reply is missing: {why}"),
+        format!("the call ran, but its reply could not be converted: {why}"),
     )
 }

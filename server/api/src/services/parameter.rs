@@ -1,4 +1,5 @@
-//! The names of query parameters, as `google/api/http.proto` maps them to fields: `page_size`, `like.title`, `notes[lang]`.
+//! Maps query parameter names such as `page_size`, `like.title` and `notes[lang]` to fields, as `google/api/http.proto`
+//! specifies.
 
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
 
@@ -28,15 +29,15 @@ impl<'a> Parameter<'a> {
                 return Ok(Self { path, subscript: Some(subscript(&field, name, after)?) });
             };
             within = held_by(&field).ok_or_else(|| {
-                format!("{name:?} leads through a field that is no single message")
+                format!("{name:?} passes through a field that is not a singular message")
             })?;
             rest = inner;
         }
-        Err(format!("a field lies at most {FIELD_DEPTH_MAX} messages deep"))
+        Err(format!("a field can be nested at most {FIELD_DEPTH_MAX} messages deep"))
     }
 }
 
-/// The field with the longest name that the text begins with, and the rest of the text.
+/// Returns the field with the longest name that is a prefix of `text`, and the rest of the text.
 fn leading_field<'a>(
     message: &MessageDescriptor,
     text: &'a str,

@@ -1,4 +1,4 @@
-//! The `google.api.http` rules of a method, checked against its messages.
+//! Parses the `google.api.http` rules of a method and validates them against its messages.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Va
 
 use super::{Method, template::Template};
 
-/// How deep a path or a query may reach into a message. Messages may hold themselves.
+/// The maximum nesting depth of a field in a path or query. A limit is needed because messages can be recursive.
 pub(crate) const FIELD_DEPTH_MAX: usize = 32;
-/// Rules of one method, its additional bindings included.
+/// The maximum number of rules per method, including additional bindings.
 const RULES_MAX: usize = 64;
 
-/// A field, after the fields that lead to it.
+/// A field, preceded by the message fields that contain it.
 pub(crate) type FieldPath = Vec<FieldDescriptor>;
 
 #[derive(Debug)]
@@ -21,15 +21,15 @@ pub(crate) struct Rule {
     /// `GET`, `POST` and so on; `*` for any.
     pub(crate) http_method: String,
     pub(crate) template: Template,
-    /// What each variable of the template sets.
+    /// The field that each variable of the template sets.
     pub(crate) variables: Vec<FieldPath>,
-    /// What the request's body sets, if it has one; empty for the whole message.
+    /// The field that the request body sets. `None` if there is no body, and an empty path for the whole message.
     pub(crate) body: Option<FieldPath>,
-    /// What of the response is its body; `None` for all.
+    /// The response field that becomes the response body. `None` for the whole message.
     pub(crate) response_body: Option<FieldDescriptor>,
 }
 
-/// Each rule of a method, or what is wrong with it.
+/// Returns each HTTP rule of a method, or the reason why that rule is invalid.
 pub(super) fn of(method: &Arc<Method>) -> Vec<Result<Rule, String>> {
     let options = method.descriptor.options();
     let first = options.extensions().find(|(option, _)| option.full_name() == "google.api.http");
@@ -37,14 +37,14 @@ pub(super) fn of(method: &Arc<Method>) -> Vec<Result<Rule, String>> {
     let more = first.get_field_by_name("additional_bindings");
     let more = more.as_deref().and_then(Value::as_list).unwrap_or_default();
     if more.len() >= RULES_MAX {
-        return vec![Err(format!("a method has at most {RULES_MAX}"))];
+        return vec![Err(format!("a method can have at most {RULES_MAX} rules"))];
     }
     let all = std::iter::once(first).chain(more.iter().filter_map(Value::as_message));
     all.map(|rule| Rule::read(method, rule)).collect()
 }
 
 impl Rule {
-    /// What a method without a rule goes by: everything in the body, or for a GET in the query.
+    /// Returns the default rule for a method. It reads all fields from the body, or from the query for a GET.
     pub(crate) fn plain(method: Arc<Method>, has_body: bool) -> Self {
         Self {
             method,
@@ -100,12 +100,12 @@ impl Rule {
         })
     }
 
-    /// True if the request's body is bytes of any kind: a `google.api.HttpBody`.
+    /// Returns true if the request body is raw bytes (`google.api.HttpBody`).
     pub(crate) fn takes_bytes(&self) -> bool {
         self.body.as_ref().is_some_and(|path| is_http_body(&self.method.input, path.last()))
     }
 
-    /// The same for the response.
+    /// Returns true if the response body is raw bytes (`google.api.HttpBody`).
     pub(crate) fn answers_bytes(&self) -> bool {
         is_http_body(&self.method.output, self.response_body.as_ref())
     }
@@ -116,7 +116,7 @@ fn is_http_body(whole: &MessageDescriptor, part: Option<&FieldDescriptor>) -> bo
     part.map_or_else(|| is_it(whole), |part| held_by(part).is_some_and(|held| is_it(&held)))
 }
 
-/// The message in a field that holds exactly one.
+/// Returns the message type of a singular message field, or `None` for any other field.
 pub(crate) fn held_by(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     match field.kind() {
         Kind::Message(message) if !field.is_list() && !field.is_map() => Some(message),
@@ -124,7 +124,7 @@ pub(crate) fn held_by(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     }
 }
 
-/// True if text in a URL can give a value of this kind.
+/// Returns true if a value of this kind can be written as text in a URL.
 pub(crate) fn is_text(kind: &Kind) -> bool {
     let Kind::Message(message) = kind else { return true };
     !matches!(
@@ -133,12 +133,13 @@ pub(crate) fn is_text(kind: &Kind) -> bool {
     )
 }
 
-/// True if a `response_body` is `null` when this field is unset. An object or an array is written at its default instead.
+/// Returns true if this field is written as `null` when it is the `response_body` and is unset. An unset object or
+/// array is written as its default value instead.
 pub(crate) fn is_null_when_unset(field: &FieldDescriptor) -> bool {
     field.supports_presence() && is_text(&field.kind())
 }
 
-/// A string field; empty if there is none.
+/// Returns the value of a string field, or an empty string if there is no such field.
 pub(crate) fn text(message: &DynamicMessage, name: &str) -> String {
     let value = message.get_field_by_name(name);
     value.as_deref().and_then(Value::as_str).unwrap_or_default().to_owned()
@@ -149,15 +150,15 @@ fn field(message: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, Str
     found.ok_or_else(|| format!("{} has no field {name:?}", message.full_name()))
 }
 
-/// The field that names with dots between them lead to.
+/// Resolves a dot-separated list of field names to a field path.
 pub(crate) fn field_path(message: &MessageDescriptor, names: &str) -> Result<FieldPath, String> {
     let (mut path, mut within) = (Vec::new(), Some(message.clone()));
     for name in names.split('.') {
         if path.len() == FIELD_DEPTH_MAX {
-            return Err(format!("a field lies at most {FIELD_DEPTH_MAX} messages deep"));
+            return Err(format!("a field can be nested at most {FIELD_DEPTH_MAX} messages deep"));
         }
         let message = within
-            .ok_or_else(|| format!("{names:?} leads through a field that is no single message"))?;
+            .ok_or_else(|| format!("{names:?} passes through a field that is not a singular message"))?;
         let found = field(&message, name)?;
         within = held_by(&found);
         path.push(found);
@@ -165,7 +166,7 @@ pub(crate) fn field_path(message: &MessageDescriptor, names: &str) -> Result<Fie
     Ok(path)
 }
 
-/// A path as JSON names it.
+/// Joins the JSON names of a field path with dots.
 pub(crate) fn dotted(path: &[FieldDescriptor]) -> String {
     path.iter().map(FieldDescriptor::json_name).collect::<Vec<_>>().join(".")
 }

@@ -1,4 +1,5 @@
-//! The path of an HTTP rule, as `google/api/http.proto` defines it: `/v1/{name=shelves/*}/books/{id}:lend`.
+//! Parses and matches the path template of an HTTP rule, as defined by `google/api/http.proto`:
+//! `/v1/{name=shelves/*}/books/{id}:lend`.
 
 use std::ops::Range;
 
@@ -14,9 +15,9 @@ pub(crate) struct Template {
     pub(crate) segments: Vec<Segment>,
     /// The fields that the path sets, each with its segments.
     pub(crate) variables: Vec<(String, Range<usize>)>,
-    /// With its colon; empty if there is none.
+    /// The custom verb, including its colon. Empty if there is none.
     pub(crate) verb: String,
-    /// Where `**` stands.
+    /// The index of the `**` segment.
     many: Option<usize>,
 }
 
@@ -48,7 +49,7 @@ impl Template {
             pattern.split('/').try_for_each(|segment| template.push(segment))?;
             template.variables.push((field.to_owned(), start..template.segments.len()));
             let next = after.strip_prefix('/').or(after.is_empty().then_some(after));
-            rest = next.ok_or("a variable is only a part of a segment")?;
+            rest = next.ok_or("a variable must span whole segments")?;
         }
         Ok(template)
     }
@@ -58,11 +59,11 @@ impl Template {
             "" => return Err("a segment is empty"),
             "*" => Segment::One,
             "**" if self.many.replace(self.segments.len()).is_some() => {
-                return Err("it has ** twice");
+                return Err("it contains ** more than once");
             }
             "**" => Segment::Many,
             _ if text.contains(['{', '}', '*', '?']) => {
-                return Err("{, }, * or ? stands inside a segment");
+                return Err("a literal segment contains {, }, * or ?");
             }
             _ => Segment::Literal(text.to_owned()),
         };
@@ -70,7 +71,7 @@ impl Template {
         Ok(())
     }
 
-    /// Of templates that fit the same path, that of the lowest rank counts.
+    /// Returns the template's sort key. If several templates match a path, the one with the lowest key wins.
     pub(crate) fn rank(&self) -> (bool, Vec<u8>) {
         const END: u8 = 2;
         let ranks = self.segments.iter().map(|segment| match segment {
@@ -81,7 +82,7 @@ impl Template {
         (self.verb.is_empty(), ranks.chain([END]).collect())
     }
 
-    /// The segments of a path that fits, with one segment for each wildcard.
+    /// Returns the segments of an example path that matches, with one segment for each wildcard.
     pub(crate) fn example(&self) -> Vec<String> {
         let segments = self.segments.iter().map(|segment| match segment {
             Segment::Literal(text) => text.clone(),
@@ -94,7 +95,7 @@ impl Template {
         path
     }
 
-    /// True for the segments of such a path, which are still encoded.
+    /// Returns true if the template matches `path`, whose segments are still percent-encoded.
     pub(crate) fn fits(&self, path: &[&str]) -> bool {
         let (count, own) = (path.len(), self.segments.len());
         (count == own || (self.many.is_some() && count + 1 >= own))
@@ -113,7 +114,7 @@ impl Template {
             })
     }
 
-    /// What a path that fits has in the place of some of the template's segments.
+    /// Returns the segments of a matching path that correspond to the template segments `of`.
     fn part<'a>(&self, path: &[&'a str], of: Range<usize>) -> impl Iterator<Item = &'a str> {
         let moved = |at: usize| match self.many {
             Some(many) if at > many => at + path.len() - self.segments.len(),
@@ -125,7 +126,8 @@ impl Template {
         })
     }
 
-    /// The values of the variables in a path that fits. In one of several segments an encoded slash stays encoded.
+    /// Extracts the values of the variables from a matching path. In a multi-segment variable, an encoded slash stays
+    /// encoded.
     pub(crate) fn values(&self, path: &[&str]) -> Result<Vec<String>, CallError> {
         let value = |(_, of): &(String, Range<usize>)| {
             let is_single = of.len() == 1 && self.many != Some(of.start);
