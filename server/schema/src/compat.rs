@@ -1,6 +1,7 @@
-//! What a new schema of a type breaks: for the states that are stored, and for callers and hosts of the old one.
+//! Finds the breaking changes between two schemas of an actor type: changes that affect stored state, or callers and
+//! hosts that use the old schema.
 //!
-//! Only what the type reaches is compared, and by structure: a message may get another name.
+//! Only declarations reachable from the type are compared. The comparison is structural, so a message may be renamed.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -15,42 +16,42 @@ use prost_reflect::{
     Cardinality, DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor,
 };
 
-/// What a change breaks, worst first.
+/// The severity of a breaking change, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Encoded messages are misread, or calls reach another actor.
+    /// Encoded messages are decoded incorrectly, or calls reach a different actor.
     Wire,
-    /// Encoded messages are read as before; a name or the JSON form is another one.
+    /// Encoded messages are decoded as before, but a name or the JSON form changes.
     Json,
-    /// Something is gone.
+    /// An action, field or enum value is removed.
     Removal,
 }
 
 /// One breaking change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Break {
-    /// What it breaks.
+    /// The severity of the change.
     pub level: Level,
-    /// An action, or the full name of a declaration.
+    /// The name of an action, or the full name of a declaration.
     pub subject: String,
-    /// What happened to it.
+    /// A description of the change, worded to follow the subject.
     pub change: String,
 }
 
-/// How two schemas differ.
+/// The differences between two schemas.
 #[derive(Clone, Debug, Default)]
 pub struct Diff {
-    /// Worst first. Without what the old one had lost already.
+    /// The breaking changes, most severe first. Excludes removals that the old schema had already recorded.
     pub breaks: BTreeSet<Break>,
-    /// All that the new one lacks.
+    /// The names that are in the old schema but not in the new one.
     pub removed: BTreeSet<String>,
 }
 
-/// A type with its descriptors.
+/// The interface of an actor type, with its descriptors.
 pub type Side<'a> = (&'a Interface, &'a DescriptorPool);
 
 impl Level {
-    /// True if the policy refuses it.
+    /// Returns true if `policy` rejects changes of this level.
     #[must_use]
     pub fn is_refused_by(self, policy: Policy) -> bool {
         match self {
@@ -60,7 +61,7 @@ impl Level {
         }
     }
 
-    /// As the command line writes it.
+    /// Returns the name that the CLI uses for this level.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -77,7 +78,8 @@ impl fmt::Display for Break {
     }
 }
 
-/// Adds what the type's service says: which actions stream, and those that the interface does not list.
+/// Completes `interface` from the type's service: marks the streaming actions and adds the methods that it does not
+/// list.
 pub fn add_methods(interface: &mut Interface, pool: &DescriptorPool) {
     let Some(service) = pool.get_service_by_name(&interface.service) else { return };
     for method in service.methods() {
@@ -91,7 +93,8 @@ pub fn add_methods(interface: &mut Interface, pool: &DescriptorPool) {
     }
 }
 
-/// Compares two schemas. States of different versions are not compared: hosts migrate them.
+/// Compares two schemas. State types are compared only if the state versions are equal, because hosts migrate state
+/// between versions.
 #[must_use]
 pub fn diff((old, old_pool): Side<'_>, (new, new_pool): Side<'_>) -> Diff {
     let mut walk = Walk {
@@ -117,7 +120,7 @@ pub fn diff((old, old_pool): Side<'_>, (new, new_pool): Side<'_>) -> Diff {
             None => walk.removed(name),
         }
     }
-    // A list, not recursion: messages may refer to each other in chains of any length.
+    // Use a work list instead of recursion, because a chain of messages can have any length.
     while let Some(pair) = walk.waiting.pop() {
         match pair {
             (Kind::Message(old), Kind::Message(new)) => walk.message(&old, &new),
@@ -153,7 +156,7 @@ impl Walk<'_> {
         }
     }
 
-    /// A number has another name now.
+    /// Records that a field number or enum number has a different name in the new schema.
     fn renamed(&mut self, subject: &str, number: i64, name: &str) {
         if self.removed_before.contains(subject) {
             let change = format!("was removed, and {name} reuses its number {number}");
@@ -169,7 +172,8 @@ impl Walk<'_> {
         }
     }
 
-    /// A state, a request or a reply. Payloads carry the name of their message, so it counts here.
+    /// Compares the message types of a state, request or reply. Payloads carry their message's name, so a rename is a
+    /// breaking change here.
     fn root(
         &mut self,
         level: Level,
@@ -209,22 +213,23 @@ impl Walk<'_> {
             let moved = new.get_field_by_name(was.name()).filter(|now| now.number() != number);
             let is_gone = self.removed_before.contains(subject);
             match (new.get_field(number), moved) {
-                // The name of a removed field is free on the wire.
+                // Reusing the name of a removed field does not affect the wire format.
                 (None, Some(now)) if is_gone => {
                     self.note(
                         Level::Json,
                         subject,
-                        format!("comes back as number {}", now.number()),
+                        format!("was removed, and is added again with number {}", now.number()),
                     );
                 }
                 (None, Some(now)) => self.renumbered(subject, number.into(), now.number().into()),
-                // Unless `x` became `old_x` to make room for a new field, two have swapped their numbers.
+                // Two fields have swapped numbers. Renaming `x` to `old_x` and adding a new `x` does not match this
+                // arm.
                 (Some(_), Some(now)) if old.get_field(now.number()).is_some() => {
                     self.renumbered(subject, number.into(), now.number().into());
                 }
                 (Some(now), _) => self.field(&was, &now),
                 (None, None) if is_required(&was) => {
-                    self.note(Level::Wire, subject, "is required, and removed".into());
+                    self.note(Level::Wire, subject, "is removed although it is required".into());
                 }
                 (None, None) => self.removed(subject),
             }
@@ -240,7 +245,7 @@ impl Walk<'_> {
             if let Some(first) = groups.next()
                 && groups.any(|group| group.is_none() || group != first)
             {
-                let change = "joins fields that could be set together".into();
+                let change = "contains fields that could previously be set together".into();
                 self.note(Level::Wire, oneof.full_name(), change);
             }
         }
@@ -255,11 +260,11 @@ impl Walk<'_> {
         if old.name() != new.name() {
             self.renamed(subject, old.number().into(), new.name());
         } else if old.json_name() != new.json_name() {
-            self.note(Level::Json, subject, format!("gets the JSON name {}", new.json_name()));
+            self.note(Level::Json, subject, format!("changes its JSON name to {}", new.json_name()));
         }
         let (was, now) = (old.kind(), new.kind());
         if shape(old) != shape(new) {
-            // Lists of numbers are packed, and a single field keeps only the last item of a list.
+            // Repeated numbers are packed, and a singular field keeps only the last item of a list.
             let delimited = matches!(was, Kind::String | Kind::Bytes | Kind::Message(_));
             let readable = delimited && new.cardinality() == Cardinality::Repeated;
             let level = if readable { Level::Json } else { Level::Wire };
@@ -298,7 +303,7 @@ fn type_change(old: &Kind, new: &Kind) -> Option<Level> {
     let is_varint = |kind: &Kind| matches!(kind, Int32 | Int64 | Uint32 | Uint64 | Bool | Enum(_));
     match (old, new) {
         (Message(_), Message(_)) | (Enum(_), Enum(_)) => {
-            // Well-known types have JSON forms of their own.
+            // Well-known types have special JSON forms.
             let names = [old, new].map(type_name);
             let special = names.iter().any(|name| name.starts_with("google.protobuf."));
             (special && names[0] != names[1]).then_some(Level::Json)
@@ -314,7 +319,7 @@ fn type_change(old: &Kind, new: &Kind) -> Option<Level> {
     }
 }
 
-/// As a proto file writes it.
+/// Returns the type's name as it appears in a proto file.
 fn type_name(kind: &Kind) -> String {
     format!("{kind:?}")
 }

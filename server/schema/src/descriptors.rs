@@ -1,4 +1,5 @@
-//! Descriptor sets as hosts send them: checked, with their comments, and merged with those of other versions.
+//! Validates the descriptor sets that hosts send, extracts their comments, and merges the sets of different host
+//! versions.
 
 mod check;
 mod merge;
@@ -23,25 +24,25 @@ use crate::editions;
 /// The packages of Callboard's protocol, in any version.
 const OWN_PACKAGES: [&str; 6] = ["control", "gateway", "host", "options", "peer", "type"];
 
-/// A descriptor set that is safe to work with.
+/// A descriptor set that has been validated and is within all limits.
 #[derive(Clone, Debug, Default)]
 pub struct Descriptors {
-    /// Imports first, and without source information.
+    /// The files, with imports before their importers, and without source information.
     set: raw::Set,
     pool: DescriptorPool,
-    /// By full name; enum values as `Enum.VALUE`.
+    /// The comments by full name. Enum values are keyed as `Enum.VALUE`.
     comments: BTreeMap<String, String>,
 }
 
 impl Descriptors {
-    /// Reads a serialised `FileDescriptorSet`. Files of edition 2023 become proto2 or proto3.
+    /// Reads a serialised `FileDescriptorSet`. Files of edition 2023 are converted to proto2 or proto3.
     ///
     /// # Errors
-    /// `InvalidArgument` says what is malformed, or which limit it exceeds.
+    /// Returns `InvalidArgument` if the set is malformed or exceeds a limit.
     pub fn read(bytes: &[u8]) -> Result<Self, CallError> {
         check::at_most("bytes", bytes.len(), limits::DESCRIPTOR_SET_BYTES_MAX)?;
         let mut set = raw::Set::decode(bytes).map_err(unreadable)?;
-        // Before editions are lowered, which makes full names too.
+        // Check the limits first, because lowering editions also builds full names.
         check::shape(&set)?;
         if let Cow::Owned(lowered) = editions::lower(bytes).map_err(unreadable)? {
             set = raw::Set::decode(lowered.as_slice()).map_err(unreadable)?;
@@ -65,21 +66,22 @@ impl Descriptors {
         Ok(Self { set, pool, comments })
     }
 
-    /// What it describes, without comments.
+    /// Returns the descriptors, without comments.
     #[must_use]
     pub fn pool(&self) -> &DescriptorPool {
         &self.pool
     }
 
-    /// Takes comments by full name. Those of names that it does not describe have no effect.
+    /// Adds comments, keyed by full name. Comments for names that are not in the set have no effect.
     pub fn add_comments(&mut self, comments: impl IntoIterator<Item = (String, String)>) {
         self.comments.extend(comments);
     }
 
-    /// This set with all that only `other` has, as far as it does not contradict this one.
+    /// Returns this set extended with the declarations that only `other` has. Declarations that conflict with this set
+    /// are skipped.
     ///
     /// # Errors
-    /// Why no one set can hold both, for example because files would import each other.
+    /// Fails if no single set can contain both, for example because files would import each other.
     pub fn covering(&self, other: &Self) -> Result<Self, CallError> {
         let mut comments = other.comments.clone();
         comments.extend(self.comments.clone());
@@ -88,7 +90,8 @@ impl Descriptors {
         Self::build(merged, comments)
     }
 
-    /// Equal for sets that say the same, in whichever order and files, and whichever runtime's own files they have.
+    /// Returns a hash of the declarations and their comments. It does not depend on their order, on the files they are
+    /// in, or on the files that come with a protobuf runtime.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         let files = self.set.file.iter().filter(|file| !is_provided(file));
@@ -99,14 +102,15 @@ impl Descriptors {
         hashes.fold(0, u64::wrapping_add)
     }
 
-    /// The serialised set, with the comments as leading comments unless they make it too large.
+    /// Serialises the set. Comments are included as leading comments, unless they would make the set exceed the size
+    /// limit.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut set = self.set.clone();
         for file in &mut set.file {
             let location = elements(file).filter_map(|Element { name, path, .. }| {
                 let leading_comments = Some(self.comments.get(&name)?.clone());
-                // Runtimes refuse a location without a span.
+                // Protobuf runtimes reject a location without a span.
                 Some(Location { path, span: vec![0; 3], leading_comments, ..Location::default() })
             });
             let location: Vec<Location> = location.collect();
@@ -126,12 +130,12 @@ fn take_comments(file: &mut raw::File, comments: &mut BTreeMap<String, String>) 
     comments.extend(elements(file).filter_map(|at| Some((at.name, texts.remove(&at.path)?))));
 }
 
-/// True for files that come with a protobuf runtime or an SDK, and differ with its release.
+/// Returns true for files that ship with a protobuf runtime or an SDK, and therefore vary between its releases.
 fn is_provided(file: &raw::File) -> bool {
     matches!(file.package(), "google.protobuf" | "google.api") || is_callboards(file.package())
 }
 
-/// True for full names in the packages of Callboard's protocol.
+/// Returns true if `name` is in a package of Callboard's protocol.
 pub(crate) fn is_callboards(name: &str) -> bool {
     let package = name.strip_prefix("callboard.").and_then(|rest| rest.split('.').next());
     package.is_some_and(|package| OWN_PACKAGES.contains(&package))
@@ -141,7 +145,7 @@ fn unreadable(cause: impl std::fmt::Display) -> CallError {
     let cause: String = cause.to_string().chars().take(512).collect();
     CallError::new(
         ErrorKind::InvalidArgument,
-        format!("the descriptor set cannot be read: {cause}"),
+        format!("invalid descriptor set: {cause}"),
     )
 }
 

@@ -1,8 +1,10 @@
-//! Protobuf editions, for a reflection library that knows proto2 and proto3 only, and panics on anything else.
+//! Converts files that use protobuf editions to proto2 or proto3. The reflection library supports only those two, and
+//! panics on anything else.
 //!
-//! A file of edition 2023 becomes proto3 if proto3 can say all of it, and proto2 otherwise. A file that needs both (a
-//! default beside an open enum, say) keeps its encoding, but its enums read as closed and all its fields as having presence.
-//! The library takes unknown numbers for any enum, so only presence shows: in which zeros JSON and the wire have.
+//! A file of edition 2023 becomes proto3 if proto3 can express all of it, and proto2 otherwise. A file that needs
+//! features of both, such as a default value and an open enum, keeps its encoding. However, its enums appear closed and
+//! all its fields appear to have presence. The library accepts unknown numbers for any enum, so the only visible effect
+//! is which zero values are written to JSON and to the wire.
 
 mod dialect;
 mod features;
@@ -20,31 +22,31 @@ pub use features::{Features, Presence};
 /// The `syntax` of a file that has an edition.
 pub const SYNTAX: &str = "editions";
 
-/// The supported edition, as `google.protobuf.Edition` numbers it.
+/// The number of the supported edition in `google.protobuf.Edition`.
 pub const EDITION_2023: i32 = 1000;
 
-/// Why descriptors cannot be read.
+/// An error from converting descriptors.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The bytes are no descriptors.
-    #[error("the descriptors do not decode: {0}")]
+    /// The bytes are not valid descriptors.
+    #[error("failed to decode the descriptors: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// A file is neither proto2, proto3 nor of edition 2023.
     #[error("{file}: {dialect} is not supported; use edition 2023, proto3 or proto2")]
     Dialect {
-        /// Its import path.
+        /// The import path of the file.
         file: String,
-        /// What it is written in, such as `edition 2024`.
+        /// The file's syntax or edition, such as `edition 2024`.
         dialect: String,
     },
-    /// A field is encoded like a group.
+    /// A field uses the delimited (group) encoding.
     #[error(
         "{file}: field '{field}' has message_encoding = DELIMITED, which is not supported; use LENGTH_PREFIXED"
     )]
     Delimited {
-        /// The import path of its file.
+        /// The import path of the field's file.
         file: String,
-        /// Its name.
+        /// The name of the field.
         field: String,
     },
 }
@@ -57,7 +59,7 @@ pub struct RawSet {
     pub file: Vec<Vec<u8>>,
 }
 
-/// What a `FileDescriptorProto` is written in. prost's own type has no edition.
+/// The name, syntax and edition of a `FileDescriptorProto`. prost's own type lacks the edition field.
 #[derive(Clone, PartialEq, Message)]
 struct Head {
     #[prost(string, tag = "1")]
@@ -68,10 +70,10 @@ struct Head {
     edition: i32,
 }
 
-/// Whether a serialised `FileDescriptorProto` is of edition 2023, and not proto2 or proto3.
+/// Returns true if a serialised `FileDescriptorProto` uses edition 2023, and false if it uses proto2 or proto3.
 ///
 /// # Errors
-/// [`Error::Dialect`] if it is none of the three, [`Error::Malformed`] if it does not decode.
+/// Returns [`Error::Dialect`] for any other syntax or edition, and [`Error::Malformed`] if the file cannot be decoded.
 pub fn has_edition(file: &[u8]) -> Result<bool, Error> {
     let head = Head::decode(file)?;
     let dialect = match (head.syntax.as_deref(), head.edition) {
@@ -84,11 +86,11 @@ pub fn has_edition(file: &[u8]) -> Result<bool, Error> {
     Err(Error::Dialect { file: head.name, dialect })
 }
 
-/// A serialised `FileDescriptorSet` with its files of edition 2023 as proto2 or proto3. Their comments and custom options
-/// stay, other files keep their bytes, and a set without editions is handed back.
+/// Converts the edition 2023 files in a serialised `FileDescriptorSet` to proto2 or proto3, keeping their comments and
+/// custom options. Other files are not changed. A set without editions is returned as it is.
 ///
 /// # Errors
-/// [`Error`] names what is not supported, and where.
+/// Returns an [`Error`] that names the unsupported feature and its file.
 pub fn lower(set: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     let mut raw = RawSet::decode(set)?;
     let mut files = Vec::new();

@@ -1,8 +1,8 @@
-//! Converts between protobuf messages and JSON, by the proto3 JSON mapping (ProtoJSON).
+//! Converts between protobuf messages and JSON, following the proto3 JSON mapping (ProtoJSON).
 //!
-//! prost-reflect has a converter too, but it offers no hooks for nested values, and several of its results are wrong: it
-//! refuses an empty `Any` and masks such as `address_line_1`, writes `100.0` in a `Struct` and `null` for a wrapped NaN,
-//! and panics on `null` for a repeated `Value`. It still converts timestamps and durations.
+//! prost-reflect has its own converter, but it has no hooks for nested values and gets several cases wrong. It rejects
+//! an empty `Any` and masks such as `address_line_1`, writes `100.0` in a `Struct` and `null` for a wrapped NaN, and
+//! panics on `null` for a repeated `Value`. This module uses it only for timestamps and durations.
 
 mod mask;
 mod read;
@@ -19,7 +19,7 @@ pub use write::{write_any, write_field, write_message};
 /// The well-known types, which an `Any` may hold even if no registered file imports them.
 static WELL_KNOWN: LazyLock<DescriptorPool> = LazyLock::new(DescriptorPool::global);
 
-/// Why a value cannot be converted.
+/// An error from converting a value.
 #[derive(Debug, thiserror::Error)]
 pub struct Error {
     reason: String,
@@ -52,7 +52,7 @@ impl fmt::Display for Error {
     }
 }
 
-/// A message type whose JSON is not an object of its fields. `Empty` is not one of them.
+/// A well-known type with a special JSON form, instead of an object of its fields. `Empty` has no special form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WellKnown {
     /// An object with `@type`, or `{}`.
@@ -69,12 +69,12 @@ pub enum WellKnown {
     Timestamp,
     /// Any JSON value.
     Value,
-    /// `Int32Value` and the like: the JSON of the field `value`.
+    /// A wrapper such as `Int32Value`, written as the JSON of its `value` field.
     Wrapper,
 }
 
 impl WellKnown {
-    /// The JSON form of a message type, if it has a special one.
+    /// Returns the special JSON form of a message type, if it has one.
     #[must_use]
     pub fn of(message: &MessageDescriptor) -> Option<Self> {
         Some(match message.full_name().strip_prefix("google.protobuf.")? {
@@ -103,6 +103,6 @@ fn packed_type(pools: &[&DescriptorPool], type_url: &str) -> Result<MessageDescr
     };
     let mut pools = pools.iter().copied().chain([&*WELL_KNOWN]);
     pools.find_map(|pool| pool.get_message_by_name(name)).ok_or_else(|| {
-        Error::new(format!("an Any holds {name:?}, which the actor type's proto does not import"))
+        Error::new(format!("an Any contains {name:?}, which the actor type's proto does not import"))
     })
 }

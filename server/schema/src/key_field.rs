@@ -1,4 +1,4 @@
-//! The request field that is marked with the option `actor_id`, and so holds the actor's key.
+//! Finds, reads and sets the request field that holds the actor's key. The option `actor_id` marks that field.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor, Value};
@@ -8,7 +8,7 @@ use crate::wire;
 /// The options that mark the field.
 const KEY_OPTIONS: [&str; 2] = ["callboard.options.v1.actor_id", "spawn.actors.actor_id"];
 
-/// True if the field can hold an actor's key, and is marked so.
+/// Returns true if the field is a singular string and is marked as the actor's key.
 #[must_use]
 pub fn is_key(field: &FieldDescriptor) -> bool {
     let is_marked = field.options().extensions().any(|(option, value)| {
@@ -20,16 +20,17 @@ pub fn is_key(field: &FieldDescriptor) -> bool {
 /// The key field of one action's request.
 #[derive(Clone, Debug)]
 pub struct KeyField {
-    /// Its path, such as `book.id`.
+    /// The field's path, such as `book.id`.
     pub name: String,
     numbers: Vec<u32>,
-    /// Setting a member of a oneof would clear the member that the caller chose.
+    /// Whether the path includes a member of a oneof. Setting such a field could clear the member that the caller
+    /// chose.
     in_oneof: bool,
 }
 
 impl KeyField {
-    /// Finds the field. A nested field counts only if an HTTP rule of the method binds it, because a request may also hold
-    /// messages about other actors.
+    /// Finds the key field of a request. A nested field qualifies only if an HTTP rule of the method binds it, because
+    /// a request may also contain messages about other actors.
     #[must_use]
     pub fn of(request: &MessageDescriptor, method: Option<&MethodDescriptor>) -> Option<Self> {
         let mut bound = Vec::new();
@@ -49,19 +50,20 @@ impl KeyField {
         })
     }
 
-    /// The field's value in an encoded request; `None` if the request is malformed.
+    /// Returns the field's value in an encoded request, or `None` if the request is malformed.
     #[must_use]
     pub fn value<'a>(&self, request: &'a [u8]) -> Option<&'a str> {
         wire::text_field(request, &self.numbers)
     }
 
-    /// The request with the key in the field, if the field is empty and can be set.
+    /// Returns a copy of the request with the field set to `key`. Returns `None` if the field is not empty or cannot be
+    /// set.
     #[must_use]
     pub fn filled(&self, request: &[u8], key: &str) -> Option<Vec<u8>> {
         if self.in_oneof || self.value(request) != Some("") {
             return None;
         }
-        // Decoders merge a record at the end into the messages that it belongs to.
+        // Appending a record is enough, because decoders merge it into the enclosing messages.
         let record = self.numbers.iter().rfold(key.as_bytes().to_vec(), |content, number| {
             let mut record = Vec::new();
             encode_key(*number, WireType::LengthDelimited, &mut record);

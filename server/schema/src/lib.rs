@@ -1,4 +1,5 @@
-//! What users' protos say, read from their descriptors. Pure: nothing here knows a node.
+//! Validates, compares and interprets the descriptors of users' protos. This crate does no I/O and does not depend on a
+//! running node.
 
 pub mod compat;
 pub mod descriptors;

@@ -5,7 +5,7 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 /// The option that describes an action.
 const ACTION: &str = "callboard.options.v1.action";
 
-/// The names of the service's methods that are marked `internal`.
+/// Returns the names of the service's methods that are marked `internal`.
 #[must_use]
 pub fn internal_methods(pool: &DescriptorPool, service: &str) -> Vec<String> {
     let service = pool.get_service_by_name(service.trim_start_matches('.'));

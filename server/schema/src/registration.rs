@@ -1,8 +1,8 @@
-//! What a registration makes of what is registered.
+//! Plans how a host's registration changes the registered types.
 //!
-//! A schema that is new is checked against the type's policy, becomes the current one, and its descriptors are extended by
-//! all that only the registered ones have. One that was admitted before is not checked, and changes the descriptors only
-//! when it becomes the current one again.
+//! A new schema is checked against the type's compatibility policy and becomes the current schema. Its descriptors are
+//! extended with the declarations that only the registered descriptors have. A schema that was accepted earlier is not
+//! checked again, and changes the descriptors only when it becomes the current schema again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,43 +19,44 @@ use crate::{
     descriptors::{Descriptors, is_callboards},
 };
 
-/// Breaks that a refusal or a line of the log lists; `types diff` lists all.
+/// The maximum number of breaking changes listed in an error or a log line. `types diff` lists all of them.
 const BREAKS_SHOWN: usize = 50;
 
-/// A type as one host has it.
+/// An actor type as one host declares it.
 #[derive(Clone, Debug)]
 pub struct Candidate {
-    /// What is to be registered.
+    /// The definition to register.
     pub definition: TypeDefinition,
-    /// Its messages.
+    /// The message types of the state and the actions.
     pub interface: Interface,
-    /// The fingerprint of its schema.
+    /// The fingerprint of the schema.
     pub schema: u64,
 }
 
-/// Why a candidate is registered.
+/// The reason for registering a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
-    /// A host offers it. If its schema is known, the current one stays.
+    /// A host is registering it. If its schema is already known, the current schema does not change.
     Offered,
-    /// It was admitted before, and is to be the current one.
+    /// It was accepted earlier and is to become the current schema.
     Promoted,
 }
 
-/// What is to be registered.
+/// The changes that a registration will commit.
 #[derive(Debug, Default)]
 pub struct Plan {
     /// The types with their descriptors.
     pub groups: Vec<TypeGroup>,
-    /// For the log, once it is registered.
+    /// Warnings to log after the registration is committed.
     pub warnings: Vec<String>,
 }
 
 impl Candidate {
-    /// `fingerprint` is that of the descriptors in `pool`.
+    /// Creates a candidate. `fingerprint` is the fingerprint of the descriptors in `pool`.
     ///
     /// # Errors
-    /// `InvalidArgument` if it names a message that is not described, or a service in a reserved package.
+    /// Returns `InvalidArgument` if the type refers to a message that is not in `pool`, or if its service is in a
+    /// reserved package.
     pub fn new(
         definition: TypeDefinition,
         mut interface: Interface,
@@ -74,7 +75,8 @@ impl Candidate {
         }
         if let Some(missing) = undescribed(pool, &interface) {
             return invalid(format!(
-                "the descriptor set does not describe {missing}, which a type names; register it with its dependencies"
+                "the descriptor set does not describe {missing}, which an actor type refers to; register its \
+                     file together with its dependencies"
             ));
         }
         compat::add_methods(&mut interface, pool);
@@ -89,7 +91,7 @@ impl Candidate {
     }
 }
 
-/// A message that the interface names and the pool lacks.
+/// Returns a message name that the interface refers to but the pool does not contain.
 fn undescribed<'a>(pool: &DescriptorPool, interface: &'a Interface) -> Option<&'a String> {
     let named = interface.actions.values().flat_map(messages);
     named.chain([&interface.state_type]).find(|name| !describes(pool, name))
@@ -106,7 +108,7 @@ fn describes(pool: &DescriptorPool, message: &str) -> bool {
 /// Plans the registration of types that share the descriptors `offered`.
 ///
 /// # Errors
-/// `IncompatibleType` lists the breaks that a type's policy refuses.
+/// Returns `IncompatibleType` with the breaking changes that a type's policy rejects.
 pub fn plan(
     view: &ClusterView,
     system: &str,
@@ -115,7 +117,7 @@ pub fn plan(
 ) -> Result<Plan, CallError> {
     let (mut plan, mut staying, default) =
         (Plan::default(), TypeGroup::default(), Evolution::default());
-    // Types that shared their descriptors go on sharing them, and these are merged once.
+    // Group the types by their registered descriptors, so that each shared set is merged once and stays shared.
     let mut changing: BTreeMap<&str, Vec<Change<'_>>> = BTreeMap::new();
     for (candidate, occasion) in candidates {
         let known = view.type_of(system, &candidate.definition.name).map(AsRef::as_ref);
@@ -130,7 +132,7 @@ pub fn plan(
             staying.types.push((definition, history.clone()));
             continue;
         }
-        // Without a history nobody can tell a roll-back from a new schema.
+        // Without a history, a rollback cannot be distinguished from a new schema, so no policy applies.
         let policy = if is_offered && !history.schemas.is_empty() { *policy } else { Policy::None };
         let hash = known.map_or("", |known| &known.descriptor_hash);
         changing.entry(hash).or_default().push(Change { candidate, known, history, policy });
@@ -142,7 +144,7 @@ pub fn plan(
     Ok(plan)
 }
 
-/// A type that gets another current schema.
+/// A type whose current schema changes.
 struct Change<'a> {
     candidate: &'a Candidate,
     known: Option<&'a TypeView>,
@@ -153,7 +155,7 @@ struct Change<'a> {
 impl Plan {
     fn add(&mut self, offered: &Descriptors, changes: &[Change<'_>]) -> Result<(), CallError> {
         let set = changes[0].known.map(|known| &known.descriptor_set).filter(|set| !set.is_empty());
-        // An earlier release may have registered what is refused today: that is replaced.
+        // An earlier release may have registered a set that fails validation in this release. Such a set is replaced.
         let registered = set.and_then(|set| Descriptors::read(set).ok());
         let merged = registered.as_ref().and_then(|registered| {
             self.cover(&changes[0].candidate.definition.name, offered, registered)
@@ -185,7 +187,8 @@ impl Plan {
             promote(&mut history, candidate, removed, merged.pool());
             group.types.push((candidate.definition.clone(), history));
         }
-        // The fingerprint leaves out well-known types, which an action may begin to use.
+        // The fingerprint ignores well-known types, so also check whether an action uses one that the registered set
+        // lacks.
         let same = registered.is_some_and(|it| it.fingerprint() == merged.fingerprint())
             && changes.iter().all(|it| undescribed(&pool, &it.candidate.interface).is_none());
         if !same {
@@ -195,11 +198,13 @@ impl Plan {
         Ok(())
     }
 
-    /// A deploy is not refused because its files cannot be merged.
+    /// Merges the old descriptors into the new ones. A failure only adds a warning, because it must not block a
+    /// deployment.
     fn cover(&mut self, name: &str, new: &Descriptors, old: &Descriptors) -> Option<Descriptors> {
         let merged = new.covering(old).inspect_err(|error| {
             self.warnings.push(format!(
-                "type {name}: what only earlier schemas have is no longer described, because merging them failed: {}",
+                "type {name}: failed to merge the descriptors of earlier schemas, so declarations that only \
+                     they have are dropped: {}",
                 error.message
             ));
         });
@@ -216,8 +221,9 @@ impl Plan {
             breaks.iter().partition(|one| one.level.is_refused_by(policy));
         if !refused.is_empty() {
             let text = format!(
-                "type {name} has breaking changes that its policy `{}` refuses: {}. Undo them, raise the state's version \
-                 if they are in the state only, or admit them with `callboard types policy {name} none`",
+                "type {name} has breaking changes that its policy `{}` rejects: {}. Undo them, increase the \
+                     state version if they affect only the state, or allow them with `callboard types policy \
+                     {name} none`",
                 policy.name(),
                 listed(&refused)
             );
@@ -226,7 +232,7 @@ impl Plan {
         }
         if !admitted.is_empty() {
             self.warnings
-                .push(format!("type {name}: admitted breaking changes: {}", listed(&admitted)));
+                .push(format!("type {name}: accepted breaking changes: {}", listed(&admitted)));
         }
         Ok(())
     }
@@ -267,11 +273,11 @@ fn promote(
     history.interface.removed = removed.into_iter().take(limits::SCHEMA_REMOVED_MAX).collect();
 }
 
-/// Plans to register a type as if it never had other schemas than these, which come oldest first with their serialised
-/// descriptors.
+/// Plans a registration that replaces the type's schema history with `schemas`. They are ordered oldest first, each
+/// with its serialised descriptors.
 ///
 /// # Errors
-/// `InvalidArgument` if descriptors cannot be read.
+/// Returns `InvalidArgument` if descriptors cannot be read.
 pub fn prune(before: &SchemaHistory, schemas: &[(&Candidate, &[u8])]) -> Result<Plan, CallError> {
     let mut history = SchemaHistory { revision: before.revision + 1, ..SchemaHistory::default() };
     let (mut plan, mut merged) = (Plan::default(), Descriptors::default());

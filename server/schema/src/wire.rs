@@ -1,23 +1,23 @@
-//! Encoded messages, looked at without decoding them.
+//! Reads and rearranges encoded protobuf messages without fully decoding them.
 
 use std::ops::Range;
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{Kind, MessageDescriptor};
 
-/// How deep maps are looked for: as deep as decoders go.
+/// The maximum depth at which maps are sorted. It equals the recursion limit of decoders.
 const SORTED_DEPTH_MAX: usize = 100;
 
-/// One value of a field.
+/// One encoded value of a field.
 struct Record {
     number: u32,
-    /// Where it stands, with its tag.
+    /// The byte range of the record, including its tag.
     whole: Range<usize>,
-    /// Where its content begins, if it has a length.
+    /// The offset of the content, if the record is length-delimited.
     content: Option<usize>,
 }
 
-/// The record that begins there; `None` at the end, and where the bytes are none.
+/// Returns the record at offset `start`, or `None` at the end of the data or if the bytes are malformed.
 fn record_at(data: &[u8], start: usize) -> Option<Record> {
     let mut rest = data.get(start..).filter(|rest| !rest.is_empty())?;
     let (number, wire_type) = decode_key(&mut rest).ok()?;
@@ -28,8 +28,8 @@ fn record_at(data: &[u8], start: usize) -> Option<Record> {
     Some(Record { number, whole: start..data.len() - rest.len(), content })
 }
 
-/// The value of a string field, after the numbers of the fields that lead to it, as every decoder reads it: the last one, or
-/// empty. `None` if the bytes are no message, or the field is no text.
+/// Returns the value of the string field at `path`, a list of field numbers. As in any decoder, the last occurrence
+/// wins and a missing field is empty. Returns `None` if the message is malformed or the field is not text.
 #[must_use]
 pub fn text_field<'a>(data: &'a [u8], path: &[u32]) -> Option<&'a str> {
     let mut found = &[][..];
@@ -53,7 +53,8 @@ fn find_last<'a>(data: &'a [u8], path: &[u32], found: &mut &'a [u8]) -> Option<(
     Some(())
 }
 
-/// Puts the entries of all maps in order, which most encoders write in any. The message means the same as before.
+/// Sorts the entries of all maps in an encoded message, since most encoders write them in arbitrary order. The meaning
+/// of the message does not change.
 pub fn sort_maps(message: &MessageDescriptor, data: &mut [u8]) {
     sort_within(message, data, SORTED_DEPTH_MAX);
 }
@@ -85,7 +86,7 @@ fn sort_within(message: &MessageDescriptor, data: &mut [u8], depth: usize) {
     };
     for map in entries.chunk_by_mut(adjoin).filter(|map| map.len() > 1) {
         let start = map[0].whole.start;
-        // Stable, because of two entries with the same key the last counts.
+        // The sort must be stable, because the last of two entries with the same key wins.
         map.sort_by_cached_key(|entry| key_of(data, entry));
         let sorted =
             map.iter().map(|entry| &data[entry.whole.clone()]).collect::<Vec<_>>().concat();
@@ -93,7 +94,7 @@ fn sort_within(message: &MessageDescriptor, data: &mut [u8], depth: usize) {
     }
 }
 
-/// The encoded key of an entry of a map.
+/// Returns the encoded key of a map entry.
 fn key_of<'a>(data: &'a [u8], entry: &Record) -> Option<&'a [u8]> {
     let entry = &data[entry.content?..entry.whole.end];
     let records = std::iter::successors(record_at(entry, 0), |one| record_at(entry, one.whole.end));

@@ -7,7 +7,7 @@ use crate::descriptors::{
     tests::{compile, compile_file},
 };
 
-/// The breaks of a type with the state `M` and the service `S`.
+/// Returns the breaking changes for a type with the state `M` and the service `S`.
 fn breaks(old: &Descriptors, new: &Descriptors) -> Vec<Break> {
     let [was, now] = [old, new].map(|descriptors| {
         let mut interface =

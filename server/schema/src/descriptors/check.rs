@@ -1,5 +1,5 @@
-//! Refuses sets that would make prost-reflect overflow its stack, fill the memory or panic: it trusts that a compiler wrote
-//! them.
+//! Rejects descriptor sets that would make prost-reflect overflow its stack, exhaust memory or panic. The library
+//! assumes that a compiler produced its input.
 
 use std::collections::HashMap;
 
@@ -23,7 +23,7 @@ pub(super) fn at_most(what: &str, count: usize, most: usize) -> Result<(), CallE
     Err(CallError::new(ErrorKind::InvalidArgument, text).with("limit", most))
 }
 
-/// What must hold before a pool is built.
+/// Checks the limits and structural rules that must hold before a descriptor pool is built.
 pub(super) fn shape(set: &Set) -> Result<(), CallError> {
     let short = |name: &str| at_most("bytes in a name", name.len(), limits::PROTO_NAME_BYTES_MAX);
     let few = |count| at_most("declarations", count, limits::PROTO_DECLARATIONS_MAX);
@@ -46,7 +46,7 @@ pub(super) fn shape(set: &Set) -> Result<(), CallError> {
     Ok(())
 }
 
-/// Options that are still text are parsed by recursion without a limit.
+/// Rejects uninterpreted (textual) options, which the library parses with unbounded recursion.
 fn compiled(name: &str, options: &[u8]) -> Result<(), CallError> {
     if AnyOptions::decode(options).map_err(unreadable)?.uninterpreted_option.is_empty() {
         return Ok(());
@@ -54,7 +54,8 @@ fn compiled(name: &str, options: &[u8]) -> Result<(), CallError> {
     Err(unreadable(format!("{name} has uninterpreted options; compile the file with its imports")))
 }
 
-/// The pool makes an error of its own for each number in each range.
+/// Limits the number of ranges, and rejects a field or value whose number is in one. The pool would allocate a separate
+/// error for each number in each range.
 fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
     let few = |count| at_most("ranges in one declaration", count, limits::PROTO_RANGES_MAX);
     let overlaps = match part {
@@ -71,13 +72,13 @@ fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
         _ => false,
     };
     if overlaps {
-        Err(unreadable(format!("{name} uses a number that it reserves")))
+        Err(unreadable(format!("{name} uses a reserved number")))
     } else {
         Ok(())
     }
 }
 
-/// Puts each file behind its imports.
+/// Sorts the files so that each comes after its imports. Rejects cycles, missing imports and excessive depth.
 pub(super) fn sort_imports(set: &mut Set) -> Result<(), CallError> {
     let files = set.file.iter().map(|file| (file.name(), file)).collect();
     let mut imports = Imports { files, ..Imports::default() };
@@ -95,7 +96,7 @@ pub(super) fn sort_imports(set: &mut Set) -> Result<(), CallError> {
 #[derive(Default)]
 struct Imports<'a> {
     files: HashMap<&'a str, &'a File>,
-    /// The files that lead to the one that is visited.
+    /// The chain of imports that leads to the file being visited.
     open: Vec<&'a str>,
     done: HashMap<&'a str, Visited>,
     steps: usize,
@@ -103,9 +104,9 @@ struct Imports<'a> {
 
 #[derive(Clone, Copy)]
 struct Visited {
-    /// The longest chain of imports from here.
+    /// The length of the longest import chain that starts at this file.
     depth: usize,
-    /// What importing it costs the pool, which follows every path of public imports.
+    /// The work that importing this file causes in the pool, which follows every path of public imports.
     steps: usize,
 }
 
@@ -127,7 +128,7 @@ impl<'a> Imports<'a> {
         let mut own = Visited { depth: 0, steps };
         self.open.push(name);
         for (at, import) in (0..).zip(&file.dependency) {
-            let missing = || unreadable(format!("{name} imports {import}, which is not in it"));
+            let missing = || unreadable(format!("{name} imports {import}, which is missing from the set"));
             let import =
                 self.visit(self.files.get(import.as_str()).copied().ok_or_else(missing)?)?;
             own.depth = own.depth.max(import.depth + 1);
@@ -144,10 +145,10 @@ impl<'a> Imports<'a> {
     }
 }
 
-/// A pool takes any message as the entry of a map, and panics when it is used.
+/// Rejects malformed map entries. The pool accepts any message as a map entry, and panics when a malformed one is used.
 pub(super) fn maps(pool: &DescriptorPool) -> Result<(), CallError> {
     match pool.all_messages().find(|it| it.is_map_entry() && !is_key_and_value(it)) {
-        Some(entry) => Err(unreadable(format!("{} is no entry of a map", entry.full_name()))),
+        Some(entry) => Err(unreadable(format!("{} is not a valid map entry", entry.full_name()))),
         None => Ok(()),
     }
 }

@@ -1,5 +1,7 @@
-//! The union of two sets. Declarations are matched by full name, fields and enum values by number; where the two contradict
-//! each other, the first set counts. What is kept of the second stands behind the first one's own.
+//! Computes the union of two descriptor sets.
+//!
+//! Declarations are matched by full name, and fields and enum values by number. In a conflict, the first set wins.
+//! Declarations kept from the second set are placed after those of the first.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -20,7 +22,8 @@ pub(super) fn merge(set: Set, other: &Set) -> Set {
         }
         let kept = names.merge_file(&mut files.list, file);
         if elements(&kept).next().is_some() {
-            // Beside what stayed of its file, so that a file that was renamed does not come back to import its successor.
+            // Put the kept declarations in the file that has their former siblings. Otherwise a renamed file would
+            // reappear and import its replacement.
             let stayed = elements(file).find_map(|element| names.places.get(&element.name));
             files.add(kept, stayed.map(|place| place.file));
         }
@@ -68,19 +71,19 @@ fn is_proto3(file: &File) -> bool {
     file.syntax() == "proto3"
 }
 
-/// What the first set declares.
+/// An index of the declarations in the first set.
 #[derive(Default)]
 struct Names {
-    /// Enum values stand beside their enum here, as protobuf scopes them.
+    /// The location of each full name. Enum values are siblings of their enum here, following protobuf's scoping rules.
     places: HashMap<String, Place>,
-    /// As (extended message, number).
+    /// The extensions, as (extended message, field number).
     extensions: HashSet<(String, i32)>,
 }
 
 #[derive(Clone, Copy)]
 struct Place {
     file: usize,
-    /// Among those of its kind in its scope.
+    /// The position among the declarations of the same kind in the same scope.
     index: usize,
 }
 
@@ -113,7 +116,8 @@ impl Names {
         self.find(scope, name).is_none()
     }
 
-    /// Merges what both have into `files`, and returns the rest.
+    /// Merges the declarations that both sets have into `files`. Returns a file with the declarations that only `old`
+    /// has.
     fn merge_file(&mut self, files: &mut [File], old: &File) -> File {
         let scope = old.package();
         let mut kept = File {
@@ -156,7 +160,8 @@ impl Names {
         kept
     }
 
-    /// Here and below, `new` is missing or has another name if the name now means another kind of thing.
+    /// Merges `old` into `new`. In this and the following functions, `new` is `None` or has a different name if the
+    /// first set uses the name for another kind of declaration.
     fn merge_message(&self, scope: &str, new: Option<&mut Message>, old: &Message, proto3: bool) {
         let Some(new) = new.filter(|new| new.name == old.name && !new.is_map_entry()) else {
             return;
@@ -180,7 +185,7 @@ impl Names {
     }
 
     fn merge_fields(&self, scope: &str, new: &mut Message, old: &Message, proto3: bool) {
-        // Names that differ in case and underscores only cannot stand in one message.
+        // A message cannot have two fields whose names differ only in case and underscores.
         let folded = |field: &Field| {
             [field.name(), field.json_name()].map(|name| name.replace('_', "").to_lowercase())
         };
@@ -228,7 +233,8 @@ impl Names {
         new.reserved_name.retain(|name| !kept_names.contains(name.as_str()));
     }
 
-    /// An enum that was renamed has left the names of its values to its successor.
+    /// Returns the enum if it can be kept. A renamed enum cannot be kept, because its replacement uses the same value
+    /// names.
     fn kept_enum(&self, scope: &str, old: &Enum) -> Option<Enum> {
         old.value.iter().all(|value| self.is_free(scope, value.name())).then(|| old.clone())
     }
@@ -240,7 +246,8 @@ impl Names {
     }
 }
 
-/// A field that callers of the first set do not send: it can be neither required nor the key.
+/// Adapts a field that only the second set has. Callers that use the first set do not send it, so it must be neither
+/// required nor the actor's key.
 fn relaxed(field: &Field, proto3: bool) -> Field {
     let mut kept = field.clone();
     if kept.label() == Label::Required as i32 {
@@ -255,7 +262,8 @@ fn relaxed(field: &Field, proto3: bool) -> Field {
     kept
 }
 
-/// Runtimes want the oneofs that stand for `optional` last, and the fields of a oneof next to each other.
+/// Reorders oneofs and fields as runtimes require: the synthetic oneofs of `optional` fields come last, and the fields
+/// of a oneof are adjacent.
 fn sort_oneofs(message: &mut Message) {
     let optional = message.field.iter().filter(|field| field.proto3_optional());
     let synthetic: HashSet<i32> = optional.filter_map(|field| field.oneof_index).collect();
@@ -275,7 +283,7 @@ fn sort_oneofs(message: &mut Message) {
     message.field = fields.into_iter().map(|(_, field)| field).collect();
 }
 
-/// Lets each file import what it refers to now.
+/// Adds the imports that each file needs after the merge.
 fn link(files: &mut [File]) {
     let mut types = HashMap::new();
     for file in files.iter() {
@@ -304,13 +312,14 @@ fn link(files: &mut [File]) {
 }
 
 struct Links<'a> {
-    /// The file of each (type, true if it is an enum).
+    /// The file that declares each type, keyed by (full name, whether it is an enum).
     types: &'a HashMap<(String, bool), String>,
     imports: BTreeSet<&'a str>,
 }
 
 impl Links<'_> {
-    /// False if the type is gone. A name that is not a full one is left to the pool.
+    /// Records the import for a type. Returns false if the type does not exist. Relative names are left for the pool to
+    /// resolve.
     fn import(&mut self, name: &str, is_enum: bool) -> bool {
         let file = self.types.get(&(name.to_owned(), is_enum));
         self.imports.extend(file.map(String::as_str));
@@ -322,7 +331,8 @@ impl Links<'_> {
         message.nested_type.iter_mut().for_each(|nested| self.message(nested));
     }
 
-    /// A field whose type could not be kept becomes what it is on the wire.
+    /// Records the imports for a field. If its type could not be kept, the field becomes the wire-compatible `int32` or
+    /// `bytes`.
     fn field(&mut self, field: &mut Field) {
         self.import(field.extendee(), false);
         let is_enum = field.kind() == Type::Enum as i32;

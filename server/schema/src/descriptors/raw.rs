@@ -1,4 +1,5 @@
-//! The messages of `descriptor.proto` with their options as bytes: the structs of prost-types drop custom options.
+//! The messages of `descriptor.proto`, with options stored as bytes. The structs in prost-types cannot be used, because
+//! they drop custom options.
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Set {
@@ -58,7 +59,7 @@ pub(super) struct Message {
     pub(super) reserved_name: Vec<String>,
 }
 
-/// The end is part of it in enums only.
+/// A range of numbers. The end is inclusive for enums and exclusive for messages.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Range {
     #[prost(int32, optional, tag = "1")]
@@ -151,7 +152,7 @@ pub(super) struct Method {
     pub(super) server_streaming: Option<bool>,
 }
 
-/// What the options of all elements have.
+/// The field that the options messages of all elements have in common.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct AnyOptions {
     #[prost(bytes = "vec", repeated, tag = "999")]

@@ -1,13 +1,14 @@
-//! Writes out what some compilers and runtimes leave implied: JSON names, and the full names of types.
+//! Fills in the details that some compilers and runtimes leave implicit: JSON names and fully qualified type names.
 //!
-//! The pool's own encoding has them too, but it writes maps inside options in another order each time.
+//! The pool's own encoding also has them, but it is not deterministic, because it writes maps inside options in a
+//! random order.
 
 use prost_reflect::DescriptorPool;
 use prost_types::{DescriptorProto, FieldDescriptorProto};
 
 use super::raw::{Field, Message, Set};
 
-/// `pool` was built from `set`.
+/// Returns `set` with the names that `pool` resolved. `pool` must have been built from `set`.
 pub(super) fn resolved(mut set: Set, pool: &DescriptorPool) -> Set {
     for (file, known) in set.file.iter_mut().zip(pool.file_descriptor_protos()) {
         messages(&mut file.message_type, &known.message_type);

@@ -23,10 +23,10 @@ pub(crate) fn compile_file(name: &'static str, source: String) -> Descriptors {
     files.add(GoogleFileResolver::new());
     let mut compiler = protox::Compiler::with_file_resolver(files);
     compiler.include_imports(true).include_source_info(true).open_file(name).expect("it compiles");
-    Descriptors::read(&compiler.encode_file_descriptor_set()).expect("it is sound")
+    Descriptors::read(&compiler.encode_file_descriptor_set()).expect("the set is valid")
 }
 
-/// A file of package `p`, in which `KEY` marks the actor's key.
+/// Compiles a file in package `p`. `KEY` in the body marks the actor's key field.
 pub(crate) fn compile(body: &str) -> Descriptors {
     let import =
         if body.contains("KEY") { "import 'callboard/options/v1/options.proto';" } else { "" };
@@ -147,7 +147,7 @@ fn sets_that_no_compiler_writes_are_refused_with_the_cause() {
     let reserved_range = vec![Range { start: Some(1), end: Some(2) }];
     let many = vec![message("M"); limits::PROTO_DECLARATIONS_MAX];
     let mut wrong_option = compile("message M { string id = 1 KEY; }").set.file;
-    // The key's mark as a string.
+    // The `actor_id` option, encoded as a string instead of a bool.
     wrong_option.last_mut().unwrap().message_type[0].field[0].options =
         Some(vec![0x9a, 0xe7, 0x18, 0]);
     for (file, cause) in [
@@ -155,19 +155,19 @@ fn sets_that_no_compiler_writes_are_refused_with_the_cause() {
         (with(message(&"M".repeat(2_000))), "bytes in a name"),
         (with(Message { nested_type: many, ..message("M") }), "declarations"),
         (with(nested(50)), "levels of nesting"),
-        (with(nested(150)), "cannot be read"),
+        (with(nested(150)), "invalid descriptor set"),
         (vec![importing(0, [0])], "cycle: 0 -> 0"),
         (vec![importing(0, [1]), importing(1, [0])], "cycle: 0 -> 1 -> 0"),
-        (vec![importing(0, [1])], "which is not in it"),
+        (vec![importing(0, [1])], "which is missing from the set"),
         (vec![importing(0, []), importing(0, [])], "the same name"),
         (vec![File { syntax: Some("proto4".into()), ..importing(0, []) }], "not supported"),
         (chain().collect(), "levels of imports"),
         (chain().rev().collect(), "levels of imports"),
         ((0..60).map(|at| importing(at, 0..at)).collect(), "paths of imports"),
         (options(&[0xba, 0x3e, 0]), "uninterpreted options"),
-        (options(&[0x38, 1]), "no entry of a map"),
-        (with(Message { field, reserved_range, ..message("M") }), "a number that it reserves"),
-        (wrong_option, "cannot be read"),
+        (options(&[0x38, 1]), "not a valid map entry"),
+        (with(Message { field, reserved_range, ..message("M") }), "uses a reserved number"),
+        (wrong_option, "invalid descriptor set"),
     ] {
         let error = Descriptors::read(&Set { file }.encode_to_vec()).expect_err(cause);
         assert_eq!(error.kind, ErrorKind::InvalidArgument);

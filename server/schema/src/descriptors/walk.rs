@@ -1,4 +1,4 @@
-//! Everything that a file declares, one after the other.
+//! Iterates over all declarations in a file.
 
 use prost::Message as _;
 
@@ -6,9 +6,9 @@ use super::raw::{Enum, Field, File, Message, Method, Oneof, Service, Value};
 
 /// One declaration.
 pub(super) struct Element<'a> {
-    /// Its full name; enum values as `Enum.VALUE`.
+    /// The full name. Enum values are named `Enum.VALUE`.
     pub(super) name: String,
-    /// Where it stands in its file, as source information says it.
+    /// The path within the file, in the format of `SourceCodeInfo`.
     pub(super) path: Vec<i32>,
     pub(super) part: Part<'a>,
 }
@@ -16,7 +16,7 @@ pub(super) struct Element<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Part<'a> {
     Message(&'a Message),
-    /// Also an extension.
+    /// A field or an extension, with its oneof.
     Field(&'a Field, Option<&'a Oneof>),
     Oneof(&'a Oneof),
     Enum(&'a Enum),
@@ -25,11 +25,11 @@ pub(super) enum Part<'a> {
     Method(&'a Method),
 }
 
-/// Parts with the two steps of the path that lead to each.
+/// Child declarations, each with its path relative to the parent: a field number and an index.
 type Members<'a> = Vec<([i32; 2], Part<'a>)>;
 
-/// The elements of a file, each before its members. Names are made one at a time, so that a check can stop at the first
-/// that is too long.
+/// Returns the elements of a file, each before its members. Names are built lazily, so that a check can stop at the
+/// first name that is too long.
 pub(super) fn elements(file: &File) -> impl Iterator<Item = Element<'_>> {
     let members = [
         listed(4, &file.message_type, Part::Message),
@@ -74,7 +74,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// The message of its options, and their bytes.
+    /// Returns the name of the options message and the encoded options.
     pub(super) fn options(self) -> (&'static str, &'a [u8]) {
         match self {
             Self::Message(message) => ("google.protobuf.MessageOptions", message.options()),
@@ -87,7 +87,8 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// What it says beside its members, the same whether defaults are written out or not.
+    /// Returns a canonical encoding of the declaration without its members. It is the same whether or not default
+    /// values are written explicitly.
     pub(super) fn own_bytes(self) -> Vec<u8> {
         let own = match self {
             Self::Field(field, oneof) => {

@@ -1,4 +1,4 @@
-//! Which files of an edition can be proto3.
+//! Decides whether each file that uses an edition is converted to proto3 or to proto2.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -16,7 +16,8 @@ use super::{
     tree::{children, features_of, is_map_entry, is_repeated, text, type_of},
 };
 
-/// The syntax of each file of the set. `editions` are those that have an edition, with their places in it.
+/// Returns the target syntax of each file in the set. `editions` lists the files that use an edition, with their
+/// indexes in the set.
 pub(super) fn choose(
     set: &RawSet,
     editions: &mut [(usize, DynamicMessage)],
@@ -41,7 +42,7 @@ pub(super) fn choose(
         proto2.extend(survey.needs_proto2.then_some(*index));
         survey.enums.into_iter().for_each(|name| users.entry(name).or_default().push(*index));
     }
-    // proto3 may not use the enums of proto2.
+    // A proto3 file may not use a proto2 enum, so every file that uses one becomes proto2 too.
     let mut dialects = vec![Syntax::Proto3; set.file.len()];
     while let Some(index) = proto2.pop() {
         dialects[index] = Syntax::Proto2;
@@ -50,8 +51,8 @@ pub(super) fn choose(
     Ok(dialects)
 }
 
-/// The hash of a full name: as text, a long package would be copied for each of its enums. A collision only makes a file
-/// proto2 without need.
+/// The hash of a full name. Storing text would copy a long package name for each of its enums. A collision is harmless:
+/// it only makes a file proto2 unnecessarily.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Name(u64);
 
@@ -79,17 +80,17 @@ fn add_enums(
     }
 }
 
-/// What one file uses.
+/// The features and enums that one file uses.
 #[derive(Default)]
 struct Survey {
     needs_proto2: bool,
     enums: HashSet<Name>,
-    /// A field that is encoded like a group.
+    /// The name of a field that uses the delimited (group) encoding.
     delimited: Option<String>,
 }
 
 impl Survey {
-    /// Looks at a file or message.
+    /// Records the features that a file or message uses, recursively.
     fn scope(&mut self, node: &mut DynamicMessage, inherited: Features) {
         let features = features_of(node, inherited);
         self.needs_proto2 |= features.legacy_json || node.has_field_by_name("extension_range");
@@ -107,7 +108,7 @@ impl Survey {
         let is_entry = is_map_entry(node);
         let mut names = HashSet::new();
         for field in children(node, "field") {
-            // In proto3 the reflection library refuses names that differ in case and underscores only.
+            // In proto3, the reflection library rejects field names that differ only in case and underscores.
             self.needs_proto2 |=
                 !names.insert(text(field, "name").replace('_', "").to_ascii_lowercase());
             let type_name = text(field, "type_name");
@@ -131,7 +132,7 @@ impl Survey {
             Type::Enum => {
                 self.enums.insert(Name::ROOT.join(&text(field, "type_name")));
             }
-            // Maps are length-prefixed whatever their file says.
+            // Maps are always length-prefixed, regardless of the file's features.
             Type::Message | Type::Group if features.delimited && !of_map => {
                 self.delimited = Some(text(field, "name"));
             }

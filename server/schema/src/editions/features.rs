@@ -1,11 +1,12 @@
-//! The features that hold for a declaration: its own, else those of what it stands in, else the edition's.
+//! Resolves the edition features of a declaration. Its own features override those of the enclosing declaration, which
+//! override the edition's defaults.
 
 use prost_reflect::DynamicMessage;
 
 /// `features.field_presence`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// Not set and set to the default differ.
+    /// An unset field is distinct from a field set to its default.
     Explicit,
     /// The default is not written.
     Implicit,
@@ -13,10 +14,10 @@ pub enum Presence {
     Required,
 }
 
-/// The resolved features that decide about types and encoding.
+/// The resolved features that affect types and encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Features {
-    /// Of singular fields outside of oneofs.
+    /// The presence of singular fields that are not in a oneof.
     pub presence: Presence,
     /// `enum_type = CLOSED`.
     pub closed: bool,
@@ -29,7 +30,7 @@ pub struct Features {
 }
 
 impl Features {
-    /// Where nobody says anything.
+    /// The defaults of edition 2023.
     pub const EDITION_2023: Features = Features {
         presence: Presence::Explicit,
         closed: false,
@@ -38,7 +39,7 @@ impl Features {
         legacy_json: false,
     };
 
-    /// Those of a declaration that inherits these and has `options`.
+    /// Returns the features of a declaration that inherits `self` and has `options`.
     #[must_use]
     pub fn with(self, options: &DynamicMessage) -> Features {
         let own = options.get_field_by_name("features");
@@ -46,7 +47,7 @@ impl Features {
             let value = own.as_ref()?.as_message()?.get_field_by_name(name)?;
             value.as_enum_number().filter(|number| *number != 0)
         };
-        // The numbers are those of the enums in google.protobuf.FeatureSet.
+        // The numbers are the enum values in google.protobuf.FeatureSet.
         let is = |name, number, inherited| said(name).map_or(inherited, |said| said == number);
         Features {
             presence: match said("field_presence") {

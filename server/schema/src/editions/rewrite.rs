@@ -1,4 +1,4 @@
-//! Says with labels and options what a file said with features.
+//! Rewrites a file's edition features as the equivalent proto2 or proto3 labels and options.
 
 use std::collections::HashSet;
 
@@ -57,7 +57,8 @@ fn field(field: &mut DynamicMessage, inherited: Features, syntax: Syntax) {
     }
 }
 
-/// Explicit presence in proto3: `optional`, and a synthetic oneof behind the real ones.
+/// Expresses explicit presence in proto3: marks each such field `optional` and adds its synthetic oneof after the real
+/// oneofs.
 fn mark_optional(message: &mut DynamicMessage, inherited: Features) {
     let mut taken = HashSet::new();
     for list in ["field", "extension", "oneof_decl", "nested_type", "enum_type"] {
@@ -68,7 +69,8 @@ fn mark_optional(message: &mut DynamicMessage, inherited: Features) {
     }
     let real = children(message, "oneof_decl").count();
     let mut oneofs = Vec::new();
-    // One count for the message: beginning anew for each field would take quadratic time on equal names.
+    // Use one counter for the whole message. Restarting it for each field would take quadratic time if many names are
+    // equal.
     let mut clashes = 0_u64;
     for field in children(message, "field") {
         if is_repeated(field)
@@ -94,7 +96,7 @@ fn mark_optional(message: &mut DynamicMessage, inherited: Features) {
     }
 }
 
-/// Compilers refuse features outside of editions.
+/// Removes the `features` options, which compilers reject in files without an edition.
 fn remove_features(node: &mut DynamicMessage) {
     let mut emptied = false;
     for (_, value) in node.fields_mut() {

@@ -1,12 +1,12 @@
-//! Descriptors as dynamic messages, the one form in which features and custom options both survive. Decoding has bounded
-//! their depth.
+//! Accessors for descriptors that are decoded as dynamic messages, the only representation that preserves both features
+//! and custom options. The decoder has already limited their depth.
 
 use prost_reflect::{DynamicMessage, Value};
 use prost_types::field_descriptor_proto::{Label, Type};
 
 use super::Features;
 
-/// The declarations in a list of `node`; none if it has no such list.
+/// Returns the declarations in the repeated field `list` of `node`. Empty if there is no such field.
 pub(super) fn children<'a>(
     node: &'a mut DynamicMessage,
     list: &str,
@@ -25,7 +25,7 @@ fn number(node: &DynamicMessage, field: &str) -> Option<i32> {
     node.get_field_by_name(field).filter(|_| node.has_field_by_name(field))?.as_enum_number()
 }
 
-/// A field may leave its type to its type name.
+/// Returns a field's type. A field that has only a type name is treated as a message.
 pub(super) fn type_of(field: &DynamicMessage) -> Type {
     number(field, "type").and_then(|number| Type::try_from(number).ok()).unwrap_or(Type::Message)
 }

@@ -1,8 +1,8 @@
-//! The paths of a `FieldMask` in JSON.
+//! Converts the paths of a `FieldMask` to and from JSON.
 //!
-//! ProtoJSON writes them in lowerCamelCase, which loses information for names such as `address_line_1`. Such a name is
-//! written as the proto spells it, and both spellings are read. Text in backticks is a map key (AIP-161),
-//! and is never changed.
+//! ProtoJSON writes paths in lowerCamelCase, which loses information for names such as `address_line_1`. Such a name is
+//! written with its proto spelling, and both spellings are accepted. Text in backticks is a map key (AIP-161) and is
+//! never changed.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::Error;
 
 /// Reads a mask. `owner` is the message that has the mask as a field.
 pub(super) fn read(text: &str, owner: Option<&MessageDescriptor>) -> Vec<String> {
-    // A mask usually selects fields of a message beside it, as `update_mask` does.
+    // A mask usually selects fields of a sibling message, as `update_mask` does.
     let siblings = owner.into_iter().flat_map(MessageDescriptor::fields);
     let siblings = siblings.filter_map(|field| field.kind().as_message().cloned());
     let targets: Vec<_> = siblings.chain(owner.cloned()).collect();
@@ -20,7 +20,8 @@ pub(super) fn read(text: &str, owner: Option<&MessageDescriptor>) -> Vec<String>
     paths.map(|path| read_path(path, &targets)).collect()
 }
 
-/// Uses the standard conversion, unless its result names no field and the path is the JSON name of exactly one.
+/// Converts one path to proto names. Uses the standard conversion, unless its result matches no field and the original
+/// path matches exactly one.
 fn read_path(path: &str, targets: &[MessageDescriptor]) -> String {
     let standard = split(path, '.').map(snake_case).collect::<Vec<_>>().join(".");
     let resolve = |path: &str| -> BTreeSet<String> {
@@ -33,7 +34,7 @@ fn read_path(path: &str, targets: &[MessageDescriptor]) -> String {
     found.pop_first().filter(|_| found.is_empty()).unwrap_or(standard)
 }
 
-/// The path with the names that the proto declares, if it leads to a field of the message.
+/// Returns the path with the proto's field names, or `None` if it does not lead to a field of the message.
 fn proto_names(message: &MessageDescriptor, path: &str) -> Option<String> {
     let (mut within, mut names) = (Some(message.clone()), Vec::new());
     for name in split(path, '.') {
@@ -61,7 +62,8 @@ pub(super) fn write(paths: &[String]) -> Result<String, Error> {
     Ok(written.collect::<Result<Vec<_>, _>>()?.join(","))
 }
 
-/// Splits at each separator outside backticks. If a backtick is not closed, none quotes anything.
+/// Splits at each separator outside backticks. If the backticks are unbalanced, they are treated as ordinary
+/// characters.
 fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let (is_balanced, mut is_quoted) = (text.matches('`').count().is_multiple_of(2), false);
     text.split(move |letter| {
@@ -70,7 +72,7 @@ fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
     })
 }
 
-/// A name that contains an underscore already has the proto's spelling.
+/// Converts a name to snake_case. A name that contains an underscore is assumed to have the proto's spelling already.
 fn snake_case(name: &str) -> String {
     if name.contains(['_', '`']) {
         return name.to_owned();

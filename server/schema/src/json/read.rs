@@ -17,10 +17,10 @@ use crate::wire;
 
 type Object = BTreeMap<String, Json>;
 
-/// Reads a message. `null` is the empty message, because it stands for a call without an argument.
+/// Reads a message. `null` is read as the empty message, because it represents a call without an argument.
 ///
 /// # Errors
-/// Says what does not fit, and in which field.
+/// Fails if a value does not match its type. The error names the field.
 pub fn read_message(descriptor: &MessageDescriptor, json: Json) -> Result<DynamicMessage, Error> {
     if json.is_null() && WellKnown::of(descriptor) != Some(WellKnown::Value) {
         return Ok(DynamicMessage::new(descriptor.clone()));
@@ -31,7 +31,7 @@ pub fn read_message(descriptor: &MessageDescriptor, json: Json) -> Result<Dynami
 /// Reads the value of one field. Returns `None` if the JSON leaves the field unset.
 ///
 /// # Errors
-/// Says what does not fit, and in which field.
+/// Fails if a value does not match its type. The error names the field.
 pub fn read_field(field: &FieldDescriptor, json: Json) -> Result<Option<Value>, Error> {
     let owner = field.parent_message();
     let value = Reader { root: owner }.field(owner, &field.kind(), field.is_list(), json);
@@ -45,7 +45,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// `owner` is the message that has this one as a field.
+    /// Reads a message. `owner` is the message that contains it, if any.
     fn message(
         self,
         descriptor: &MessageDescriptor,
@@ -193,7 +193,7 @@ impl Reader<'_> {
         let message = if is_wrapped {
             let json = object.remove("value").filter(|_| object.is_empty()).ok_or_else(|| {
                 let name = descriptor.full_name();
-                Error::new(format!("an Any with a {name} has only \"@type\" and \"value\""))
+                Error::new(format!("an Any that contains a {name} must have exactly the fields \"@type\" and \"value\""))
             })?;
             self.message(&descriptor, json, None).map_err(|error| error.within("value"))?
         } else {
@@ -210,7 +210,7 @@ fn field_named(message: &MessageDescriptor, name: &str) -> Option<FieldDescripto
     message.get_field_by_json_name(name).or_else(|| message.get_field_by_name(name))
 }
 
-/// True if `null` is a value of this kind, and does not mean that the field is unset.
+/// Returns true if `null` is a real value of this kind. For other kinds, `null` means that the field is unset.
 fn holds_null(kind: &Kind) -> bool {
     match kind {
         Kind::Message(message) => WellKnown::of(message) == Some(WellKnown::Value),
@@ -222,12 +222,13 @@ fn holds_null(kind: &Kind) -> bool {
 fn convert(descriptor: &MessageDescriptor, from: &impl Message) -> Result<DynamicMessage, Error> {
     let mut message = DynamicMessage::new(descriptor.clone());
     message.transcode_from(from).map_err(|_| {
-        Error::new(format!("the value nests too deep for a {}", descriptor.full_name()))
+        Error::new(format!("the value is nested too deeply for a {}", descriptor.full_name()))
     })?;
     Ok(message)
 }
 
-/// Hosts register their own copies of the well-known types, which may be wrong.
+/// Returns the error for a malformed well-known type. Hosts register their own copies of these types, so they can be
+/// wrong.
 fn redefined(descriptor: &MessageDescriptor) -> Error {
     Error::new(format!("the registered definition of {} is invalid", descriptor.full_name()))
 }

@@ -1,4 +1,4 @@
-//! Reads scalars and enums. Numbers are read from their text, so that no digit is lost on the way.
+//! Reads scalars and enums. Numbers are parsed from their original text, so that no precision is lost.
 
 use base64::{
     Engine as _, alphabet,
@@ -15,7 +15,7 @@ const PADDING_OPTIONAL: GeneralPurposeConfig = GeneralPurposeConfig::new()
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, PADDING_OPTIONAL);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, PADDING_OPTIONAL);
 
-/// Reads a value of any kind but a message.
+/// Reads a value of any kind except a message.
 pub(super) fn read(kind: &Kind, json: Json) -> Result<Value, Error> {
     Ok(match (kind, json) {
         (Kind::String, Json::String(text)) => Value::String(text),
@@ -46,7 +46,7 @@ pub(super) fn read(kind: &Kind, json: Json) -> Result<Value, Error> {
     })
 }
 
-/// Reads the key of a map entry, which JSON always has as a string.
+/// Reads a map key. In JSON, map keys are always strings.
 pub(super) fn map_key(kind: &Kind, text: String) -> Result<MapKey, Error> {
     let json = match (kind, text.parse()) {
         (Kind::Bool, Ok(value)) => Json::Bool(value),
@@ -56,7 +56,7 @@ pub(super) fn map_key(kind: &Kind, text: String) -> Result<MapKey, Error> {
     key.into_map_key().ok_or_else(|| Error::new("the map has an invalid key type"))
 }
 
-/// The error for a value of the wrong type or range.
+/// Returns the error for a value of the wrong type or range.
 pub(super) fn expected(what: &str, found: &Json) -> Error {
     const SHOWN_CHARS_MAX: usize = 40;
     let start = |text: &str| text.chars().take(SHOWN_CHARS_MAX).collect::<String>();
@@ -81,7 +81,7 @@ fn enum_number(descriptor: &EnumDescriptor, json: &Json) -> Result<i32, Error> {
     }
 }
 
-/// ProtoJSON allows every number to be quoted.
+/// Returns the text of a number or string, since ProtoJSON allows any number to be quoted.
 fn number_text(json: &Json) -> Option<&str> {
     match json {
         Json::Number(number) => Some(number.get()),
@@ -95,7 +95,7 @@ fn integer<T: TryFrom<i128>>(json: &Json, what: &str) -> Result<T, Error> {
     whole.and_then(|whole| T::try_from(whole).ok()).ok_or_else(|| expected(what, json))
 }
 
-/// The exact value of a number such as `1.0` or `1.5e3`, if it is whole.
+/// Returns the exact value of a number such as `1.0` or `1.5e3`, if it is an integer.
 fn whole_number(text: &str) -> Option<i128> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -115,7 +115,7 @@ fn whole_number(text: &str) -> Option<i128> {
 fn float<T: std::str::FromStr + Into<f64> + Copy>(json: &Json, what: &str) -> Result<T, Error> {
     let value = number_text(json).and_then(|text| {
         let value: T = text.parse().ok()?;
-        // A number that is too large parses as infinity, which only the word may mean.
+        // A number that is too large parses as infinity. Accept infinity only if it is spelled out.
         let overflows = value.into().is_infinite() && text.bytes().any(|it| it.is_ascii_digit());
         (!overflows).then_some(value)
     });

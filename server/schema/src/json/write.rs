@@ -1,4 +1,4 @@
-//! Writes messages as ProtoJSON. Fields without presence are written at their default too.
+//! Writes messages as ProtoJSON. Fields without presence are written even if they have their default value.
 
 use std::{collections::HashMap, io::Write as _};
 
@@ -11,23 +11,23 @@ use prost_types::value::Kind as ValueKind;
 
 use super::{Error, NULL_VALUE, WellKnown, mask, packed_type};
 
-/// How deep messages may nest. Decoders have the same limit, but start to count again inside each `Any`.
+/// The maximum nesting depth of messages. Decoders have the same limit, but restart their count inside each `Any`.
 const DEPTH_MAX: usize = 100;
-/// Whole numbers in a `Struct` are written without an exponent below this, as JavaScript writes them.
+/// Integers below this value are written without an exponent in a `Struct`, as in JavaScript.
 const PLAIN_NUMBER_MAX: f64 = 1e21;
 
 /// Writes a message.
 ///
 /// # Errors
-/// Names the field whose value JSON cannot express.
+/// Fails if a value cannot be expressed in JSON. The error names the field.
 pub fn write_message(message: &DynamicMessage) -> Result<Vec<u8>, Error> {
     Writer::run(&[message.descriptor().parent_pool()], |writer| writer.message(message))
 }
 
-/// Writes one field of a message, or the default of the field if it is unset.
+/// Writes one field of a message, or the field's default value if it is unset.
 ///
 /// # Errors
-/// Names the field whose value JSON cannot express.
+/// Fails if a value cannot be expressed in JSON. The error names the field.
 pub fn write_field(message: &DynamicMessage, field: &FieldDescriptor) -> Result<Vec<u8>, Error> {
     let value = message.get_field(field);
     let written = Writer::run(&[field.parent_pool()], |writer| writer.value(&field.kind(), &value));
@@ -43,7 +43,7 @@ pub fn write_any(any: &prost_types::Any, pools: &[&DescriptorPool]) -> Result<Ve
 }
 
 struct Writer<'a> {
-    /// Where the content of an `Any` is looked up.
+    /// The pools in which the content type of an `Any` is looked up.
     pools: &'a [&'a DescriptorPool],
     out: Vec<u8>,
     depth: usize,
@@ -62,7 +62,7 @@ impl<'a> Writer<'a> {
 
     fn message(&mut self, message: &DynamicMessage) -> Written {
         if self.depth > DEPTH_MAX {
-            return Err(Error::new(format!("messages nest deeper than {DEPTH_MAX} levels")));
+            return Err(Error::new(format!("messages are nested deeper than {DEPTH_MAX} levels")));
         }
         self.depth += 1;
         let descriptor = message.descriptor();
@@ -89,7 +89,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Adds the fields of a message to the object that is open.
+    /// Writes the fields of a message into the currently open JSON object.
     fn fields(&mut self, message: &DynamicMessage) -> Written {
         for field in message.descriptor().fields() {
             if !field.supports_presence() || message.has_field(&field) {
@@ -228,7 +228,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Writes a comma, except before the first item. No complete value ends with an opening bracket.
+    /// Writes a comma, unless the output ends with an opening bracket, which means that the next item is the first.
     fn separate(&mut self) {
         if !matches!(self.out.last(), Some(b'{' | b'[')) {
             self.out.push(b',');
