@@ -1,10 +1,10 @@
-//! Sockets with the limits that tonic does not set by itself.
+//! Accepts connections and enforces the limits that tonic does not.
 //!
-//! One [`Acceptor`] per listener takes connections, checks the caps, and hands them round-robin to N lanes: bounded
-//! queues, one per runtime that serves connections. Each [`Incoming`] is such a lane and fits
-//! `tonic::transport::Server::serve_with_incoming`. With certificates the connections speak TLS. One that does not send the
-//! HTTP/2 preface in time, or the beginning of HTTP/1 where that is served, is closed. A permit lives in each connection, so
-//! that the caps count what is really open.
+//! Each listener has one [`Acceptor`], which checks the connection limits and distributes connections round-robin to
+//! bounded queues, one per serving runtime. Each [`Incoming`] reads one queue and can be passed to
+//! `tonic::transport::Server::serve_with_incoming`. Connections use TLS if certificates are configured. A connection is
+//! closed unless it sends the HTTP/2 preface in time, or the start of an HTTP/1 request where HTTP/1 is enabled. Each
+//! connection holds a permit, so the limits count the connections that are actually open.
 
 mod caps;
 mod connection;
@@ -33,27 +33,28 @@ use caps::{Caps, Permit};
 use refusal::{Refusals, count as refuse};
 use tls::Handshakes;
 
-/// Connections that wait for one lane to take them. A lane takes them as fast as its runtime turns.
+/// The capacity of each connection queue. The serving runtime normally drains it immediately.
 const LANE_QUEUE: usize = 256;
-/// Connections that the kernel queues while the acceptor is busy.
+/// The number of connections that the kernel queues while the acceptor is busy.
 const BACKLOG: i32 = 1_024;
-/// Pause after an accept that failed, so that running out of file descriptors does not spin.
+/// The pause after a failed accept, which avoids a busy loop when file descriptors run out.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// The limits of one listener.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Connections open at a time. Each costs a file descriptor and about 20 KiB.
+    /// The maximum number of open connections. Each uses a file descriptor and about 20 KiB.
     pub connections_max: usize,
-    /// Connections open at a time from one IP address. High enough for every caller behind one NAT or on one machine.
+    /// The maximum number of open connections per IP address. It must allow for many callers behind one NAT or on one
+    /// machine.
     pub connections_per_ip_max: usize,
-    /// How long a connection may take to send the 24 bytes of the HTTP/2 preface, the handshake of TLS included.
+    /// How long a connection may take to send the 24-byte HTTP/2 preface, including the TLS handshake.
     pub preface_timeout: Duration,
-    /// Silence after which the kernel asks whether the other side is still there.
+    /// The idle time before the kernel sends TCP keepalive probes.
     pub keepalive: Duration,
-    /// The certificates to speak TLS with. None is plain text.
+    /// The TLS configuration. `None` means plain text.
     pub tls: Option<Tls>,
-    /// True if HTTP/1 is served too. The time for its headers is limited by the server that reads them.
+    /// Whether HTTP/1 is also served. The HTTP server enforces the timeout for HTTP/1 headers.
     pub http1: bool,
 }
 
@@ -70,7 +71,7 @@ impl Default for Options {
     }
 }
 
-/// Takes connections from a bound listener. Nothing is taken until [`Acceptor::run`].
+/// Accepts connections from a bound listener, starting when [`Acceptor::run`] is called.
 #[derive(Debug)]
 pub struct Acceptor {
     listener: StdListener,
@@ -81,7 +82,7 @@ pub struct Acceptor {
     next_lane: usize,
 }
 
-/// One lane's connections, as a stream that never yields an error. It ends when the acceptor does.
+/// The stream of connections for one serving runtime. It never yields an error, and ends when the acceptor stops.
 #[derive(Debug)]
 pub struct Incoming {
     accepted: mpsc::Receiver<Accepted>,
@@ -91,7 +92,7 @@ pub struct Incoming {
     refusals: Arc<Refusals>,
 }
 
-/// A connection on its way from the acceptor to the runtime that will serve it.
+/// A connection that is being passed from the acceptor to its serving runtime.
 #[derive(Debug)]
 struct Accepted {
     stream: StdStream,
@@ -100,21 +101,22 @@ struct Accepted {
     permit: Permit,
 }
 
-/// Binds a listener and makes its lanes. The address is bound, and queues connections, when this returns.
+/// Binds a listener and creates `queues` streams of connections. The kernel starts queueing connections as soon as this
+/// returns.
 ///
 /// # Errors
-/// The address cannot be bound, or a thread for handshakes not be made.
+/// Fails if the address cannot be bound or a handshake thread cannot be started.
 ///
 /// # Panics
-/// If `lanes` is 0.
+/// Panics if `queues` is 0.
 pub fn listen(
     address: SocketAddr,
     options: Options,
     lanes: usize,
 ) -> io::Result<(Acceptor, Vec<Incoming>)> {
-    assert!(lanes > 0, "a listener needs somebody to serve its connections");
+    assert!(lanes > 0, "a listener needs at least one connection queue");
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // A restarted node must get its port back although old connections linger in TIME_WAIT.
+    // A restarted node must be able to bind its port while old connections are in TIME_WAIT.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
@@ -147,16 +149,16 @@ pub fn listen(
 // === impl Acceptor ===
 
 impl Acceptor {
-    /// The bound address; its port is the real one if port 0 was asked for.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     #[must_use]
     pub fn local_address(&self) -> SocketAddr {
         self.local_address
     }
 
-    /// Takes connections until the token is cancelled or every lane is gone. Then the port is closed.
+    /// Accepts connections until `shutdown` is cancelled or every [`Incoming`] is dropped, then closes the port.
     ///
     /// # Errors
-    /// The runtime does not take the listener. Failing accepts are no reason to end.
+    /// Fails if the listener cannot be registered with the runtime. A failed accept is logged and retried.
     pub async fn run(mut self, shutdown: CancellationToken) -> io::Result<()> {
         let listener = TcpListener::from_std(self.listener.try_clone()?)?;
         while self.lanes.iter().any(|lane| !lane.is_closed()) {
@@ -175,15 +177,15 @@ impl Acceptor {
         Ok(())
     }
 
-    /// Closes the connection unless the caps and a lane have room for it.
+    /// Passes a connection to the next queue that has capacity. Closes it if a limit is reached or all queues are full.
     fn admit(&mut self, stream: StdStream, from: SocketAddr) {
         let permit = match self.caps.admit(from.ip()) {
             Ok(permit) => permit,
             Err(reason) => return refuse(reason.label()),
         };
         if let Err(error) = self.tune(&stream) {
-            // The other side was gone before it was served.
-            tracing::debug!(%error, %from, "a connection ended at once");
+            // The client disconnected before it was served.
+            tracing::debug!(%error, %from, "connection closed immediately");
             return refuse("gone");
         }
         let mut accepted =
@@ -203,7 +205,7 @@ impl Acceptor {
 
     fn tune(&self, stream: &StdStream) -> io::Result<()> {
         let socket = SockRef::from(stream);
-        // Without it, small frames wait for the acknowledgement of the one before: 0.03x the throughput.
+        // With Nagle's algorithm, each small frame waits for the previous one's ACK, which cuts throughput to 3%.
         socket.set_tcp_nodelay(true)?;
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(self.options.keepalive))
     }
@@ -214,7 +216,7 @@ impl Acceptor {
 impl Stream for Incoming {
     type Item = io::Result<Connection>;
 
-    /// Must be polled on the runtime that serves the connections: each becomes that runtime's here.
+    /// Must be polled on the serving runtime, because it registers each connection with the current runtime.
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
             let Some(accepted) = ready!(self.accepted.poll_recv(cx)) else {
@@ -222,8 +224,9 @@ impl Stream for Incoming {
             };
             match Connection::new(accepted, &self) {
                 Ok(connection) => return Poll::Ready(Some(Ok(connection))),
-                // An error would end some servers' accept loop; this concerns one connection only.
-                Err(error) => tracing::warn!(%error, "a connection could not be registered"),
+                // Do not yield the error. It affects only one connection, but would stop the accept loop of some
+                // servers.
+                Err(error) => tracing::warn!(%error, "failed to register a connection"),
             }
         }
     }

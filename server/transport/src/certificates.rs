@@ -1,7 +1,7 @@
-//! Certificates and keys as people save them, and what TLS makes of them.
+//! Parses certificates and keys from PEM files and builds TLS configurations from them.
 //!
-//! PEM files come with the line ends of Windows, byte-order marks, text between the blocks, the chain in any order, and the
-//! key in the same file. All of that is read. What cannot be used is refused with the reason, before anybody connects.
+//! The parser accepts Windows line endings, byte order marks, text between blocks, a chain in any order, and a key in
+//! the certificate's file. An unusable file is rejected with the reason before any client connects.
 
 use std::sync::Arc;
 
@@ -15,18 +15,18 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// What the files of a listener hold.
+/// The contents of a listener's TLS files.
 #[derive(Clone, Copy)]
 pub struct Files<'a> {
-    /// The listener's certificate, and those between it and its CA.
+    /// The listener's certificate and any intermediate certificates.
     pub certificate: &'a [u8],
-    /// Its key; may be the same file.
+    /// The private key, which may come from the same file.
     pub key: &'a [u8],
-    /// The CAs whose certificates clients may show. Without it nobody is asked for one.
+    /// The CAs that issue client certificates. If `None`, no client certificate is requested.
     pub client_ca: Option<&'a [u8]>,
 }
 
-/// Which of the files is meant.
+/// Identifies one of the TLS files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// [`Files::certificate`].
@@ -37,29 +37,30 @@ pub enum Part {
     ClientCa,
 }
 
-/// Why files cannot be used.
+/// An error in one of the TLS files.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Fault {
-    /// The file that is to be mended.
+    /// The file that has the error.
     pub part: Part,
-    /// The end of a sentence that begins with its name.
+    /// The reason, worded to follow the file's name in a sentence.
     pub reason: String,
 }
 
-/// Who a client proved to be by its certificate.
+/// The identity in a client's verified certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerCertificate {
-    /// Its URI (as SPIFFE ids are), else its first DNS name, else its common name; exactly as written there.
+    /// The certificate's URI (such as a SPIFFE id), or else its first DNS name, or else its common name. It is not
+    /// normalized.
     pub name: String,
-    /// When the certificate ends. Connections may last longer.
+    /// When the certificate expires. A connection may outlast it.
     pub expires_at: Millis,
 }
 
-/// The settings of a listener that speaks HTTP over TLS 1.2 and 1.3.
+/// Builds the configuration of a listener that serves HTTP over TLS 1.2 and 1.3.
 ///
 /// # Errors
-/// A file is empty, broken, expired, or belongs to none of the others.
+/// Fails if a file is empty or malformed, a certificate has expired, or the key does not match.
 pub fn server_config(files: Files<'_>, now: Millis) -> Result<ServerConfig, Fault> {
     let provider = Arc::new(provider());
     let (chain, key) = own(files.certificate, files.key, &provider, now)?;
@@ -77,26 +78,27 @@ pub fn server_config(files: Files<'_>, now: Millis) -> Result<ServerConfig, Faul
     let resolver = SingleCertAndKey::from(CertifiedKey::new(chain, key));
     let mut config = builder.with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    // Connections last, so that resuming them gains little; without it each one shows its certificate anew.
+    // Disable session resumption. Connections are long-lived, so it gains little, and without it every client presents
+    // its certificate each time.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
 }
 
-/// The cryptography of every connection.
+/// Returns the crypto provider for all connections.
 #[must_use]
 #[expect(
     deprecated,
-    reason = "the one that is recommended instead needs a C compiler and cmake, and minutes"
+    reason = "the recommended replacement needs a C compiler and cmake, and takes minutes to build"
 )]
 pub fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// The certificate that belongs to the key, followed by those between it and its CA.
+/// Returns the certificate that matches the key, followed by its intermediate certificates.
 ///
 /// # Errors
-/// A file is empty, broken, expired, or does not belong to the other.
+/// Fails if a file is empty or malformed, a certificate has expired, or the key does not match.
 pub fn own_chain(
     certificate: &[u8],
     key: &[u8],
@@ -105,10 +107,10 @@ pub fn own_chain(
     own(certificate, key, &provider(), now).map(|(chain, _)| chain)
 }
 
-/// From when until when such a chain is good.
+/// Returns the start and end of the period in which the whole chain is valid.
 ///
 /// # Errors
-/// As for [`own_chain`].
+/// Same as [`own_chain`].
 pub fn validity(certificate: &[u8], key: &[u8], now: Millis) -> Result<(Millis, Millis), Fault> {
     let chain = own_chain(certificate, key, now)?;
     let wrong = |reason| Fault { part: Part::Certificate, reason };
@@ -134,16 +136,16 @@ pub(crate) fn own(
     let key = provider
         .key_provider
         .load_private_key(key)
-        .map_err(|error| wrong(Part::Key)(format!("holds a key that cannot be used: {error}")))?;
+        .map_err(|error| wrong(Part::Key)(format!("contains a key that cannot be used: {error}")))?;
     let chain = chain(found, key.as_ref())
-        .ok_or_else(|| wrong(Part::Key)("holds the key of another certificate".to_owned()))?;
+        .ok_or_else(|| wrong(Part::Key)("contains the key of another certificate".to_owned()))?;
     for certificate in &chain {
         check_dates(certificate, now).map_err(wrong(Part::Certificate))?;
     }
     Ok((chain, key))
 }
 
-/// Asks clients for a certificate, takes it from these CAs only, and lets those pass that have none.
+/// Returns a verifier that accepts client certificates from these CAs only. Clients without a certificate are allowed.
 fn client_verifier(
     pem: &[u8],
     provider: Arc<CryptoProvider>,
@@ -154,48 +156,48 @@ fn client_verifier(
         .map_err(|error| format!("cannot be used: {error}"))
 }
 
-/// The CAs of a PEM file.
+/// Parses the CAs in a PEM file.
 pub(crate) fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem)? {
-        roots.add(certificate).map_err(|error| format!("holds a broken certificate: {error}"))?;
+        roots.add(certificate).map_err(|error| format!("contains a malformed certificate: {error}"))?;
     }
     Ok(Arc::new(roots))
 }
 
-/// Every certificate of a PEM file, in its order.
+/// Parses all certificates in a PEM file, in order.
 ///
 /// # Errors
-/// There is none, or one is broken. The text goes on from the file's name.
+/// Fails if there is no certificate or one is malformed. The message is worded to follow the file's name.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&plain_lines(pem)).collect();
     match found {
         Ok(found) if found.is_empty() => Err(holds_no("certificate", pem)),
         Ok(found) => Ok(found),
-        Err(error) => Err(format!("is broken: {error}")),
+        Err(error) => Err(format!("is malformed: {error}")),
     }
 }
 
-/// The first private key of a PEM file: PKCS#1, SEC1 or PKCS#8.
+/// Parses the first private key in a PEM file: PKCS#1, SEC1 or PKCS#8.
 ///
 /// # Errors
-/// There is none, it is broken, or a password protects it. The text goes on from the file's name.
+/// Fails if the key is missing, malformed or password-protected. The message is worded to follow the file's name.
 pub fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let lines = plain_lines(pem);
     let has = |words: &[u8]| lines.windows(words.len()).any(|found| found == words);
     if has(b"BEGIN ENCRYPTED PRIVATE KEY") || has(b"Proc-Type: 4,ENCRYPTED") {
-        let remedy = "`openssl pkey -in FILE -out NEW` writes it without";
-        return Err(format!("holds a key with a password; {remedy}"));
+        let remedy = "remove the password with `openssl pkey -in FILE -out NEW`";
+        return Err(format!("contains a password-protected key; {remedy}"));
     }
     match PrivateKeyDer::pem_slice_iter(&lines).next() {
         Some(Ok(key)) => Ok(key),
-        // The error could quote the key.
-        Some(Err(_)) => Err("holds a broken key".to_owned()),
+        // Omit the parser's error, which could quote the key.
+        Some(Err(_)) => Err("contains a malformed key".to_owned()),
         None => Err(holds_no("private key", pem)),
     }
 }
 
-/// A PEM file's lines without what editors and mail programs put around them.
+/// Strips a byte order mark, carriage returns and the white space around each line from a PEM file.
 #[must_use]
 pub fn plain_lines(pem: &[u8]) -> Vec<u8> {
     let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
@@ -206,21 +208,22 @@ pub fn plain_lines(pem: &[u8]) -> Vec<u8> {
 fn holds_no(what: &str, pem: &[u8]) -> String {
     match callboard_types::text::decode(pem.to_vec()) {
         Ok(text) if text.trim().is_empty() => "is empty".to_owned(),
-        Err(error) if error.contains("UTF-16") => format!("holds no {what}: {error}"),
+        Err(error) if error.contains("UTF-16") => format!("contains no {what}: {error}"),
         Ok(text) if what == "certificate" && text.contains("PRIVATE KEY-----") => {
-            "holds no certificate but a key: was one file named in place of the other?".to_owned()
+            "contains a key but no certificate; check whether the two files were swapped".to_owned()
         }
         Ok(text) if what == "private key" && text.contains("-----BEGIN CERTIFICATE-----") => {
-            "holds no private key but a certificate: name the file with its key, too".to_owned()
+            "contains a certificate but no private key; specify the key file as well".to_owned()
         }
         _ => {
             let marker = what.to_uppercase();
-            format!("holds no {what}: no line begins with -----BEGIN {marker}-----")
+            format!("contains no {what}: no line begins with -----BEGIN {marker}-----")
         }
     }
 }
 
-/// The certificate that belongs to the key, followed by its issuer, and so on. None if none belongs to it.
+/// Returns the certificate that matches the key, followed by its chain of issuers. Returns `None` if no certificate
+/// matches.
 fn chain(
     mut found: Vec<CertificateDer<'static>>,
     key: &dyn SigningKey,
@@ -229,8 +232,8 @@ fn chain(
     let is_own = |der: &CertificateDer<'_>| {
         parse(der).is_ok_and(|certificate| certificate.public_key().raw == public.as_ref())
     };
-    let own = found.iter().position(is_own)?;
-    let mut chain = vec![found.remove(own)];
+    let leaf = found.iter().position(is_own)?;
+    let mut chain = vec![found.remove(leaf)];
     while let Some(next) = found.iter().position(|der| has_issued(der, &chain[chain.len() - 1])) {
         chain.push(found.remove(next));
     }
@@ -249,27 +252,27 @@ fn check_dates(der: &CertificateDer<'_>, now: Millis) -> Result<(), String> {
     let (valid, now) = (certificate.validity(), now.0 / 1_000);
     let subject = certificate.subject();
     if now > valid.not_after.timestamp() {
-        return Err(format!("holds a certificate ({subject}) that ended {}", valid.not_after));
+        return Err(format!("contains a certificate ({subject}) that expired on {}", valid.not_after));
     }
     if now < valid.not_before.timestamp() {
         let begin = valid.not_before;
-        return Err(format!("holds a certificate ({subject}) that is valid only from {begin}"));
+        return Err(format!("contains a certificate ({subject}) that is valid only from {begin}"));
     }
     Ok(())
 }
 
 fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
     let parsed = X509Certificate::from_der(der);
-    parsed.map(|(_, certificate)| certificate).map_err(|error| format!("is broken: {error}"))
+    parsed.map(|(_, certificate)| certificate).map_err(|error| format!("is malformed: {error}"))
 }
 
 // === impl PeerCertificate ===
 
 impl PeerCertificate {
-    /// Reads a certificate that was verified.
+    /// Reads the identity from a verified certificate.
     ///
     /// # Errors
-    /// Its names do not say who the client is.
+    /// Fails if the certificate has no usable name.
     pub fn read(der: &CertificateDer<'_>) -> Result<Self, String> {
         let certificate = parse(der)?;
         let name = name_of(&certificate)?;
@@ -283,10 +286,10 @@ impl PeerCertificate {
 
 fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> {
     let names = certificate.subject_alternative_name();
-    let names = names.map_err(|error| format!("its names are broken: {error}"))?;
+    let names = names.map_err(|error| format!("its subject alternative names are malformed: {error}"))?;
     let names = names.map_or(&[][..], |names| names.value.general_names.as_slice());
     if names.iter().any(|name| matches!(name, GeneralName::Invalid(..))) {
-        return Err("its names are broken".to_owned());
+        return Err("its subject alternative names are malformed".to_owned());
     }
     let mut uris = names.iter().filter_map(|name| match name {
         GeneralName::URI(uri) => Some(*uri),
@@ -308,12 +311,13 @@ fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> 
             let (Some(name), None) = (common.next(), common.next()) else {
                 return Err("it has no name, or several common names".to_owned());
             };
-            name.as_str().map_err(|error| format!("its common name is broken: {error}"))?
+            name.as_str().map_err(|error| format!("its common name is malformed: {error}"))?
         }
     };
-    // Many CAs let people choose their common name; it must not pass for a URI that the CA vouches for.
+    // Many CAs let the requester choose the common name, so it must not be able to impersonate a URI that the CA
+    // verified.
     if name.contains("://") {
-        return Err("its name reads like a URI and is none".to_owned());
+        return Err("its DNS name or common name looks like a URI".to_owned());
     }
     Ok(name)
 }

@@ -1,7 +1,8 @@
-//! The door of the port where callers and hosts connect: who makes a request, and whether anybody like that may.
+//! Authenticates gateway requests and checks the permission that the method requires.
 //!
-//! It looks at headers only, before a body is read. What a method needs stands in the protocol; what a request
-//! is about is known to its handler, which has the [`Visitor`] that the door left among the request's extensions checked.
+//! This layer reads only headers, before the body. The protocol's descriptors declare each method's permission. Only
+//! the handler knows which resources a request targets, so it checks those using the [`AuthContext`] that this layer
+//! adds to the request's extensions.
 
 mod guarded;
 mod methods;
@@ -29,52 +30,53 @@ use methods::{Method, Needs};
 use tokens::Tokens;
 pub use visitor::Visitor;
 
-/// Where the log tells who was refused and who changed what: the target of these lines.
+/// The log target of audit records, which cover denied requests and administrative changes.
 pub const AUDIT: &str = "callboard::audit";
-/// How callers with a certificate are called: by the name in it.
+/// The prefix of the principal name of a caller that authenticates with a certificate.
 const CERT: &str = "cert:";
-/// The name of whoever holds the key of the node's settings.
+/// The principal name of a caller that uses the node's admin key.
 pub const ROOT: &str = "admin-key";
 /// How often an expired lease is checked again.
 const LEASE_POLL: Duration = Duration::from_millis(100);
 
-/// The door of one node. Cheap to clone.
+/// Authenticates the requests of one node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Door(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// False if everybody may do everything.
+    /// False if authentication is off and every caller has full access.
     asks: bool,
     keys: Keys,
-    /// The newest view, readable without a lock.
+    /// The latest cluster view, readable without a lock.
     latest: ArcSwap<ClusterView>,
     view: watch::Receiver<Arc<ClusterView>>,
-    /// While it holds, the view has every change of keys and rules that is older than one lease.
+    /// The node's lease. While it is valid, the cluster view includes every change to keys and rules that is older than
+    /// one lease period.
     lease: Lease,
     /// True once the lease has been expired for [`limits::STALE_RULES_GRACE_MS`].
     stale: watch::Sender<bool>,
 }
 
-/// What a door that asks takes besides the API keys that the cluster agreed on.
+/// The credentials that are accepted in addition to the cluster's API keys.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
-    /// The key of the node's settings, whose holder may do everything.
+    /// The hash of the admin key, which has all permissions.
     pub root: Option<KeyHash>,
-    /// Tokens of an issuer.
+    /// The verifier for JWTs, if an issuer is configured.
     pub tokens: Option<Arc<Tokens>>,
 }
 
-// === impl Door ===
+// === impl Authenticator ===
 
 impl Door {
-    /// A door that lets everybody in.
+    /// Creates an authenticator that trusts every caller.
     #[must_use]
     pub fn open(view: watch::Receiver<Arc<ClusterView>>) -> Self {
         Self::new(false, Keys::default(), view, Lease::unlimited())
     }
 
-    /// A door that asks everybody who they are.
+    /// Creates an authenticator that requires authentication.
     #[must_use]
     pub fn asking(keys: Keys, view: watch::Receiver<Arc<ClusterView>>, lease: Lease) -> Self {
         Self::new(true, keys, view, lease)
@@ -85,7 +87,8 @@ impl Door {
         Self(Arc::new(Inner { asks, keys, latest, view, lease, stale: watch::Sender::new(false) }))
     }
 
-    /// Follows the cluster's keys and rules, and the node's lease. Run it on any runtime.
+    /// Keeps the authenticator up to date with the cluster's keys and rules and the node's lease. It can run on any
+    /// runtime.
     pub async fn follow(self) {
         let mut view = self.0.view.clone();
         loop {
@@ -101,16 +104,16 @@ impl Door {
         }
     }
 
-    /// Takes the keys and rules of the newest view, without waiting for [`follow`](Self::follow).
+    /// Loads the keys and rules of the latest cluster view, without waiting for [`follow`](Self::follow).
     pub fn catch_up(&self) {
-        // No view is published while one is borrowed, so nobody stores an older one over a newer.
+        // No view is published while this borrow is held, so an older view cannot overwrite a newer one.
         let view = self.0.view.borrow();
         if !Arc::ptr_eq(&view, &self.0.latest.load()) {
             self.0.latest.store(Arc::clone(&view));
         }
     }
 
-    /// False if the cluster may have changed keys or rules without this node.
+    /// Returns false if this node may have missed a change to keys or rules.
     fn is_current(&self) -> bool {
         let holds = || self.0.lease.holds_for(Tick::now(), self.0.latest.load().version);
         holds() || {
@@ -119,11 +122,11 @@ impl Door {
         }
     }
 
-    /// Who made a request that is for none of Callboard's own methods, if it has any role at all. It comes to call; the
-    /// audit log has `protocol` in the place of a method.
+    /// Authenticates a request for a user's service or the HTTP API, and checks that the caller has at least one role.
+    /// The returned context checks for the call permission. Audit records show `protocol` as the method.
     ///
     /// # Errors
-    /// `Unauthenticated` or `PermissionDenied`.
+    /// Returns `Unauthenticated` or `PermissionDenied`.
     pub fn let_in<B>(
         &self,
         request: &Request<B>,
@@ -136,20 +139,20 @@ impl Door {
         Ok(self.visitor(request, method)?.needing(Permission::Call))
     }
 
-    /// Ends, with the reason, when a visitor may no longer have its stream.
+    /// Returns a future that resolves to an error when the caller loses the permission to keep its stream open.
     #[must_use]
-    pub fn until_unwelcome(&self, visitor: Visitor) -> BoxFuture<'static, CallError> {
+    pub fn until_unwelcome(&self, auth: Visitor) -> BoxFuture<'static, CallError> {
         if !self.0.asks {
             return Box::pin(std::future::pending());
         }
-        let method = Method { path: visitor.method, needs: Needs::Anything, streams: true };
-        Box::pin(revoked::until_unwelcome(self.clone(), visitor, method))
+        let method = Method { path: auth.method, needs: Needs::Anything, streams: true };
+        Box::pin(revoked::until_unwelcome(self.clone(), auth, method))
     }
 
     fn visitor<B>(&self, request: &Request<B>, method: Method) -> Result<Visitor, CallError> {
         let connection = request.extensions().get::<ConnectInfo>();
         let certificate = connection.and_then(ConnectInfo::certificate);
-        // First, so that the credentials are read by a view that is at least as new.
+        // Check this first, so that the credentials are looked up in a view that is at least as new.
         let is_current = self.is_current();
         let caller = self.caller(request.headers(), certificate);
         let needs_rules = caller.as_ref().ok().is_none_or(Caller::is_subject_to_rules);
@@ -173,8 +176,8 @@ impl Door {
         self.0.lease.clock().now()
     }
 
-    /// Who sent these headers over a connection with this certificate. A token says more than a certificate, because
-    /// several callers may share a connection.
+    /// Identifies the caller from the headers and the connection's certificate. A token takes precedence over a
+    /// certificate, because several callers may share a connection.
     fn caller(
         &self,
         headers: &HeaderMap,
@@ -191,14 +194,14 @@ impl Door {
             }));
         };
         if given.next().is_some() {
-            return Err(refused("the request has more than one authorization"));
+            return Err(refused("the request has more than one Authorization header"));
         }
         let text = one.to_str().unwrap_or_default().trim();
         let token = match text.split_once(' ') {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
                 secret::unquoted(token.trim())
             }
-            _ => return Err(refused("the authorization is not of the form `Bearer TOKEN`")),
+            _ => return Err(refused("the Authorization header must have the form `Bearer TOKEN`")),
         };
         let hash = secret::hash_of(token);
         if self.0.keys.root == Some(hash) {
@@ -210,11 +213,11 @@ impl Door {
         }
         match &self.0.keys.tokens {
             Some(tokens) if !secret::is_key(token) => Ok(Caller::Known(tokens.read(token, hash)?)),
-            _ => Err(refused("the API key is not known, or was revoked")),
+            _ => Err(refused("the API key is unknown or was revoked")),
         }
     }
 
-    /// Checks that somebody like this may call the method at all.
+    /// Checks that the caller has the method's permission for at least one target.
     fn admit(&self, access: &Access, caller: &Caller, method: Method) -> Result<(), CallError> {
         access.check_known(caller, self.now())?;
         let fits = match method.needs {
@@ -234,8 +237,8 @@ impl Door {
                     Needs::Nothing | Needs::Anything => "any",
                 };
                 let text = format!(
-                    "{} lacks the role {role}, which this method needs; nothing was run. An admin can give it: \
-                     `callboard access allow`",
+                    "{} lacks the role {role}, which this method requires; nothing was run. An admin can \
+                         grant it with `callboard access allow`",
                     who.name.escape_debug()
                 );
                 let error = CallError::new(ErrorKind::PermissionDenied, text).with("role", role);
@@ -250,7 +253,7 @@ fn refused(why: &str) -> CallError {
     CallError::new(ErrorKind::Unauthenticated, format!("{why}; nothing was run"))
 }
 
-/// Tells the log and the metrics who was sent away.
+/// Records a denied request in the audit log and the metrics.
 fn deny<B>(request: &Request<B>, error: &CallError) {
     ::metrics::counter!(REQUESTS_DENIED, "reason" => error.kind.reason()).increment(1);
     let remote = request.extensions().get::<TcpConnectInfo>().and_then(|info| info.remote_addr);

@@ -1,14 +1,14 @@
-//! Bytes between processes, and the little runtime glue that both planes share.
+//! Networking and runtime utilities that both planes share.
 //!
-//! * [`status`]: the one table between our errors and what travels on the wire.
-//! * [`accept`]: sockets with the limits that tonic does not set by itself.
-//! * [`door`]: who makes a request, and whether anybody like that may.
-//! * [`certificates`]: what TLS makes of PEM files.
+//! * [`status`]: converts between our errors and gRPC statuses.
+//! * [`accept`]: accepts connections and enforces the limits that tonic does not.
+//! * [`auth`]: authenticates requests and checks method permissions.
+//! * [`certificates`]: builds TLS configurations from PEM files.
 //! * [`server`]: the HTTP/2 limits of every listener.
-//! * [`peer`]: who a node is to other nodes, and how both ends prove it.
-//! * [`tasks`]: named tasks with a policy for their failure and for shutdown.
+//! * [`peer`]: mutual authentication between nodes.
+//! * [`tasks`]: named tasks with a policy for failure and shutdown.
 //!
-//! Nothing here knows what an actor is.
+//! This crate contains no actor logic.
 
 pub mod accept;
 pub mod certificates;

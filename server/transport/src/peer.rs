@@ -1,30 +1,33 @@
-//! Who a node is to other nodes, and how both ends of a connection prove it.
+//! Mutual authentication and encryption of connections between nodes.
 //!
-//! Nodes of one cluster share a secret. The first call on every connection is `HandshakeService.Open`: each side proves
-//! by HMAC-SHA256 over both sides' fresh nonces, ids, the cluster's id and the protocol's version that it knows the
-//! secret, without sending it. What comes of it is a session: a token that both sides derive and that goes as metadata
-//! with every further call. A session belongs to its connection: a token that somebody overheard opens nothing elsewhere.
+//! The nodes of a cluster share a secret. The first call on every connection is `HandshakeService.Open`, in which each
+//! side proves that it knows the secret without sending it. The proof is an HMAC-SHA256 over both sides' fresh nonces
+//! and ids, the cluster id and the protocol version. Both sides then derive a session token, which is sent as metadata
+//! with every later call. A session is bound to its connection, so an intercepted token is useless on another one.
 //!
-//! * [`PeerIdentity`]: the secret, and who this node is once it knows. One per node, shared by the two below.
-//! * [`PeerDialer`] makes a [`PeerChannel`] per purpose, fit for every generated client of `callboard.peer.v1`.
-//! * [`PeerGuard`] is the layer around the listener for nodes; [`PeerIdentity::handshake_service`] is served behind it.
+//! * [`PeerIdentity`] holds the secret and, once known, the node's id. Each node has one, shared by the two types
+//!   below.
+//! * [`PeerDialer`] creates a [`PeerChannel`] per purpose, which works with every generated client of
+//!   `callboard.peer.v1`.
+//! * [`PeerGuard`] is the auth layer of the peer port. [`PeerIdentity::handshake_service`] is served behind it.
 //!
 //! # For services behind the guard
 //!
-//! The guard puts [`PeerNode`] into the extensions of every request: who the session's handshake proved to be. A message
-//! that names its sender (`Envelope.from_node`) must be compared with it, and refused with
-//! [`callboard_types::ErrorKind::PeerRefused`] if it names another: [`PeerNode::check`] does that. `PeerNode(NodeId::ZERO)`
-//! is a node without a number, which the guard lets call `MembershipService.Join` and `Greet` only.
+//! The guard adds [`PeerNode`], the node that the handshake authenticated, to the extensions of every request. If a
+//! message names its sender (`Envelope.from_node`), the service must call [`PeerNode::check`], which rejects a mismatch
+//! with [`callboard_types::ErrorKind::PeerRefused`]. `PeerNode(NodeId::ZERO)` is a node that has no id yet. It may call
+//! only `MembershipService.Join` and `Greet`.
 //!
 //! # Encryption
 //!
-//! Connections are encrypted without certificates, and the proofs cover the connection: see `tls`. Nodes of releases before
-//! that (protocol 1) speak plain text, and are spoken to in it. Two that both know TLS never do: the version that the caller
-//! proves to speak says so. A site with a CA of its own has certificates verified as well: see [`MutualTls`].
+//! Connections are encrypted without configured certificates, and the proofs cover the TLS connection (see `tls`).
+//! Nodes that support only protocol 1 use plain text. Two nodes that both support TLS never use plain text, because the
+//! proof covers the caller's protocol version. If the site has its own CA, certificates are verified as well (see
+//! [`MutualTls`]).
 //!
 //! # Join tokens
 //!
-//! A new node may have a [`JoinToken`] in place of the secret, and exchanges it for the secret at any member.
+//! A new node may have a [`JoinToken`] instead of the secret, and can exchange it for the secret at any member.
 
 mod channel;
 mod complaints;
@@ -64,38 +67,38 @@ use proof::{Nonce, Secret, Secrets};
 use sessions::Sessions;
 use tls::PeerTls;
 
-/// The versions of the protocol between nodes that this build speaks.
+/// The versions of the peer protocol that this build supports.
 pub const PROTOCOLS: RangeInclusive<u32> = 1..=ENCRYPTED;
-/// The first version that is spoken over TLS only.
+/// The first protocol version that requires TLS.
 const ENCRYPTED: u32 = 2;
-/// Shortest secret of a cluster, in bytes.
+/// The minimum length of a cluster secret, in bytes.
 pub const SECRET_BYTES_MIN: usize = 16;
-/// How long a join token may be valid, in days. Only a change of the secret ends one early.
+/// The maximum validity of a join token, in days. A token can be revoked only by rotating the secret.
 pub const JOIN_TOKEN_DAYS_MAX: u64 = 7;
-/// Sessions that a node keeps. A node opens two or three with each of its peers; a cluster has at most 100 or so.
+/// The maximum number of sessions per node. A node opens two or three with each peer, and a cluster has at most about
+/// 100 nodes.
 pub const SESSIONS_MAX: usize = 1_024;
 /// How long connecting to a peer may take.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a handshake may take, on either side.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a connection between nodes may be silent before it is asked for a sign of life. Half of a lease, so that
-/// calls on a dead connection are taken up again about when their actors are elsewhere.
+/// How long a peer connection may be idle before a ping is sent. It is half a lease period, so that calls on a dead
+/// connection are retried at about the time when their shards move.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the sign of life may take.
+/// How long to wait for the response to a ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Largest message of a handshake.
+/// The maximum size of a handshake message, in bytes.
 const HANDSHAKE_BYTES_MAX: usize = 4 * 1024;
-/// Metadata that carries the session's token.
+/// The metadata key of the session token.
 const SESSION_KEY: &str = "callboard-peer-session";
-/// Metadata of a refusal that says that the token opens nothing (any more): a new handshake is due.
+/// The metadata key that marks a rejection as caused by an unknown session. The caller must repeat the handshake.
 const SESSION_UNKNOWN_KEY: &str = "callboard-peer-session-unknown";
 
-/// The node at the other end of a session, as its handshake proved. In the extensions of every request behind
-/// [`PeerGuard`].
+/// The node that a session's handshake authenticated. [`PeerGuard`] adds it to the extensions of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerNode(pub NodeId);
 
-/// The secret of the cluster, and who this node is in it once that is known. Cheap to clone; all clones are one.
+/// The cluster secret and, once known, this node's id and cluster id. Cheap to clone; all clones share their state.
 #[derive(Clone, Debug)]
 pub struct PeerIdentity(Arc<Inner>);
 
@@ -105,15 +108,15 @@ struct Inner {
     tls: PeerTls,
     protocols: RangeInclusive<u32>,
     settled: OnceLock<Settled>,
-    /// What join tokens expire by. Set once the node is a member.
+    /// The clock for the expiry of join tokens. Set once the node is a member.
     clock: OnceLock<ClusterClock>,
     sessions: Sessions,
-    /// Nonces of handshakes that this node begins now: one that comes back was sent to itself.
+    /// The nonces of this node's outgoing handshakes. Receiving one of them means that the node has dialed itself.
     dialing: Mutex<Vec<Nonce>>,
     complaints: Complaints,
 }
 
-/// A node's name for life.
+/// A node's permanent identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Settled {
     cluster_id: String,
@@ -123,17 +126,16 @@ struct Settled {
 // === impl PeerNode ===
 
 impl PeerNode {
-    /// Refuses a message that names another sender than its session's.
+    /// Checks that the sender named in a message is the session's node.
     ///
     /// # Errors
-    /// [`ErrorKind::PeerRefused`].
+    /// Returns [`ErrorKind::PeerRefused`] if it is not.
     pub fn check(self, claimed: NodeId) -> Result<(), CallError> {
         if self.0 == claimed && claimed != NodeId::ZERO {
             return Ok(());
         }
         let text = format!(
-            "the message says that node {claimed} sent it, and its connection is node {}'s; it was \
-             not read",
+            "the message claims to be from node {claimed}, but its connection belongs to node {}; it was ignored",
             self.0
         );
         Err(CallError::new(ErrorKind::PeerRefused, text))
@@ -143,14 +145,14 @@ impl PeerNode {
 // === impl PeerIdentity ===
 
 impl PeerIdentity {
-    /// A node that knows the cluster's secret and not yet its own name. Secrets shorter than [`SECRET_BYTES_MIN`] are for
-    /// the configuration to refuse.
+    /// Creates the identity of a node that has the cluster secret but no id yet. The caller must reject secrets shorter
+    /// than [`SECRET_BYTES_MIN`].
     #[must_use]
     pub fn new(secret: impl AsRef<[u8]>) -> Self {
         Self::with_protocols(secret, PROTOCOLS)
     }
 
-    /// The same for a node that talks only to nodes with a certificate of its site's CAs.
+    /// Like [`new`](Self::new), but also requires peers to present a certificate from the site's CAs.
     #[must_use]
     pub fn with_certificates(secret: impl AsRef<[u8]>, certificates: MutualTls) -> Self {
         Self::with_tls(secret, PROTOCOLS, PeerTls::mutual(certificates))
@@ -176,8 +178,8 @@ impl PeerIdentity {
         }))
     }
 
-    /// From now on this secret is proved. The previous one, if any, is taken too, and proved to nodes without the new one.
-    /// Connections that there are stay.
+    /// Replaces the secret for new connections. The previous secret, if any, is still accepted, and is used with nodes
+    /// that lack the new one. Existing connections are not affected.
     pub fn renew(&self, secret: impl AsRef<[u8]>, previous: Option<impl AsRef<[u8]>>) {
         self.0.secrets.store(Arc::new(Secrets {
             current: Secret::new(secret.as_ref()),
@@ -185,47 +187,50 @@ impl PeerIdentity {
         }));
     }
 
-    /// New connections of a node that began [`with_certificates`](Self::with_certificates) use these. Others stay.
+    /// Replaces the certificates for new connections. Applies only to an identity created by
+    /// [`with_certificates`](Self::with_certificates).
     pub fn renew_certificates(&self, certificates: MutualTls) {
         self.0.tls.renew(certificates);
     }
 
-    /// What the listener for nodes is to speak.
+    /// Returns the TLS configuration of the peer port.
     #[must_use]
     pub fn tls(&self) -> Tls {
         self.0.tls.listening.clone()
     }
 
-    /// Tells the node its name. From now on it refuses other clusters, in both directions.
+    /// Sets the node's id and cluster id. After this, the node rejects incoming and outgoing connections with other
+    /// clusters.
     ///
     /// # Panics
-    /// If it was told another name before: a node keeps its name for life.
+    /// Panics if a different identity was set before, because a node's identity never changes.
     pub fn settle(&self, cluster_id: impl Into<String>, node: NodeId) {
         let settled = Settled { cluster_id: cluster_id.into(), node };
         let known = self.0.settled.get_or_init(|| settled.clone());
-        assert_eq!(*known, settled, "a node keeps its name for life");
+        assert_eq!(*known, settled, "a node's identity never changes");
     }
 
-    /// The node's number; [`NodeId::ZERO`] before it is settled.
+    /// Returns the node's id, or [`NodeId::ZERO`] if it is not set yet.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.0.settled.get().map_or(NodeId::ZERO, |settled| settled.node)
     }
 
-    /// The cluster; empty before the node is settled.
+    /// Returns the cluster id, or an empty string if it is not set yet.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
         self.0.settled.get().map_or("", |settled| &settled.cluster_id)
     }
 
-    /// Answers handshakes. To be served on the listener for nodes, behind [`PeerGuard`].
+    /// Returns the handshake service. Serve it on the peer port, behind [`PeerGuard`].
     #[must_use]
     pub fn handshake_service(&self) -> HandshakeServiceServer<Handshake> {
         HandshakeServiceServer::new(Handshake::new(self.clone()))
             .max_decoding_message_size(HANDSHAKE_BYTES_MAX)
     }
 
-    /// Who the session with this token is, if it is one and came over this connection.
+    /// Returns the node of the session with this token, if the session exists and belongs to the connection from
+    /// `remote`.
     fn session(&self, token: &[u8], remote: Option<SocketAddr>) -> Option<PeerNode> {
         self.0.sessions.find(token, remote)
     }

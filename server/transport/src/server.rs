@@ -1,4 +1,5 @@
-//! The HTTP/2 limits of every listener. tonic's defaults are not fit to be exposed: it announces no limit on streams.
+//! The HTTP/2 limits of every listener. tonic's defaults are unsafe on an exposed port, because they do not limit the
+//! number of streams.
 
 use std::time::Duration;
 
@@ -8,31 +9,34 @@ use tower::{layer::util::Stack, util::MapRequestLayer};
 
 use crate::accept::ConnectInfo;
 
-/// Streams that one connection may have open.
+/// The maximum number of open streams per connection.
 ///
-/// Unary callers multiplex on one connection, and each call that waits for its actor holds a stream: 1,000 callers of a
-/// busy actor must fit. An idle stream costs the server about 10 KiB, so that a hostile connection holds 40 MiB at most.
+/// Unary callers share one connection, and each call that waits for its actor holds a stream, so the limit must allow
+/// for 1,000 callers of a busy actor. An idle stream uses about 10 KiB, so a hostile connection can hold at most 40
+/// MiB.
 pub const STREAMS_MAX: u32 = 4_096;
-/// Bytes that a peer may send ahead on one connection, and on one stream.
+/// The flow control window of a connection and of a stream, in bytes.
 ///
-/// Small frames under a small window make h2 give up the connection ("too_many_data_frames") once a few hundred calls
-/// are in flight; 16 MiB carried 8,192 calls. The adaptive window starts small, so it is never used.
+/// With a small window and small frames, h2 closes the connection ("too_many_data_frames") once a few hundred calls are
+/// in flight. 16 MiB was enough for 8,192 calls. The adaptive window is disabled because it starts small.
 pub const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// Largest HTTP/2 frame. Bigger ones would let one message delay the others on its connection.
+/// The maximum HTTP/2 frame size. Larger frames would let one message delay the others on its connection.
 pub const FRAME_BYTES_MAX: u32 = 64 * 1024;
-/// Largest header list of one request. It has room for the largest token.
+/// The maximum size of a request's headers. It is large enough for the largest token.
 pub const HEADER_LIST_BYTES_MAX: u32 = 64 * 1024;
-/// Streams that a peer may reset before they were accepted, until its connection is closed (rapid reset).
+/// The number of streams that a client may reset before they are accepted. Beyond that, its connection is closed (rapid
+/// reset attack).
 pub const PENDING_RESETS_MAX: usize = 64;
-/// Streams that a peer may make us reset, until its connection is closed (MadeYouReset).
+/// The number of streams that a client may cause the server to reset. Beyond that, its connection is closed
+/// (MadeYouReset attack).
 pub const LOCAL_RESETS_MAX: usize = 1_024;
-/// How long a connection may be silent before it is asked for a sign of life.
+/// How long a connection may be idle before a ping is sent.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
-/// How long the sign of life may take.
+/// How long to wait for the response to a ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Puts [`TcpConnectInfo`](tonic::transport::server::TcpConnectInfo) into the extensions of each request, where libraries
-/// look for it.
+/// A layer that adds [`TcpConnectInfo`](tonic::transport::server::TcpConnectInfo) to the extensions of each request,
+/// where libraries expect it.
 pub type TellAddresses = MapRequestLayer<fn(Request<Body>) -> Request<Body>>;
 
 fn tell_addresses(mut request: Request<Body>) -> Request<Body> {
@@ -43,10 +47,10 @@ fn tell_addresses(mut request: Request<Body>) -> Request<Body> {
     request
 }
 
-/// Puts the limits on a server. Messages are limited where a service is made:
+/// Applies the limits to a server. Message size must be limited on each service, with
 /// `max_decoding_message_size(callboard_types::limits::MESSAGE_BYTES_MAX)`.
 ///
-/// TCP settings are [`crate::accept`]'s: tonic ignores its own when it is handed connections.
+/// [`crate::accept`] sets the TCP options, because tonic ignores its own when it is given a stream of connections.
 #[must_use]
 pub fn configure<L>(server: Server<L>) -> Server<Stack<TellAddresses, L>> {
     server

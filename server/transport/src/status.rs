@@ -1,8 +1,9 @@
-//! The one table between our errors and what travels on the wire.
+//! Converts between our errors and their wire formats.
 //!
-//! On unary methods an error is a `google.rpc.Status` with `ErrorInfo` and, where a retry is allowed, `RetryInfo`. On
-//! streams, where one status cannot serve many calls, it is a `callboard.type.v1.CallError`. Both carry the same facts
-//! in both directions; nothing else in the server builds a [`Status`] for a failed call.
+//! On unary methods, an error is a `google.rpc.Status` with `ErrorInfo` and, if a retry is allowed, `RetryInfo`. A
+//! stream carries many calls and cannot share one status, so there an error is a `callboard.type.v1.CallError`. Both
+//! formats carry the same information and convert in both directions. No other code in the server builds a [`Status`]
+//! for a failed call.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -18,28 +19,29 @@ use tonic_types::pb as rpc;
 
 /// The domain of every `ErrorInfo` that Callboard writes.
 pub const ERROR_DOMAIN: &str = "callboard.io";
-/// Metadata of `ErrorInfo` that says whether the call may be sent again: the name of a `callboard.type.v1.Retry`.
+/// The `ErrorInfo` metadata key for whether the call may be retried. Its value is the name of a
+/// `callboard.type.v1.Retry`.
 pub const METADATA_RETRY: &str = "retry";
-/// Metadata of `ErrorInfo` that is "true" if the actor's own code returned the error.
+/// The `ErrorInfo` metadata key that is "true" if the actor's own code returned the error.
 pub const METADATA_FROM_ACTOR: &str = "from_actor";
-/// Metadata of `ErrorInfo` that is "true" if the actor's code ended by an error that it does not declare.
+/// The `ErrorInfo` metadata key that is "true" if the actor's code failed with an undeclared error.
 pub const METADATA_CRASHED: &str = "crashed";
-/// Metadata of `ErrorInfo` that says how many typed details did not fit into the response's headers.
+/// The `ErrorInfo` metadata key for the number of typed details that did not fit into the response's headers.
 pub const METADATA_DETAILS_DROPPED: &str = "details_dropped";
 
-/// Most bytes of an error's message in a status. Streams carry it whole.
+/// The maximum size of the message in a status, in bytes. Streams carry the complete message.
 ///
-/// A status travels in HTTP/2 trailers, and common clients refuse headers over 8 KiB: 1 KiB of message, percent encoded
-/// to 3 KiB at worst, and 3 KiB of details, 4 KiB in base64, stay below.
+/// A status is sent in HTTP/2 trailers, and common clients reject headers over 8 KiB. A 1 KiB message is at most 3 KiB
+/// when percent-encoded, and 3 KiB of details are 4 KiB in base64, so the total stays below that.
 pub const STATUS_MESSAGE_BYTES_MAX: usize = 1024;
-/// Most bytes of the encoded details in a status. Streams carry them whole.
+/// The maximum size of the encoded details in a status, in bytes. Streams carry the complete details.
 pub const STATUS_DETAILS_BYTES_MAX: usize = 3 * 1024;
 
 const TYPE_URL_PREFIX: &str = "type.googleapis.com/";
 const ERROR_INFO: &str = "google.rpc.ErrorInfo";
 const RETRY_INFO: &str = "google.rpc.RetryInfo";
 
-/// The status that tells a unary caller why its call failed.
+/// Converts an error to the status of a unary call.
 #[must_use]
 pub fn to_status(error: &CallError) -> Status {
     let message = cut(&error.message, STATUS_MESSAGE_BYTES_MAX);
@@ -71,7 +73,7 @@ pub fn to_status(error: &CallError) -> Status {
     Status::with_details(Code::from_i32(status.code), message, details.into())
 }
 
-/// Reads the error back from a status: of a peer, or of any gRPC server in front of one.
+/// Converts a status to an error. The status may come from a peer or from any gRPC proxy in front of it.
 #[must_use]
 pub fn from_status(status: &Status) -> CallError {
     let decoded = rpc::Status::decode(status.details()).unwrap_or_default();
@@ -112,7 +114,7 @@ pub fn from_status(status: &Status) -> CallError {
     })
 }
 
-/// The message that tells a caller on a stream why its call failed.
+/// Converts an error to the message that reports it on a stream.
 #[must_use]
 pub fn to_proto(error: &CallError) -> pb::CallError {
     let details = error.from_actor.as_ref().map(|failure| {
@@ -136,7 +138,7 @@ pub fn to_proto(error: &CallError) -> pb::CallError {
     }
 }
 
-/// What an error says beside its message; the marks travel as fields.
+/// Returns an error's metadata without the internal markers, which are sent as separate fields.
 fn facts(error: &CallError) -> impl Iterator<Item = (&String, &String)> {
     error
         .metadata
@@ -145,7 +147,7 @@ fn facts(error: &CallError) -> impl Iterator<Item = (&String, &String)> {
         .filter(|(name, _)| !name.starts_with(MARK_REPLY))
 }
 
-/// Reads an error from a stream's message.
+/// Converts a stream's error message to an error.
 #[must_use]
 pub fn from_proto(error: pb::CallError) -> CallError {
     assemble(Facts {
@@ -162,7 +164,7 @@ pub fn from_proto(error: pb::CallError) -> CallError {
     .with_reply_metadata(error.reply_metadata)
 }
 
-/// What both encodings say about an error.
+/// The fields that both wire formats have.
 struct Facts {
     code: i32,
     reason: String,
@@ -183,7 +185,7 @@ fn assemble(mut facts: Facts) -> CallError {
         }
     }
     let from_actor = facts.from_actor.then(|| {
-        // A code of the actor's own that is no gRPC error would reach callers as a success.
+        // Replace an actor's code that is not a gRPC error code, because callers could see it as a success.
         let code = if (1..=16).contains(&facts.code) { facts.code } else { Code::Unknown as i32 };
         let reason = if facts.reason.is_empty() {
             ErrorKind::ActionError.reason().to_owned()
@@ -210,7 +212,7 @@ fn assemble(mut facts: Facts) -> CallError {
     }
 }
 
-/// The kind of an error about which only a gRPC code is known: of a proxy, of the transport, or of a newer version.
+/// Returns the error kind for a bare gRPC code, such as one from a proxy, the transport or a newer release.
 fn kind_of_code(code: Code) -> ErrorKind {
     match code {
         Code::Cancelled => ErrorKind::Cancelled,
@@ -218,7 +220,7 @@ fn kind_of_code(code: Code) -> ErrorKind {
         Code::InvalidArgument | Code::OutOfRange => ErrorKind::InvalidArgument,
         Code::NotFound => ErrorKind::UnknownType,
         Code::ResourceExhausted => ErrorKind::MailboxFull,
-        // Whoever answered cannot know whether the call ran.
+        // The sender of this code cannot know whether the call ran.
         Code::Unavailable => ErrorKind::OutcomeUnknown,
         Code::Ok
         | Code::Unknown
@@ -264,7 +266,7 @@ fn retry_to_proto(retry: Retry) -> pb::Retry {
     }
 }
 
-/// Cuts at a character boundary.
+/// Truncates text at a character boundary and appends an ellipsis.
 fn cut(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();
@@ -281,7 +283,7 @@ fn find<M: Message + Default>(any: &Any, name: &str) -> Option<M> {
     (name_of(any) == name).then(|| M::decode(any.value.as_slice()).ok()).flatten()
 }
 
-/// The full name of the message in an `Any`.
+/// Returns the full name of the message in an `Any`.
 fn name_of(any: &Any) -> &str {
     any.type_url.rsplit('/').next().unwrap_or_default()
 }

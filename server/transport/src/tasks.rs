@@ -1,7 +1,7 @@
-//! Named background tasks that say beforehand what their failure means and how they end.
+//! Named background tasks, each with a policy for failure and for shutdown.
 //!
-//! A [`Tasks`] belongs to whoever runs a node. It hands out one shutdown token; [`Tasks::shutdown`] ends the tasks it
-//! started, and [`Tasks::failed`] tells the node that it cannot go on.
+//! The code that runs a node owns a [`Tasks`], which provides one shutdown token. [`Tasks::shutdown`] stops the tasks
+//! that it started, and [`Tasks::failed`] reports that an essential task has failed.
 
 use std::{any::Any, fmt, future::Future, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -11,35 +11,35 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::metrics::TASKS_FAILED;
 
-/// What a task's error or panic means for the node.
+/// The policy for a task's error or panic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnError {
-    /// It is written to the log; the node serves on.
+    /// Log the failure and keep serving.
     Log,
-    /// The node must stop: nobody else does this task's work.
+    /// Stop the node, because the task is essential.
     StopNode,
 }
 
-/// What happens to a task when the node shuts down.
+/// The policy for a task when the node shuts down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnShutdown {
-    /// It watches the token and is waited for.
+    /// Wait for the task, which must watch the shutdown token.
     Wait,
-    /// It is dropped where it stands.
+    /// Cancel the task immediately.
     Abort,
 }
 
-/// Why a node must stop.
+/// The failure of an essential task.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{task} failed: {reason}")]
 pub struct Failure {
     /// The task that failed.
     pub task: &'static str,
-    /// What it said.
+    /// The task's error or panic message.
     pub reason: String,
 }
 
-/// Starts tasks and ends them. Cheap to clone.
+/// Starts and stops background tasks. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Tasks(Arc<Shared>);
 
@@ -59,7 +59,7 @@ impl Default for Tasks {
 // === impl Tasks ===
 
 impl Tasks {
-    /// No tasks yet.
+    /// Creates an empty set of tasks.
     #[must_use]
     pub fn new() -> Self {
         Self(Arc::new(Shared {
@@ -69,7 +69,7 @@ impl Tasks {
         }))
     }
 
-    /// Cancelled when shutdown begins. Tasks that are waited for end soon after.
+    /// Returns the token that is cancelled when shutdown begins. Tasks with [`OnShutdown::Wait`] must exit soon after.
     #[must_use]
     pub fn token(&self) -> CancellationToken {
         self.0.shutdown.clone()
@@ -109,14 +109,15 @@ impl Tasks {
         tokio::spawn(self.0.tracker.track_future(supervised));
     }
 
-    /// Completes once a task failed whose failure stops the node. Never completes otherwise.
+    /// Completes when a task with [`OnError::StopNode`] fails. Never completes otherwise.
     pub async fn failed(&self) -> Failure {
         let mut failure = self.0.failure.subscribe();
         let found = failure.wait_for(Option::is_some).await.expect("the sender lives in self");
         found.clone().expect("waited for it")
     }
 
-    /// Cancels the token and waits for the tasks. False if some were still running after `patience`; they go on.
+    /// Cancels the token and waits for the tasks. Returns false if some are still running after `timeout`; those keep
+    /// running.
     pub async fn shutdown(&self, patience: Duration) -> bool {
         self.0.shutdown.cancel();
         self.0.tracker.close();
@@ -132,7 +133,7 @@ impl Shared {
         match on_error {
             OnError::Log => tracing::error!(task, reason, "a background task failed"),
             OnError::StopNode => {
-                tracing::error!(task, reason, "a task failed that the node cannot do without");
+                tracing::error!(task, reason, "an essential task failed; stopping the node");
                 self.failure.send_if_modified(|first| {
                     let is_first = first.is_none();
                     first.get_or_insert(Failure { task, reason });

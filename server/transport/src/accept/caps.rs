@@ -1,4 +1,4 @@
-//! How many connections may be open, in all and from one address.
+//! Limits the number of open connections, in total and per IP address.
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::metrics::CONNECTIONS_OPEN;
 
-/// Counts open connections. Locked once when a connection opens and once when it closes.
+/// Counts open connections. The lock is taken once when a connection opens and once when it closes.
 #[derive(Debug)]
 pub(super) struct Caps {
     max: usize,
@@ -20,14 +20,14 @@ struct Open {
     by_ip: HashMap<IpAddr, usize>,
 }
 
-/// One open connection. Dropping it makes room.
+/// The permit for one open connection. Dropping it frees the slot.
 #[derive(Debug)]
 pub(super) struct Permit {
     caps: Arc<Caps>,
     ip: IpAddr,
 }
 
-/// Which cap is reached.
+/// The limit that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Full {
     Total,
@@ -49,7 +49,7 @@ impl Caps {
     }
 
     pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Result<Permit, Full> {
-        // The same IPv4 peer must not count twice because it once came over a dual-stack socket.
+        // An IPv4 client on a dual-stack socket has a mapped address, which must count as the same client.
         let ip = ip.to_canonical();
         let mut open = self.open.lock();
         if open.total >= self.max {

@@ -1,4 +1,4 @@
-//! One accepted connection: a TCP stream, in plain text or with TLS, that must begin to speak HTTP, soon.
+//! An accepted TCP connection, with or without TLS. It is closed unless the client starts HTTP within a deadline.
 
 use std::{
     future::Future,
@@ -24,10 +24,10 @@ use super::{
 };
 use crate::certificates::PeerCertificate;
 
-/// What every HTTP/2 client sends first.
+/// The connection preface that every HTTP/2 client sends first.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A connection that counts against the caps until it is dropped.
+/// A connection that counts against the connection limits until it is dropped.
 #[derive(Debug)]
 pub struct Connection {
     wire: Wire,
@@ -40,11 +40,11 @@ pub struct Connection {
     _permit: Permit,
 }
 
-/// What a service can know of the connection that a request came on. Stands in the request's extensions.
+/// Information about the connection that a request arrived on. Services find it in the request's extensions.
 #[derive(Clone, Debug)]
 pub struct ConnectInfo {
     tcp: TcpConnectInfo,
-    /// Filled by the handshake, which ends before the first request comes.
+    /// Set by the TLS handshake, which completes before the first request.
     secured: Arc<OnceLock<Secured>>,
 }
 
@@ -58,26 +58,27 @@ struct Waiting {
 // === impl ConnectInfo ===
 
 impl ConnectInfo {
-    /// A connection from elsewhere, for tests of what reads it.
+    /// Creates the information without a real connection, for tests.
     #[must_use]
     pub fn new(tcp: TcpConnectInfo, certificate: Option<PeerCertificate>) -> Self {
         let secured = Secured { binding: Binding::default(), certificate };
         Self { tcp, secured: Arc::new(OnceLock::from(secured)) }
     }
 
-    /// The two ends.
+    /// Returns the local and remote addresses.
     #[must_use]
     pub fn tcp(&self) -> &TcpConnectInfo {
         &self.tcp
     }
 
-    /// The certificate that the client showed, if it showed any. It was verified.
+    /// Returns the client's verified certificate, if it presented one.
     #[must_use]
     pub fn certificate(&self) -> Option<&PeerCertificate> {
         self.secured.get()?.certificate.as_ref()
     }
 
-    /// What proofs that are made on this connection must cover. None if it is plain text.
+    /// Returns the TLS channel binding, which authentication proofs on this connection must cover. `None` for plain
+    /// text.
     #[must_use]
     pub fn binding(&self) -> Option<&Binding> {
         self.secured.get().map(|secured| &secured.binding)
@@ -103,7 +104,7 @@ impl Connection {
         })
     }
 
-    /// Who connected.
+    /// Returns the client's address.
     #[must_use]
     pub fn remote_address(&self) -> SocketAddr {
         self.remote_address
@@ -113,7 +114,7 @@ impl Connection {
         self.refusals.close(refusal, self.remote_address, self.local_address)
     }
 
-    /// Ready with what carries HTTP/2, once the handshake is over. The deadline stands above it.
+    /// Drives the TLS handshake, subject to the preface deadline, and then returns the stream that carries HTTP.
     fn poll_pipe(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Pipe>>> {
         if self.wire.is_opening() {
             self.check_deadline(cx)?;
@@ -126,7 +127,7 @@ impl Connection {
         Poll::Ready(self.wire.pipe().ok_or_else(|| io::ErrorKind::NotConnected.into()))
     }
 
-    /// An error if the connection should have begun by now. A byte now and then does not prolong it.
+    /// Fails if the preface deadline has passed. Partial data does not extend the deadline.
     fn check_deadline(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let deadline = self.waiting.as_mut().map(|waiting| waiting.deadline.as_mut());
         match deadline.map(|deadline| deadline.poll(cx)) {
@@ -149,12 +150,13 @@ impl Connected for Connection {
 }
 
 impl Waiting {
-    /// Compares what arrived with the rest of the preface. True if it is complete, or none is to come.
+    /// Compares the received bytes with the rest of the preface. Returns true if the preface is complete or the client
+    /// uses HTTP/1.
     fn check(&mut self, arrived: &[u8]) -> Result<bool, Refusal> {
         let rest = &PREFACE[self.seen..];
         let length = arrived.len().min(rest.len());
         if arrived[..length] != rest[..length] {
-            // A method, which has no more than "PR" in common with the preface.
+            // This is an HTTP/1 method name, which shares at most "PR" with the preface.
             if self.http1 && self.seen <= 2 && arrived[0].is_ascii_uppercase() {
                 return Ok(true);
             }
@@ -209,7 +211,7 @@ impl AsyncWrite for Connection {
         ready!(self.get_mut().poll_pipe(cx))?.poll_write_vectored(cx, slices)
     }
 
-    /// Both kinds of streams are; it is asked before the handshake.
+    /// Always true, because both plain and TLS streams support vectored writes and this is called before the handshake.
     fn is_write_vectored(&self) -> bool {
         true
     }
@@ -221,7 +223,7 @@ impl AsyncWrite for Connection {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut().wire.pipe() {
             Some(pipe) => pipe.poll_shutdown(cx),
-            // Dropping it closes it.
+            // Dropping the connection closes the socket.
             None => Poll::Ready(Ok(())),
         }
     }

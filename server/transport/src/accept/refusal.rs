@@ -1,4 +1,4 @@
-//! Connections that are closed before they are served: what is counted, and what the log says to do about it.
+//! Counts and logs connections that are closed before they are served.
 
 use std::{collections::HashMap, fmt, io, net::SocketAddr};
 
@@ -7,31 +7,31 @@ use parking_lot::Mutex;
 
 use crate::metrics::CONNECTIONS_REFUSED;
 
-/// Pause between two lines of the same, in milliseconds.
+/// The minimum time between two log lines for the same reason, in milliseconds.
 const PAUSE_MILLIS: u64 = 60_000;
 
 /// Why a connection is closed.
 #[derive(Debug)]
 pub(super) enum Refusal {
-    /// The other side ended it.
+    /// The client closed the connection.
     Gone(io::Error),
-    /// It did not begin in time.
+    /// The client did not start HTTP in time.
     Late,
-    /// Plain text, where TLS is spoken.
+    /// The client used plain text on a TLS port.
     PlainText,
-    /// TLS, where plain text is spoken.
+    /// The client used TLS on a plain text port.
     Tls,
-    /// HTTP/1.1.
+    /// The client used HTTP/1.1 on an HTTP/2-only port.
     Http1,
-    /// Nothing that is known.
+    /// The client used an unknown protocol.
     Garbage,
-    /// The two sides did not agree, or one did not trust the other.
+    /// The TLS handshake failed.
     Handshake(io::Error),
-    /// The client's certificate is good, and does not say who the client is.
+    /// The client's certificate is valid, but has no usable name.
     Nameless(String),
 }
 
-/// What the log of one listener heard when.
+/// The time at which each reason was last logged for one listener.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     told: Mutex<HashMap<&'static str, Tick>>,
@@ -64,7 +64,7 @@ impl Refusal {
         }
     }
 
-    /// True if there is somebody who can do something about it.
+    /// Returns true if the reason indicates a misconfiguration that an operator can fix.
     fn is_news(&self) -> bool {
         !matches!(self, Self::Gone(_) | Self::Late | Self::Garbage)
     }
@@ -73,28 +73,29 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Gone(error) => write!(f, "the other side ended it: {error}"),
-            Self::Late => f.write_str("it did not begin in time"),
+            Self::Gone(error) => write!(f, "the client closed it: {error}"),
+            Self::Late => f.write_str("the client did not start HTTP in time"),
             Self::PlainText => f.write_str(
-                "it speaks plain text, and this port has TLS: use https://, and name the CA of this node's certificate \
-                 (CALLBOARD_CA)",
+                "the client uses plain text, but this port requires TLS; use https://, and set CALLBOARD_CA \
+                     to the CA of this node's certificate",
             ),
             Self::Tls => f.write_str(
-                "it speaks TLS, and this port has plain text: use http://, or give the node a certificate \
-                 (listen.tls_cert)",
+                "the client uses TLS, but this port uses plain text; use http://, or give the node a \
+                     certificate (listen.tls_cert)",
             ),
             Self::Http1 => f.write_str(
-                "it speaks HTTP/1.1, and this port is for other nodes: callers go to listen.gateway, health and metrics \
-                 are at listen.admin",
+                "the client uses HTTP/1.1, but this port is for other nodes; callers must use \
+                     listen.gateway, and health and metrics are at listen.admin",
             ),
-            Self::Garbage => f.write_str("it does not speak HTTP"),
+            Self::Garbage => f.write_str("the client does not use HTTP"),
             Self::Handshake(error) => write!(
                 f,
-                "TLS failed: {error}. A caller must know the CA of this node's certificate (CALLBOARD_CA); this node \
-                 must know the CA of a caller's (listen.tls_client_ca); between nodes, cluster.tls_ca"
+                "TLS failed: {error}. A caller must trust the CA of this node's certificate (CALLBOARD_CA), \
+                     and this node must trust the CA of a client certificate (listen.tls_client_ca, or \
+                     cluster.tls_ca between nodes)"
             ),
             Self::Nameless(reason) => {
-                write!(f, "its certificate does not say who it is: {reason}. Give it another one")
+                write!(f, "the client's certificate has no usable name: {reason}. Issue a new certificate")
             }
         }
     }
@@ -103,7 +104,7 @@ impl fmt::Display for Refusal {
 // === impl Refusals ===
 
 impl Refusals {
-    /// Counts the refusal, and tells the log unless it heard the same a moment ago. What is left is the error that ends the
+    /// Counts the refusal, and logs it unless the same reason was logged recently. Returns the error that closes the
     /// connection.
     pub(super) fn close(&self, refusal: &Refusal, from: SocketAddr, at: SocketAddr) -> io::Error {
         let label = refusal.label();

@@ -1,5 +1,5 @@
-//! Goal: connections that only cost us something are closed, and everybody else is served on. Method: raw sockets
-//! against a real tonic server on two lanes.
+//! Tests that idle or invalid connections are closed while other clients are still served. The tests use raw sockets
+//! against a real tonic server with two connection queues.
 
 use std::net::Ipv4Addr;
 
@@ -41,7 +41,7 @@ impl Fixture {
         TcpStream::connect(self.address).await.expect("connect")
     }
 
-    /// Makes a call on a connection of its own.
+    /// Makes a call on a new connection.
     pub(super) async fn is_served(&self) {
         let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", self.address))
             .expect("an address");
@@ -64,7 +64,7 @@ impl Fixture {
 pub(super) async fn closed(mut stream: TcpStream) {
     let mut rest = Vec::new();
     let reading = stream.read_to_end(&mut rest);
-    // A reset is as good as an orderly end.
+    // A reset also counts as closed.
     let _ = tokio::time::timeout(Duration::from_secs(60), reading)
         .await
         .expect("the server closes the connection");
@@ -98,7 +98,7 @@ async fn a_preface_that_drips_in_byte_by_byte_does_not_prolong_the_deadline() {
                 return;
             }
         }
-        panic!("the server listened to all of the dripping");
+        panic!("the server did not close the slow connection");
     };
     let mut rest = Vec::new();
     tokio::select! {
@@ -134,7 +134,7 @@ async fn more_connections_than_allowed_are_closed_and_the_first_ones_keep_workin
     let held = [server.connect().await, server.connect().await, server.connect().await];
     closed(server.connect().await).await;
     drop(held);
-    // Room comes back when the server notices that the others are gone.
+    // Capacity is freed when the server notices that the other connections have closed.
     let mut attempts = 0;
     while tonic::transport::Endpoint::from_shared(format!("http://{}", server.address))
         .expect("an address")
@@ -143,7 +143,7 @@ async fn more_connections_than_allowed_are_closed_and_the_first_ones_keep_workin
         .is_err()
     {
         attempts += 1;
-        assert!(attempts < 1_000, "closed connections never made room");
+        assert!(attempts < 1_000, "closed connections never freed capacity");
         tokio::task::yield_now().await;
     }
     server.stop().await;
@@ -167,6 +167,6 @@ async fn lanes_take_connections_in_turn() {
     shutdown.cancel();
     accepting.await.expect("no panic").expect("ends quietly");
     for lane in &mut lanes {
-        assert!(futures::StreamExt::next(lane).await.is_none(), "a lane ends with the acceptor");
+        assert!(futures::StreamExt::next(lane).await.is_none(), "each stream ends when the acceptor stops");
     }
 }

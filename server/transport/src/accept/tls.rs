@@ -28,32 +28,32 @@ use tokio_util::{
 use super::refusal::Refusal;
 use crate::certificates::PeerCertificate;
 
-/// The first byte of every TLS connection: a record of the handshake.
+/// The first byte of every TLS connection, which is the type of a handshake record.
 pub(super) const HANDSHAKE_RECORD: u8 = 22;
 
-/// What only the two ends of one TLS connection know (RFC 9266).
+/// A TLS channel binding: a value that only the two ends of one connection know (RFC 9266).
 pub type Binding = [u8; 32];
 
-/// The certificates of a listener. Cheap to clone; all clones change together.
+/// The TLS configuration of a listener. Cheap to clone; all clones share the configuration.
 #[derive(Clone)]
 pub struct Tls {
     config: Arc<RwLock<Arc<ServerConfig>>>,
-    /// Plain text is served too.
+    /// Whether plain text connections are also accepted.
     takes_plain: bool,
 }
 
-/// What a good handshake tells of the other side.
+/// The result of a successful handshake.
 #[derive(Clone, Debug)]
 pub(super) struct Secured {
     pub(super) binding: Binding,
-    /// The certificate that it showed, if any.
+    /// The client's certificate, if it presented one.
     pub(super) certificate: Option<PeerCertificate>,
 }
 
-/// Where the bytes of a connection come from and go to.
+/// The underlying stream of a connection, in each stage of TLS setup.
 pub(super) enum Wire {
     Plain(TcpStream),
-    /// Nothing came yet that tells what the client speaks.
+    /// Waiting for the first byte, which shows whether the client uses TLS.
     Silent(TcpStream, Arc<Handshakes>),
     Opening(Handshake),
     Secure(Box<TlsStream<TcpStream>>),
@@ -61,8 +61,8 @@ pub(super) enum Wire {
     Closed,
 }
 
-/// The thread on which the connections of one lane shake hands. A handshake takes as long as dozens of calls: on the
-/// lane's own thread, a thousand clients that come back at once would hold up everybody's.
+/// The thread that performs TLS handshakes for one serving runtime. A handshake costs as much as dozens of calls, so on
+/// the serving thread a thousand reconnecting clients would delay all calls.
 #[derive(Debug)]
 pub(super) struct Handshakes {
     tls: Tls,
@@ -70,18 +70,19 @@ pub(super) struct Handshakes {
     _stop: DropGuard,
 }
 
-/// A handshake on its way. It ends with its connection, so the caps bound them too.
+/// A handshake in progress. It is aborted when its connection is dropped, so the connection limits also bound
+/// handshakes.
 type Handshake = AbortOnDropHandle<io::Result<TlsStream<TcpStream>>>;
 
-/// What HTTP/2 runs on.
+/// A byte stream that HTTP can run on.
 pub(super) trait Pipe: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Pipe for T {}
 
-/// The binding of a connection whose handshake is over.
+/// Returns the channel binding of a connection.
 ///
 /// # Errors
-/// It is not.
+/// Fails if the handshake is not complete.
 pub fn binding_of<Data>(connection: &ConnectionCommon<Data>) -> Result<Binding, rustls::Error> {
     connection.export_keying_material(Binding::default(), b"EXPORTER-Channel-Binding", None)
 }
@@ -89,20 +90,21 @@ pub fn binding_of<Data>(connection: &ConnectionCommon<Data>) -> Result<Binding, 
 // === impl Tls ===
 
 impl Tls {
-    /// Connections are to be opened with these certificates.
+    /// Creates a configuration that requires TLS.
     #[must_use]
     pub fn new(config: ServerConfig) -> Self {
         let config = Arc::new(RwLock::new(Arc::new(config)));
         Self { config, takes_plain: false }
     }
 
-    /// The same, but clients may speak plain text. What is served must tell the two apart.
+    /// Creates a configuration that also accepts plain text. The services must check which kind of connection a request
+    /// uses.
     #[must_use]
     pub fn or_plain(config: ServerConfig) -> Self {
         Self { takes_plain: true, ..Self::new(config) }
     }
 
-    /// New connections are to be opened with others; those that there are stay.
+    /// Replaces the configuration for new connections. Existing connections are not affected.
     pub fn replace(&self, config: ServerConfig) {
         *self.config.write() = Arc::new(config);
     }
@@ -122,7 +124,7 @@ impl fmt::Debug for Tls {
 
 impl Handshakes {
     pub(super) fn start(tls: Tls) -> io::Result<Arc<Self>> {
-        // Without drivers: the lane's runtime goes on watching the sockets and the deadlines.
+        // This runtime has no I/O or timer driver. The serving runtime still drives the sockets and deadlines.
         let runtime = runtime::Builder::new_current_thread().build()?;
         let (handle, stop) = (runtime.handle().clone(), CancellationToken::new());
         let stopped = stop.clone().cancelled_owned();
@@ -151,12 +153,12 @@ impl Wire {
         matches!(self, Self::Silent(..) | Self::Opening(_))
     }
 
-    /// Goes on with the handshake. Ready at its end, with what it told; None without one.
+    /// Drives the handshake. Resolves to its result, or to `None` if the connection uses plain text.
     pub(super) fn poll_open(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Secured>, Refusal>> {
-        // Looked at and left there, so that plain text is told from a broken handshake.
+        // Peek at the first byte to distinguish plain text from a failed handshake.
         if let Self::Silent(stream, handshakes) = self {
             let is_tls = match ready!(first_byte(stream, cx))? {
                 HANDSHAKE_RECORD => true,
@@ -174,7 +176,7 @@ impl Wire {
             return Poll::Ready(Ok(None));
         };
         let opened = ready!(Pin::new(handshake).poll(cx));
-        // The connection ends here unless all is well; nothing may ask the failed handshake again.
+        // Mark the connection closed unless the checks below pass, so that a finished handshake is never polled again.
         *self = Self::Closed;
         let stream = opened.map_err(io::Error::from)?.map_err(failure)?;
         let connection = stream.get_ref().1;
@@ -187,7 +189,7 @@ impl Wire {
         Poll::Ready(Ok(Some(Secured { binding, certificate })))
     }
 
-    /// What carries HTTP/2. None before and without a good handshake.
+    /// Returns the stream that carries HTTP, or `None` if the handshake is pending or has failed.
     pub(super) fn pipe(&mut self) -> Option<Pin<&mut dyn Pipe>> {
         match self {
             Self::Plain(stream) => Some(Pin::new(stream)),

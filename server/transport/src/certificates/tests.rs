@@ -1,4 +1,4 @@
-//! What people bring: files of every make, and certificates that name their clients in different ways.
+//! Tests of PEM files in various forms, and of the ways in which certificates name a client.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use rcgen::{
@@ -67,7 +67,7 @@ fn files_are_read_as_people_save_them() {
     assert_eq!(ordered, [&found[1], &found[2], &found[0]].map(Clone::clone), "leaf, issuer, root");
 }
 
-/// The same key as `openssl ecparam -genkey` writes it: the inner part of PKCS#8.
+/// Converts a key to the SEC1 form that `openssl ecparam -genkey` writes, which is the inner part of PKCS#8.
 fn sec1(pkcs8: &str) -> String {
     let PrivateKeyDer::Pkcs8(key) = key(pkcs8.as_bytes()).expect("a key") else {
         panic!("keys are made as PKCS#8");
@@ -88,12 +88,12 @@ fn what_cannot_be_used_is_refused_with_the_file_and_the_reason() {
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     let cases: [(&str, &str, Part, &str); 7] = [
         (&certificate, &other, Part::Key, "another certificate"),
-        (&old, &old_key, Part::Certificate, "ended"),
+        (&old, &old_key, Part::Certificate, "expired"),
         ("", &key, Part::Certificate, "is empty"),
-        (&key, &key, Part::Certificate, "one file named in place of the other"),
-        (&certificate[..200], &key, Part::Certificate, "broken"),
+        (&key, &key, Part::Certificate, "the two files were swapped"),
+        (&certificate[..200], &key, Part::Certificate, "malformed"),
         (&certificate, locked, Part::Key, "password"),
-        (&certificate, &certificate, Part::Key, "name the file with its key"),
+        (&certificate, &certificate, Part::Key, "specify the key file"),
     ];
     for (certificate, key, part, expected) in cases {
         let fault = refused(certificate, key);

@@ -1,4 +1,4 @@
-//! The door in front of Callboard's own gRPC services, whose descriptors say what each method needs.
+//! The auth layer for Callboard's built-in gRPC services, whose descriptors declare the permission of each method.
 
 use std::task::{Context, Poll};
 
@@ -11,7 +11,7 @@ use tower::{Layer, Service};
 use super::{AUDIT, Door, Visitor, methods, revoked};
 use crate::status::to_status;
 
-/// A service behind the door.
+/// A service wrapped in the auth layer.
 #[derive(Clone, Debug)]
 pub struct Guarded<S> {
     inner: S,
@@ -36,7 +36,7 @@ where
 {
     type Response = Response<Body>;
     type Error = S::Error;
-    /// Most calls are the service's own future; only what is watched afterwards is boxed.
+    /// Most calls use the inner service's future. Only streams and audited calls need a boxed future.
     type Future =
         Either<S::Future, Either<Ready<Answer<S::Error>>, BoxFuture<'static, Answer<S::Error>>>>;
 
@@ -72,12 +72,12 @@ where
     }
 }
 
-/// Tells the log who changed something, or tried to.
+/// Writes the audit record of an administrative request.
 fn record(visitor: &Visitor, method: &str, answer: &Response<Body>) {
     let Caller::Known(who) = &visitor.caller else { return };
     let status = Status::from_header_map(answer.headers());
     if status.as_ref().is_some_and(|status| status.code() == Code::PermissionDenied) {
-        // It was told when it was refused.
+        // The permission check already wrote an audit record for the denial.
         return;
     }
     let outcome = status.map_or("done".to_owned(), |status| format!("{:?}", status.code()));

@@ -1,4 +1,4 @@
-//! What each method needs, as the protocol's own descriptors say it.
+//! Looks up the permission that each method requires in the protocol's descriptors.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -6,47 +6,48 @@ use callboard_proto::{FILE_DESCRIPTOR_SET, options::v1::Permission as Said};
 use callboard_types::Permission;
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 
-/// The option that says it.
+/// The method option that declares the permission.
 const OPTION: &str = "callboard.options.v1.permission";
-/// Services of others that this port has. Whoever may do nothing at all learns from reflection nothing either.
+/// The permissions of the standard gRPC services on this port. Reflection requires some permission, so that it reveals
+/// nothing to a caller without any.
 const OTHERS: [(&str, Needs); 2] =
     [("/grpc.health.v1.Health/", Needs::Nothing), ("/grpc.reflection.", Needs::Anything)];
 
-/// What a caller needs for a method.
+/// The permission that a method requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
-    /// Not even a name.
+    /// No authentication.
     Nothing,
     /// Any permission.
     Anything,
-    /// This one.
+    /// A specific permission.
     One(Permission),
 }
 
-/// A method as the door sees it.
+/// The properties of a method that matter for authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Method {
-    /// Where it is called; empty if it is not Callboard's own.
+    /// The method's path. Empty if it is not a built-in method.
     pub(super) path: &'static str,
     pub(super) needs: Needs,
-    /// True if the answer may take as long as the connection.
+    /// True if the response is a stream, which may last as long as the connection.
     pub(super) streams: bool,
 }
 
 impl Method {
-    /// True for gRPC's health service, whose answer does not depend on the caller.
+    /// Returns true for gRPC's health service, whose response does not depend on the caller.
     pub(super) fn is_health_check(self) -> bool {
         self.needs == Needs::Nothing && self.path.is_empty()
     }
 
-    /// True if the log has to tell who did it.
+    /// Returns true if calls of the method are written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
         matches!(self.needs, Needs::One(Permission::Operate | Permission::Admin))
     }
 }
 
 static METHODS: LazyLock<HashMap<&str, Method>> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the protocol is sound");
+    let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the built-in descriptors are valid");
     let option = pool.get_extension_by_name(OPTION).expect("the protocol has its options");
     let methods = pool.services().flat_map(|service: ServiceDescriptor| {
         let option = option.clone();
@@ -63,7 +64,7 @@ static METHODS: LazyLock<HashMap<&str, Method>> = LazyLock::new(|| {
                 Ok(Said::Admin) => Needs::One(Permission::Admin),
                 Ok(Said::Unspecified) | Err(_) => return None,
             };
-            // Kept for as long as the process runs, like the table.
+            // Leak the path, because the table lives for the whole process.
             let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
             let path: &str = path.leak();
             Some((path, Method { path, needs, streams: method.is_server_streaming() }))
@@ -72,7 +73,7 @@ static METHODS: LazyLock<HashMap<&str, Method>> = LazyLock::new(|| {
     methods.collect()
 });
 
-/// The method of a path. One that says nothing about itself needs what nobody but admins have.
+/// Returns the method for a path. A method that declares no permission requires the admin permission.
 pub(super) fn of(path: &str) -> Method {
     if let Some(method) = METHODS.get(path) {
         return *method;
@@ -90,7 +91,7 @@ mod tests {
     fn every_method_that_callers_can_reach_says_what_it_needs() {
         let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("sound");
         let mut count = 0;
-        // Nodes prove to each other who they are at a port of their own.
+        // Nodes authenticate each other on a separate port.
         let reachable = |service: &ServiceDescriptor| service.package_name() != "callboard.peer.v1";
         for service in pool.services().filter(reachable) {
             for method in service.methods() {

@@ -1,5 +1,5 @@
-//! Long streams end when their caller may no longer have them: its key was revoked or has expired, or its role was taken.
-//! They also end when the node can no longer know that.
+//! Ends a long-lived stream when its caller's key is revoked or expires, or its role is removed. The stream also ends
+//! if the node's copy of the rules becomes stale.
 
 use std::{
     pin::Pin,
@@ -21,14 +21,15 @@ use super::{
 };
 use crate::status::to_status;
 
-/// A stream's answer, and what ends it early.
+/// A response body that ends early when access is revoked.
 struct Watched {
     inner: Body,
     end: BoxFuture<'static, CallError>,
     ended: bool,
 }
 
-/// Ends the answer once the caller is no longer welcome. Whatever the stream holds at the node ends with it.
+/// Wraps a streaming response so that it ends when the caller loses access. This also releases the stream's resources
+/// on the node.
 pub(super) fn watch(
     answer: Response<Body>,
     door: Door,
@@ -47,7 +48,8 @@ pub(super) async fn until_unwelcome(door: Door, visitor: Visitor, method: Method
         Caller::Known(who) if who.expires_at.0 != 0 => Some(who.expires_at),
         _ => None,
     };
-    // A node without a lease runs no turns, and ending a host's session would cost its turns an attempt.
+    // Hosts are exempt from the stale rules check: a node without a lease runs no turns, and closing a host session
+    // would use up an attempt of each of its turns.
     let is_exempt = matches!(method.needs, Needs::Nothing | Needs::One(Permission::Host));
     let needs_rules = visitor.caller.is_subject_to_rules() && !is_exempt;
     let mut stale = door.0.stale.subscribe();
@@ -56,7 +58,7 @@ pub(super) async fn until_unwelcome(door: Door, visitor: Visitor, method: Method
         if *stale.borrow_and_update() && needs_rules && !door.is_current() {
             return stale_rules();
         }
-        // At the start, too: what holds may have changed since the request was let in.
+        // Check on the first iteration too, because the rules may have changed since the request was admitted.
         let access = Arc::clone(&view.borrow_and_update().access);
         let is_same = seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &access));
         if !is_same || expires_at.is_some() {
@@ -99,7 +101,7 @@ impl http_body::Body for Watched {
             self.ended = true;
             self.inner = Body::empty();
             let mut trailers = HeaderMap::new();
-            // An error that is no header value cannot come from our own table.
+            // This cannot fail, because our own statuses are always valid header values.
             let _ = to_status(&error).add_header(&mut trailers);
             return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
         }

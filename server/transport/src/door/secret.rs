@@ -1,38 +1,38 @@
-//! API keys: drawn once, shown once, kept as a hash.
+//! Generates and hashes API keys. A key is shown once, and only its hash is stored.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use callboard_types::access::KeyHash;
 use sha2::{Digest, Sha256};
 
-/// How a key begins, so that people and scanners know one when they see it.
+/// The prefix of every key, which lets people and secret scanners recognize one.
 const PREFIX: &str = "cb_";
 
-/// Draws an API key. Whoever has it is its holder.
+/// Generates a random API key.
 #[must_use]
 pub fn draw() -> String {
     let bytes: [u8; 32] = rand::random();
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
 }
 
-/// True if the text is an API key and nothing else, whether anybody knows it or not.
+/// Returns true if the text has the API key prefix. It does not check that the key exists.
 #[must_use]
 pub fn is_key(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 
-/// True if somebody wrote a key where its name belongs: it must not be told to logs.
+/// Returns true if a key was given in place of a key's name. Such a value must not be logged.
 #[must_use]
 pub fn is_pasted(name: &str) -> bool {
     is_key(name) && name.len() == PREFIX.len() + 43
 }
 
-/// The secret as it is meant: some files of variables leave quotes around their values.
+/// Strips the quotes that some env files leave around a value.
 #[must_use]
 pub fn unquoted(text: &str) -> &str {
     text.trim_matches(['"', '\''])
 }
 
-/// What is kept of a key. It needs no salt: nobody can guess 32 random bytes.
+/// Returns the hash that is stored for a key. No salt is needed, because 32 random bytes cannot be guessed.
 #[must_use]
 pub fn hash_of(secret: &str) -> KeyHash {
     Sha256::digest(secret.as_bytes()).into()
@@ -47,11 +47,11 @@ mod tests {
         let (one, other) = (draw(), draw());
         assert_ne!(one, other);
         assert_eq!(one.len(), 46, "{one}");
-        let rest = one.strip_prefix("cb_").expect("it begins so");
+        let rest = one.strip_prefix("cb_").expect("the key has the prefix");
         assert!(rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)));
     }
 
-    /// Clusters keep these: keys that people have must be known after every upgrade.
+    /// Clusters store these hashes, so the function must not change between releases.
     #[test]
     fn the_hash_of_a_key_is_its_sha_256() {
         let hash = hash_of("abc");

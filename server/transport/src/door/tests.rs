@@ -12,7 +12,7 @@ fn rule(who: &str, role: Role) -> Rule {
     Rule::parse(Effect::Allow, who, role, ["", "", "", ""]).expect("a rule")
 }
 
-/// A cluster in which `web` may call, and its key.
+/// Returns a cluster view in which the key `web` may call, and that key.
 fn cluster() -> (watch::Sender<Arc<ClusterView>>, String) {
     let secret = secret::draw();
     let hash = secret::hash_of(&secret);
@@ -92,10 +92,10 @@ async fn a_stream_ends_when_its_callers_key_is_revoked() {
     }));
     let answer = Response::new(Body::new(body));
     let method = methods::of("/callboard.gateway.v1.GatewayService/Subscribe");
-    let visitor = Visitor::new(holder, Permission::Subscribe);
-    let mut answer = revoked::watch(answer, door, visitor, method).into_body();
+    let auth = Visitor::new(holder, Permission::Subscribe);
+    let mut answer = revoked::watch(answer, door, auth, method).into_body();
     let mut next = async || http_body_util::BodyExt::frame(&mut answer).await;
-    frames.send("heard".into()).await.expect("it listens");
+    frames.send("heard".into()).await.expect("the stream is open");
     assert!(next().await.expect("open").expect("a message").is_data());
 
     let mut access = Access::clone(&view.borrow().access);
@@ -105,7 +105,7 @@ async fn a_stream_ends_when_its_callers_key_is_revoked() {
     let status = Status::from_header_map(&trailers.expect("trailers")).expect("a status");
     assert_eq!(status.code(), tonic::Code::Unauthenticated);
     assert!(next().await.is_none());
-    assert!(frames.is_closed(), "the node has let go of the stream");
+    assert!(frames.is_closed(), "the node has released the stream");
 }
 
 #[tokio::test]
@@ -129,10 +129,10 @@ async fn a_node_without_a_lease_neither_accepts_nor_rejects_a_key() {
     lease.grant(now.plus_millis(60_000), now, 5);
     assert_eq!(enter(CALL, &secret).err(), Some(ErrorKind::LeaseLost), "its view is still older");
     view.send_modify(|view| Arc::make_mut(view).version = 5);
-    let visitor = enter(CALL, &secret).expect("the node is current");
+    let auth = enter(CALL, &secret).expect("the node is current");
     assert_eq!(enter(CALL, "cb_unknown").err(), Some(ErrorKind::Unauthenticated));
 
-    let stream = door.until_unwelcome(visitor);
+    let stream = door.until_unwelcome(auth);
     lease.revoke();
     tokio::spawn(door.follow());
     assert_eq!(stream.await.kind, ErrorKind::LeaseLost);

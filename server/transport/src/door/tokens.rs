@@ -23,12 +23,12 @@ use super::refused;
 pub use claims::Issuer;
 use keys::Key;
 
-/// Seconds that clocks may differ by.
+/// The tolerated clock skew, in seconds.
 const LEEWAY_S: u32 = 30;
-/// Verified tokens that are remembered, so that their signatures are not checked again.
+/// The maximum number of verified tokens that are cached to avoid checking their signatures again.
 const KNOWN_MAX: usize = 1_024;
 
-/// Verifies the tokens of one issuer. Its keys arrive later, and change.
+/// Verifies the tokens of one issuer. The issuer's keys are set after construction and can be replaced.
 #[derive(Debug)]
 pub struct Tokens {
     issuer: Issuer,
@@ -38,7 +38,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Accepts no token until it has the issuer's keys.
+    /// Creates a verifier. It accepts no token until it has the issuer's keys.
     #[must_use]
     pub fn new(issuer: Issuer) -> Self {
         crypto::install();
@@ -63,7 +63,7 @@ impl Tokens {
         self.missing.notified().await;
     }
 
-    /// The principal that a token proves.
+    /// Verifies a token and returns its principal.
     pub(super) fn read(&self, token: &str, hash: KeyHash) -> Result<Arc<Principal>, CallError> {
         if let Some(known) = self.known.load().get(&hash) {
             return Ok(Arc::clone(known));
@@ -89,11 +89,12 @@ impl Tokens {
         let keys = self.keys.load();
         if keys.is_empty() {
             self.missing.notify_one();
-            let text = "this node could not read the keys of the tokens' issuer yet; nothing was run. Try again, or another node";
+            let text = "this node has not been able to fetch the token issuer's keys yet; nothing was run. Try again, \
+                 or use another node";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
         }
         let mut rules = Validation::new(algorithm);
-        // `Issuer::principal` checks the other claims, and names their values in a refusal.
+        // `Issuer::principal` checks the other claims, because it can include their values in the error.
         rules.validate_aud = false;
         rules.validate_nbf = true;
         rules.leeway = LEEWAY_S.into();
@@ -109,7 +110,8 @@ impl Tokens {
     }
 }
 
-/// The algorithm and the key id of a token. The library's own parser does not say which algorithm it lacks.
+/// Returns the algorithm and key id of a token. The library's parser is not used, because its error does not name an
+/// unsupported algorithm.
 fn header(token: &str) -> Result<(Algorithm, Option<String>), String> {
     let encoded = token.split_once('.').map(|(header, _)| header);
     let decoded = encoded.and_then(|header| URL_SAFE_NO_PAD.decode(header).ok());
@@ -126,7 +128,7 @@ fn header(token: &str) -> Result<(Algorithm, Option<String>), String> {
     let algorithm = algorithm.ok_or_else(|| {
         let name: String = name.chars().take(32).collect();
         format!(
-            "the token's algorithm {name:?} is not supported; these are: {:?}",
+            "the token's algorithm {name:?} is not supported; the supported algorithms are {:?}",
             crypto::SUPPORTED
         )
     })?;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::{AUDIT, methods::Method};
 use crate::metrics::REQUESTS_DENIED;
 
-/// Targets that one audit record names. It counts the others.
+/// The maximum number of targets named in one audit record. Further targets are only counted.
 const AUDITED_TARGETS_MAX: usize = 20;
 
 /// The caller of a request, and the permission that its method needs.
@@ -31,7 +31,7 @@ struct Checked {
     held: BTreeSet<(Permission, OwnedTarget)>,
     /// The targets of an administrative request, for the audit log.
     audited: Vec<String>,
-    /// The number of targets beyond those.
+    /// The number of targets that were left out of `audited`.
     omitted: usize,
 }
 
@@ -40,7 +40,7 @@ impl Visitor {
     pub const TRUSTED: Self =
         Self { caller: Caller::Trusted, needs: Permission::Admin, method: "", checked: None };
 
-    /// A caller that was authenticated elsewhere.
+    /// Creates the context of a caller that was authenticated elsewhere.
     #[must_use]
     pub fn new(caller: Caller, needs: Permission) -> Self {
         Self { caller, needs, method: "", checked: Some(Arc::default()) }
@@ -51,14 +51,14 @@ impl Visitor {
         Self { caller, needs, method: method.path, checked }
     }
 
-    /// The caller of this request. If no authentication layer saw the request, the caller is anonymous.
+    /// Returns the context of a request. If no auth layer has processed the request, the caller is anonymous.
     #[must_use]
     pub fn of<T>(request: &tonic::Request<T>) -> Self {
         let found = request.extensions().get::<Self>().cloned();
         found.unwrap_or_else(|| Self::new(Caller::anonymous(), Permission::Admin))
     }
 
-    /// The same caller and request, checked for another permission.
+    /// Returns a copy of the context that checks a different permission.
     #[must_use]
     pub fn needing(&self, needs: Permission) -> Self {
         Self { needs, ..self.clone() }
@@ -130,7 +130,7 @@ impl Visitor {
         }
     }
 
-    /// The targets of an administrative request, as its audit record names them.
+    /// Returns the targets of an administrative request, formatted for its audit record.
     #[must_use]
     pub fn audited(&self) -> String {
         let Some(checked) = &self.checked else { return String::new() };
@@ -164,20 +164,20 @@ impl Visitor {
         Ok(())
     }
 
-    /// Checks again what [`hold`](Self::hold) has checked.
+    /// Repeats the checks that [`hold`](Self::hold) recorded.
     pub(super) fn check_held(&self, access: &Access) -> Result<(), CallError> {
         let held = self.checked.as_ref().map(|checked| checked.lock().held.clone());
         let mut held = held.iter().flatten();
         held.try_for_each(|(needs, target)| self.check_for(*needs, access, &target.get()))
     }
 
-    /// True if the caller has the method's permission for this target. Listings leave out other targets.
+    /// Returns true if the caller has the method's permission for this target. Listings use it to filter their results.
     #[must_use]
     pub fn sees(&self, access: &Access, target: &Target<'_>) -> bool {
         self.may(self.needs, access, target)
     }
 
-    /// True if the caller has a permission for this target. Nothing is logged.
+    /// Returns true if the caller has a permission for this target. Nothing is logged.
     #[must_use]
     pub fn may(&self, permission: Permission, access: &Access, target: &Target<'_>) -> bool {
         access.decide(&self.caller, permission, target).allowed

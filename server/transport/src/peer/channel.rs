@@ -1,4 +1,4 @@
-//! Channels to peers: lazy, cloneable, and opened anew whenever they broke.
+//! gRPC channels to peers. They connect lazily, can be cloned, and reconnect after a failure.
 
 use std::{
     fmt,
@@ -21,10 +21,10 @@ use super::{
 };
 use crate::metrics::PEER_DIALS_FAILED;
 
-/// The pause after a first attempt that failed, and the longest one.
+/// The initial and maximum backoff after a failed connection attempt.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
-/// Makes channels to other nodes. Cheap to clone.
+/// Creates channels to other nodes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct PeerDialer {
     identity: PeerIdentity,
@@ -32,13 +32,15 @@ pub struct PeerDialer {
 
 /// A channel to one peer, for the generated clients: `RaftServiceClient::new(channel)`. Clones share one connection.
 ///
-/// It connects at the first call, and again at the first call after the connection broke. After a failed attempt, calls
-/// fail at once with the same reason until a pause has passed, which grows and is random; so a caller that repeats needs
-/// no timer of its own to be harmless, but should have one. Errors are of [`tonic::Code::Unavailable`] if the peer cannot
-/// be reached (the call was not sent) or the connection broke (it may have been done), and typed refusals otherwise; the
-/// [`PeerError`] is the source of those that were not sent.
+/// The channel connects on the first call, and reconnects on the first call after a connection breaks. After a failed
+/// attempt, calls fail immediately with the same error until a randomized, growing backoff has passed. A caller that
+/// retries in a loop therefore cannot flood the peer, but should still use its own delay.
 ///
-/// A deadline (`grpc-timeout`) is kept by the receiver only: bound calls with [`tokio::time::timeout`] as well.
+/// The status is [`tonic::Code::Unavailable`] if the peer is unreachable (the call was not sent) or the connection
+/// broke (the call may have run). Other failures are typed errors. If the call was not sent, the status has a
+/// [`PeerError`] as its source.
+///
+/// Only the receiver enforces a deadline (`grpc-timeout`), so also wrap calls in [`tokio::time::timeout`].
 #[derive(Clone)]
 pub struct PeerChannel(Arc<Shared>);
 
@@ -46,7 +48,7 @@ struct Shared {
     identity: PeerIdentity,
     to: Target,
     state: Mutex<State>,
-    /// Held by the one call that connects; the others wait for what comes of it.
+    /// Held by the call that is connecting. Other calls wait for its result.
     dialing: tokio::sync::Mutex<()>,
 }
 
@@ -54,21 +56,21 @@ struct Shared {
 struct State {
     live: Option<Live>,
     failures: u32,
-    /// Why the last attempt failed, and until when nobody tries again.
+    /// The error of the last attempt, and the end of the backoff.
     pause: Option<(PeerError, Tick)>,
 }
 
 // === impl PeerDialer ===
 
 impl PeerDialer {
-    /// A dialer in this node's name.
+    /// Creates a dialer that authenticates as `identity`.
     #[must_use]
     pub fn new(identity: PeerIdentity) -> Self {
         Self { identity }
     }
 
-    /// A channel to a node at an address (host:port; names are looked up at each attempt). [`NodeId::ZERO`] if only the
-    /// address is known. Every channel has a connection of its own, so that what is sent on one cannot delay another.
+    /// Creates a channel to the node at `address` (host:port, resolved on each attempt). Pass [`NodeId::ZERO`] if only
+    /// the address is known. Each channel has its own connection, so traffic on one cannot delay another.
     #[must_use]
     pub fn channel(&self, to: NodeId, address: &str) -> PeerChannel {
         PeerChannel(Arc::new(Shared {
@@ -79,10 +81,10 @@ impl PeerDialer {
         }))
     }
 
-    /// Who listens at an address: a handshake and nothing else.
+    /// Performs only a handshake, and returns the identity of the node at `address`.
     ///
     /// # Errors
-    /// Nobody does, or nobody of this cluster.
+    /// Fails if the address is unreachable or the handshake is rejected.
     pub async fn meet(&self, address: &str) -> Result<Met, PeerError> {
         let to = Target { node: NodeId::ZERO, address: address.to_owned() };
         Ok(Live::open(&self.identity, &to).await?.met)
@@ -92,7 +94,7 @@ impl PeerDialer {
 // === impl PeerChannel ===
 
 impl PeerChannel {
-    /// The address that it calls.
+    /// Returns the peer's address.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.0.to.address
@@ -126,7 +128,8 @@ impl Shared {
     async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Incoming>, Status> {
         let live = match self.live() {
             Some(live) => live,
-            // A task of its own: callers with short deadlines must not keep a slow connection from ever being made.
+            // Connect in a separate task, so that a slow connection still completes when callers with short deadlines
+            // give up.
             None => match tokio::spawn(Arc::clone(&self).dial()).await {
                 Ok(dialed) => dialed?,
                 Err(_) => return Err(Status::unavailable("the node is stopping")),
@@ -134,7 +137,7 @@ impl Shared {
         };
         let response = live.clone().send(request).await?;
         if response.headers().contains_key(SESSION_UNKNOWN_KEY) {
-            // The peer forgot the session; the next call opens another.
+            // The peer no longer has the session, so the next call must open a new one.
             let mut state = self.state.lock();
             state.live = state.live.take().filter(|current| !current.is(&live));
         }
@@ -169,10 +172,11 @@ impl Shared {
             }
             Err(error) => {
                 ::metrics::counter!(PEER_DIALS_FAILED, "reason" => error.label()).increment(1);
-                // Seeds may name the node itself, and nodes that begin a cluster together start one by one.
+                // This failure is normal: the seeds may include this node, and the nodes of a new cluster start at
+                // different times.
                 let expected = self.to.node == NodeId::ZERO && !error.is_refusal();
                 if expected {
-                    tracing::debug!(%error, "no connection to a possible peer");
+                    tracing::debug!(%error, "failed to connect to a possible peer");
                 } else {
                     self.identity.0.complaints.failed(&self.to, &error, Tick::now());
                 }
@@ -185,7 +189,8 @@ impl Shared {
     }
 }
 
-/// Milliseconds to wait after so many failures: random, so that nodes that lost the same peer do not come back at once.
+/// Returns the delay in milliseconds after `failures` failed attempts. It is randomized, so that nodes that lost the
+/// same peer do not all reconnect at once.
 fn backoff(failures: u32) -> u64 {
     let (first, most) = (BACKOFF.0.as_millis() as u64, BACKOFF.1.as_millis() as u64);
     let longest = first.saturating_mul(1 << failures.min(16)).min(most);

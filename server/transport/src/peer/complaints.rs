@@ -1,5 +1,5 @@
-//! What the log hears of peers that this node cannot connect to: one line a minute at most for each reason, however often
-//! and over however many channels it tries.
+//! Rate-limits the log messages about peers that this node cannot connect to. It logs at most one line per minute for
+//! each address and reason, across all channels.
 
 use std::{
     collections::HashMap,
@@ -11,30 +11,30 @@ use parking_lot::Mutex;
 
 use super::{PeerError, dial::Target, handshake::SECRET};
 
-/// Pause between two lines of the same, in milliseconds.
+/// The minimum time between two log lines for the same address and reason, in milliseconds.
 const PAUSE_MILLIS: u64 = 60_000;
-/// Addresses that are remembered. With more, all are forgotten.
+/// The maximum number of entries. The table is cleared when it is full.
 const ADDRESSES_MAX: usize = 1_024;
 
-/// What was said when, by address and reason.
+/// The time of the last log line for each address and reason.
 #[derive(Debug, Default)]
 pub(super) struct Complaints {
     told: Mutex<HashMap<(String, &'static str), Told>>,
-    /// True once some peer proved that it has this node's secret.
+    /// True once any peer has proved that it has this node's secret.
     is_known: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Told {
     at: Tick,
-    /// There was a connection since.
+    /// True if a connection has succeeded since that log line.
     is_over: bool,
 }
 
 // === impl Complaints ===
 
 impl Complaints {
-    /// There is a connection to the peer.
+    /// Records a successful connection to the peer.
     pub(super) fn connected(&self, to: &Target) {
         self.is_known.store(true, Ordering::Relaxed);
         let mut told = self.told.lock();
@@ -43,22 +43,23 @@ impl Complaints {
         }
     }
 
-    /// Writes to the log why there is none, unless it was said already. What nobody has to mend is not said again.
+    /// Logs a failed connection attempt, unless the same failure was logged recently. A failure that needs no operator
+    /// action is logged only once per outage.
     pub(super) fn failed(&self, to: &Target, error: &PeerError, now: Tick) {
         if !self.is_due(to, error, now) {
             return;
         }
         if !error.is_of_secrets() {
-            tracing::warn!(%error, "no connection to a peer; it is tried again");
+            tracing::warn!(%error, "failed to connect to a peer; retrying");
         } else if self.is_known.load(Ordering::Relaxed) {
             tracing::warn!(
-                "{to} has another secret than this node and its peers: set cluster.secret (or cluster.secret_file) of \
-                 {to} to theirs, and start it again"
+                "{to} has a different secret from this node and its peers; set cluster.secret (or \
+                     cluster.secret_file) of {to} to their secret, and restart it"
             );
         } else {
             tracing::warn!(
-                "{to} has another secret than this node: set cluster.secret (or cluster.secret_file) of this node to \
-                 that of {to}, and start this node again"
+                "{to} has a different secret from this node; set cluster.secret (or cluster.secret_file) of \
+                     this node to that of {to}, and restart this node"
             );
         }
     }
@@ -99,8 +100,8 @@ mod tests {
         };
         assert_eq!(lines(&to("b:1"), &secret, 0..120), 2);
         assert_eq!(lines(&to("c:1"), &secret, 0..60), 1, "another peer");
-        assert_eq!(lines(&to("b:1"), &silent, 120..3_600), 1, "it may be away for days");
+        assert_eq!(lines(&to("b:1"), &silent, 120..3_600), 1, "it may be down for days");
         complaints.connected(&to("b:1"));
-        assert_eq!(lines(&to("b:1"), &silent, 3_600..7_200), 1, "it went away again");
+        assert_eq!(lines(&to("b:1"), &silent, 3_600..7_200), 1, "it went down again");
     }
 }

@@ -1,4 +1,4 @@
-//! One connection to a peer: TCP, HTTP/2, and the handshake of the side that calls.
+//! Opens a connection to a peer: TCP, TLS, HTTP/2 and the client side of the handshake.
 
 use std::{
     fmt, io,
@@ -32,19 +32,20 @@ use super::{
 };
 use crate::{accept::Binding, server, status::from_status};
 
-/// What is said of a connection that ended. Generated clients pass on only the text if it ended before the call.
+/// The message for a broken connection. It is matched as text, because generated clients preserve only the message if
+/// the connection broke before the call.
 const BROKEN: &str = "the connection to the peer broke";
 
-/// Who answered a handshake.
+/// The identity of the node that responded to a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Met {
-    /// Its cluster; empty if it has none yet.
+    /// The node's cluster id. Empty if it has none yet.
     pub cluster_id: String,
-    /// Its number; [`NodeId::ZERO`] if it has none yet.
+    /// The node's id. [`NodeId::ZERO`] if it has none yet.
     pub node: NodeId,
 }
 
-/// Whom to call.
+/// The peer to connect to.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     /// [`NodeId::ZERO`] if only the address is known.
@@ -52,24 +53,25 @@ pub(super) struct Target {
     pub(super) address: String,
 }
 
-/// A connection with a session. It ends with its last clone.
+/// An authenticated connection. It closes when its last clone is dropped.
 #[derive(Clone)]
 pub(super) struct Live {
     wire: Wire,
     token: HeaderValue,
-    /// Who this node was when the session was opened.
+    /// This node's id at the time the session was opened.
     own: NodeId,
     pub(super) met: Met,
 }
 
-/// A connection as a service, for the handshake and for everything after it.
+/// An HTTP/2 connection as a tower service, used for the handshake and all later calls.
 #[derive(Clone)]
 pub(super) struct Wire {
     sender: SendRequest<Body>,
     authority: Authority,
 }
 
-/// A handshake that this node begins: known to the answering side of the same node while it lasts.
+/// An outgoing handshake. Its nonce is registered while it lasts, so that the node can detect that it has dialed
+/// itself.
 struct Attempt<'a> {
     inner: &'a Inner,
     nonce: Nonce,
@@ -87,14 +89,14 @@ impl fmt::Display for Target {
 // === impl Live ===
 
 impl Live {
-    /// Connects and proves both sides. The connection is driven on the current runtime.
+    /// Connects and authenticates both sides. The connection is driven on the current runtime.
     pub(super) async fn open(identity: &PeerIdentity, to: &Target) -> Result<Self, PeerError> {
         let (wire, binding) = Wire::connect(identity, to).await?;
         let secrets = identity.0.secrets.load_full();
         let opened =
             Self::shake_hands(identity, to, &wire, binding.as_ref(), &secrets.current).await;
         match (&opened, &secrets.previous) {
-            // The peer is yet to get the new one.
+            // The peer may not have the new secret yet.
             (Err(error), Some(previous)) if error.is_of_secrets() => {
                 Self::shake_hands(identity, to, &wire, binding.as_ref(), previous).await
             }
@@ -139,12 +141,13 @@ impl Live {
         })
     }
 
-    /// True if it can be used in this name: a node that got its number opens sessions anew.
+    /// Returns true if the connection is open and was authenticated with the id `own`. A node that has received its id
+    /// must open new sessions.
     pub(super) fn serves(&self, own: NodeId) -> bool {
         self.own == own && !self.wire.sender.is_closed()
     }
 
-    /// True if both are the same session.
+    /// Returns true if both are the same session.
     pub(super) fn is(&self, other: &Self) -> bool {
         self.token == other.token
     }
@@ -158,7 +161,7 @@ impl Live {
     }
 }
 
-/// Waits for the answer to a call of `HandshakeService`.
+/// Waits for the response to a `HandshakeService` call.
 pub(super) async fn first_call<T>(
     identity: &PeerIdentity,
     to: &Target,
@@ -166,9 +169,9 @@ pub(super) async fn first_call<T>(
 ) -> Result<T, PeerError> {
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        // In TLS 1.3 a client's handshake is over before the server has looked at its certificate.
+        // In TLS 1.3, the client finishes its handshake before the server checks the client's certificate.
         Ok(Err(status)) if identity.0.tls.is_mutual() && status.message().contains(BROKEN) => {
-            let reason = "it hung up when it was shown this node's certificate".to_owned();
+            let reason = "it closed the connection after receiving this node's certificate".to_owned();
             Err(PeerError::Certificate { peer: to.to_string(), reason })
         }
         Ok(Err(status)) => Err(refusal(to, &status)),
@@ -176,7 +179,7 @@ pub(super) async fn first_call<T>(
     }
 }
 
-/// What a status of the handshake says.
+/// Converts the error status of a handshake to a [`PeerError`].
 fn refusal(to: &Target, status: &Status) -> PeerError {
     let (peer, error) = (to.to_string(), from_status(status));
     let is_typed = matches!(error.kind, ErrorKind::PeerRefused | ErrorKind::ProtocolVersion);
@@ -192,7 +195,7 @@ fn refusal(to: &Target, status: &Status) -> PeerError {
     }
 }
 
-/// Checks the other side's answer. The session's token if it is sound.
+/// Verifies the peer's handshake response and returns the session token.
 fn check(
     identity: &PeerIdentity,
     to: &Target,
@@ -202,7 +205,7 @@ fn check(
 ) -> Result<Digest, PeerError> {
     let peer = || to.to_string();
     let Ok(nonce) = <&Nonce>::try_from(response.nonce.as_ref()) else {
-        let reason = "its nonce does not have 32 bytes".to_owned();
+        let reason = "its nonce is not 32 bytes long".to_owned();
         return Err(PeerError::NotANode { peer: peer(), reason });
     };
     let answer = Answer {
@@ -260,8 +263,9 @@ impl Wire {
             Ok(Err(error)) if identity.0.tls.is_mutual() || is_alert(&error) => {
                 Err(PeerError::Certificate { peer: to.to_string(), reason: error.to_string() })
             }
-            // A release that knows no TLS between nodes hangs up. Who only pretends to be one gains nothing: the caller's
-            // newest version is part of its proof, and a node that shares it refuses plain text.
+            // A release without peer TLS closes the connection, so retry in plain text. This does not allow a downgrade
+            // attack: the proof covers the caller's newest protocol version, and a node that also supports that version
+            // rejects plain text.
             Ok(Err(_)) => Ok((Self::speak(to, Either::Left(reach(to).await?)).await?, None)),
             Err(_) => Err(unreachable(to, &silence(HANDSHAKE_TIMEOUT))),
         }
@@ -273,7 +277,7 @@ impl Wire {
     ) -> Result<Self, PeerError> {
         let authority = to.address.parse();
         let authority = authority
-            .map_err(|_| unreachable(to, &format!("\"{}\" is no host:port", to.address)))?;
+            .map_err(|_| unreachable(to, &format!("\"{}\" is not a valid host:port", to.address)))?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEPALIVE_INTERVAL)
@@ -295,7 +299,7 @@ impl Wire {
     }
 }
 
-/// True if the other side speaks TLS, and refused.
+/// Returns true if the peer supports TLS and rejected the handshake.
 fn is_alert(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     matches!(cause, Some(rustls::Error::AlertReceived(_)))
@@ -306,7 +310,7 @@ async fn reach(to: &Target) -> Result<TcpStream, PeerError> {
         .await
         .map_err(|_| unreachable(to, &silence(CONNECT_TIMEOUT)))?
         .map_err(|error| unreachable(to, &error))?;
-    // Without it, small frames wait for the acknowledgement of the one before.
+    // Disable Nagle's algorithm, which makes each small frame wait for the previous one's ACK.
     stream.set_nodelay(true).map_err(|error| unreachable(to, &error))?;
     Ok(stream)
 }
@@ -316,7 +320,7 @@ fn unreachable(to: &Target, reason: &dyn fmt::Display) -> PeerError {
 }
 
 fn silence(time: Duration) -> String {
-    format!("no answer for {} s", time.as_secs())
+    format!("no response for {} s", time.as_secs())
 }
 
 impl Service<Request<Body>> for Wire {
@@ -335,7 +339,7 @@ impl Service<Request<Body>> for Wire {
         match Uri::from_parts(parts) {
             Ok(uri) => *request.uri_mut() = uri,
             Err(error) => {
-                let status = Status::internal(format!("the path of a call: {error}"));
+                let status = Status::internal(format!("invalid request path: {error}"));
                 return Box::pin(std::future::ready(Err(status)));
             }
         }
@@ -344,16 +348,16 @@ impl Service<Request<Body>> for Wire {
     }
 }
 
-/// The connection ended before an answer came. What was sent may have been done.
+/// Returns the status for a connection that closed before the response arrived. The call may have run.
 fn broken(error: &hyper::Error) -> Status {
     Status::unavailable(format!("{BROKEN}: {error}"))
 }
 
-/// A token as metadata.
+/// Encodes a session token as a metadata value.
 fn token_header(token: &Digest) -> HeaderValue {
     let text: String = token.iter().map(|byte| format!("{byte:02x}")).collect();
     let mut value = HeaderValue::try_from(text).expect("hexadecimal digits");
-    // Kept out of what HTTP/2 remembers, and of debug output.
+    // Keep the token out of the HPACK table and out of debug output.
     value.set_sensitive(true);
     value
 }

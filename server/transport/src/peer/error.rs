@@ -1,4 +1,4 @@
-//! Why a connection to another node could not be made, in words for whoever reads the log.
+//! Errors from connecting to another node, with messages written for operators.
 
 use callboard_types::{CallError, ErrorKind};
 use tonic::Status;
@@ -6,34 +6,35 @@ use tonic::Status;
 use super::handshake::{OTHER_NODE, REFUSED_KEY, SECRET};
 use crate::status::to_status;
 
-/// Why there is no connection to a peer. No call was sent. `peer` is "node 2 at host:port", or the address alone.
+/// The reason why a connection to a peer failed. No call was sent. `peer` is "node 2 at host:port", or only the
+/// address.
 ///
-/// [`super::PeerChannel`] gives it as the source of its [`Status`].
+/// [`super::PeerChannel`] returns it as the source of its [`Status`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {
-    /// Nobody listens there, or nobody answers.
+    /// The connection was refused or timed out.
     #[error("{peer} cannot be reached: {reason}")]
     Unreachable {
-        /// Whom.
+        /// The peer.
         peer: String,
-        /// What the network says.
+        /// The network error.
         reason: String,
     },
-    /// What answered does not speak the protocol between nodes.
-    #[error("{peer} does not answer like a node: {reason}. Is this its peer address?")]
+    /// The server at the address does not implement the peer protocol.
+    #[error("{peer} does not respond like a node: {reason}. Check that this is its peer address")]
     NotANode {
-        /// Whom.
+        /// The peer.
         peer: String,
-        /// What it did.
+        /// A description of the unexpected response.
         reason: String,
     },
     /// The peer refused the handshake.
     #[error("{peer} refused this node: {}", .error.message)]
     Refused {
-        /// Whom.
+        /// The peer.
         peer: String,
-        /// What it said; [`ErrorKind::PeerRefused`] or [`ErrorKind::ProtocolVersion`].
+        /// The peer's error: [`ErrorKind::PeerRefused`] or [`ErrorKind::ProtocolVersion`].
         error: CallError,
     },
     /// The address is this node's own.
@@ -42,79 +43,80 @@ pub enum PeerError {
         /// The address.
         peer: String,
     },
-    /// The two speak no common version of the protocol.
+    /// The two nodes have no protocol version in common.
     #[error(
-        "{peer} speaks version {theirs} of the protocol between nodes, and this node {min} to \
-         {max}: upgrade the older of the two"
+        "{peer} uses version {theirs} of the peer protocol, but this node supports {min} to {max}; upgrade \
+             the older of the two"
     )]
     Version {
-        /// Whom.
+        /// The peer.
         peer: String,
-        /// The version that it chose.
+        /// The version that the peer chose.
         theirs: u32,
-        /// The oldest version that this node speaks.
+        /// The oldest version that this node supports.
         min: u32,
-        /// The newest.
+        /// The newest version that this node supports.
         max: u32,
     },
     /// The peer could not prove that it knows the secret.
     #[error(
-        "{peer} does not know the secret of this cluster; set the same cluster.secret on every node"
+        "{peer} does not have the secret of this cluster; set the same cluster.secret on every node"
     )]
     WrongSecret {
-        /// Whom.
+        /// The peer.
         peer: String,
     },
-    /// One of the two does not take the other's certificate, or only one of them has one.
+    /// One node rejected the other's certificate, or only one of them has a certificate.
     #[error(
-        "TLS with {peer} failed: {reason}. Either no node has cluster.tls_cert, or each has one that is valid for its \
-         address (or cluster.tls_name) and signed by a CA in every node's cluster.tls_ca"
+        "TLS with {peer} failed: {reason}. Set cluster.tls_cert on all nodes or on none. Each certificate \
+             must be valid for its node's address (or cluster.tls_name) and signed by a CA in every node's \
+             cluster.tls_ca"
     )]
     Certificate {
-        /// Whom.
+        /// The peer.
         peer: String,
-        /// What TLS says.
+        /// The TLS error.
         reason: String,
     },
-    /// The peer is of a release before join tokens.
-    #[error("{peer} takes no join tokens: upgrade it, or give this node cluster.secret")]
+    /// The peer runs a release that does not support join tokens.
+    #[error("{peer} does not support join tokens; upgrade it, or set cluster.secret on this node")]
     NoJoinTokens {
-        /// Whom.
+        /// The peer.
         peer: String,
     },
     /// The peer belongs to another cluster that has the same secret.
-    #[error("{peer} belongs to {}, and this node to {ours}", cluster(theirs))]
+    #[error("{peer} belongs to {}, but this node belongs to {ours}", cluster(theirs))]
     ForeignCluster {
-        /// Whom.
+        /// The peer.
         peer: String,
-        /// Its cluster.
+        /// The peer's cluster id.
         theirs: String,
-        /// This node's cluster.
+        /// This node's cluster id.
         ours: String,
     },
-    /// Another node has the address now.
+    /// The address belongs to a different node than expected.
     #[error("{peer} is node {theirs} now")]
     OtherNode {
-        /// Whom.
+        /// The expected peer.
         peer: String,
-        /// The number of the node that answered; 0 if it has none.
+        /// The id of the node that responded, or 0 if it has none.
         theirs: u64,
     },
 }
 
-/// A node that has not joined yet has an empty cluster id.
+/// Describes a cluster id, which is empty for a node that has not joined yet.
 fn cluster(id: &str) -> String {
     if id.is_empty() { "no cluster yet".to_owned() } else { format!("cluster {id}") }
 }
 
 impl PeerError {
-    /// True if only a change of somebody's settings helps.
+    /// Returns true if the error will persist until a node's settings change.
     #[must_use]
     pub fn is_refusal(&self) -> bool {
         !matches!(self, Self::Unreachable { .. } | Self::OtherNode { .. } | Self::Myself { .. })
     }
 
-    /// True if the two nodes do not have the same secret, whichever of them found out.
+    /// Returns true if the two nodes have different secrets, regardless of which one detected it.
     pub(super) fn is_of_secrets(&self) -> bool {
         match self {
             Self::WrongSecret { .. } => true,
@@ -125,7 +127,7 @@ impl PeerError {
         }
     }
 
-    /// A word for metrics.
+    /// Returns the `reason` label for metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -147,9 +149,9 @@ impl From<PeerError> for Status {
     fn from(error: PeerError) -> Self {
         let kind = match &error {
             PeerError::Unreachable { .. } | PeerError::OtherNode { .. } => None,
-            // A peer that dies during the handshake looks the same, and its calls must be tried again.
+            // A peer that crashes during the handshake causes the same error, so calls must be retried.
             PeerError::Certificate { .. } => None,
-            // The wanted node was replaced. The request is retried, and goes to the next leader or owner.
+            // The expected node was replaced. The request is retried, and goes to the next leader or owner.
             PeerError::Refused { error, .. }
                 if error.metadata.get(REFUSED_KEY).is_some_and(|why| why == OTHER_NODE) =>
             {

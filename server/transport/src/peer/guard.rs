@@ -1,6 +1,6 @@
-//! The layer around the listener for nodes: without a session, nothing but a handshake.
+//! The auth layer of the peer port. A client without a session can call only the handshake methods.
 //!
-//! It looks at headers only. Whoever is refused has made this node read no body, and no service has seen the request.
+//! The layer reads only headers, so a rejected request's body is never read and never reaches a service.
 
 use std::{
     net::SocketAddr,
@@ -18,15 +18,15 @@ use super::{
 };
 use crate::{metrics::PEER_REFUSED, status::to_status};
 
-/// What may be called without a session.
+/// The methods that can be called without a session.
 const HANDSHAKES: [&str; 2] =
     ["/callboard.peer.v1.HandshakeService/Open", "/callboard.peer.v1.HandshakeService/Redeem"];
-/// What a node without a number may call: who is there, and may I join.
+/// The methods that a node without an id can call, to discover the cluster and join it.
 const NEWCOMERS: [&str; 2] =
     ["/callboard.peer.v1.MembershipService/Greet", "/callboard.peer.v1.MembershipService/Join"];
 
-/// Refuses every request that has no session, with [`ErrorKind::PeerRefused`] and before its body is read; puts
-/// [`PeerNode`] into the extensions of the others.
+/// Rejects requests without a session with [`ErrorKind::PeerRefused`], before their body is read. Adds [`PeerNode`] to
+/// the extensions of all other requests.
 #[derive(Clone, Debug)]
 pub struct PeerGuard {
     identity: PeerIdentity,
@@ -42,7 +42,7 @@ pub struct Guarded<S> {
 // === impl PeerGuard ===
 
 impl PeerGuard {
-    /// The guard of one node's listener.
+    /// Creates the guard for a node's peer port.
     #[must_use]
     pub fn new(identity: PeerIdentity) -> Self {
         Self { identity }
@@ -68,16 +68,16 @@ impl<S> Guarded<S> {
     ) -> Result<PeerNode, (&'static str, String)> {
         let mut tokens = headers.get_all(SESSION_KEY).iter();
         let (Some(token), None) = (tokens.next(), tokens.next()) else {
-            let text = "this port is for the nodes of a cluster, which open a session first";
+            let text = "this port is only for the nodes of a cluster, which must open a session first";
             return Err(("no_session", text.to_owned()));
         };
         let session = token_of(token).and_then(|token| self.identity.session(&token, remote));
         let Some(peer) = session else {
-            let text = "the session is not known (any more); open another one".to_owned();
+            let text = "the session is unknown or was evicted; open a new one".to_owned();
             return Err(("unknown_session", text));
         };
         if peer.0 == NodeId::ZERO && !NEWCOMERS.contains(&path) {
-            return Err(("no_number", "a node that has not joined may only join".to_owned()));
+            return Err(("no_number", "this node has no id yet and must join the cluster first".to_owned()));
         }
         Ok(peer)
     }
@@ -115,7 +115,7 @@ where
             }
             Err((label, text)) => {
                 ::metrics::counter!(PEER_REFUSED, "reason" => label).increment(1);
-                tracing::debug!(?remote, reason = label, "a request of a stranger was refused");
+                tracing::debug!(?remote, reason = label, "rejected an unauthenticated peer request");
                 let error = CallError::new(ErrorKind::PeerRefused, text);
                 let mut response = to_status(&error).into_http();
                 if label == "unknown_session" {

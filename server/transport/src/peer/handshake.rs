@@ -1,4 +1,4 @@
-//! `HandshakeService`: the side that is called.
+//! The server side of `HandshakeService`.
 
 use std::net::SocketAddr;
 
@@ -21,22 +21,22 @@ use crate::{
     status::to_status,
 };
 
-/// Answers handshakes; see [`PeerIdentity::handshake_service`].
+/// Responds to handshakes; see [`PeerIdentity::handshake_service`].
 #[derive(Clone, Debug)]
 pub struct Handshake {
     identity: PeerIdentity,
 }
 
-/// Metadata of a refusal: its word in metrics.
+/// The error metadata key that carries a rejection's metrics label.
 pub(super) const REFUSED_KEY: &str = "refused";
-/// The label of a refusal by a node that now has the address of the wanted one.
+/// The label for a handshake that reached a different node than the caller expected.
 pub(super) const OTHER_NODE: &str = "other_node";
-/// The word of a handshake that a node had with itself.
+/// The label for a handshake of a node with itself.
 pub(super) const MYSELF: &str = "self";
-/// The word of one whose sides have different secrets.
+/// The label for a handshake between nodes with different secrets.
 pub(super) const SECRET: &str = "secret";
 
-/// A refusal, and its word in metrics.
+/// The metrics label and the error of a rejected handshake.
 pub(super) type Refusal = (&'static str, CallError);
 
 // === impl Handshake ===
@@ -54,7 +54,7 @@ impl Handshake {
     ) -> Result<OpenResponse, Refusal> {
         let protocol = self.common_version(request.protocol)?;
         let Ok(nonce) = <&Nonce>::try_from(request.nonce.as_ref()) else {
-            return Err(refused("malformed", "the nonce must have 32 bytes".to_owned()));
+            return Err(refused("malformed", "the nonce must be 32 bytes long".to_owned()));
         };
         let offer = Offer {
             protocol: request.protocol,
@@ -65,13 +65,13 @@ impl Handshake {
             binding,
         };
         let secrets = self.identity.0.secrets.load();
-        // Before anything about this node is said: strangers learn nothing.
+        // Check the secret first, so that an unauthenticated caller learns nothing about this node.
         let Some(secret) = secrets.of_offer(&offer, &request.proof) else {
             let text = "the secrets differ; set the same cluster.secret on every node".to_owned();
             return Err(refused(SECRET, text));
         };
         if binding.is_none() && protocol >= ENCRYPTED {
-            let text = "both nodes can encrypt, and this connection is plain text: something between them keeps TLS out";
+            let text = "both nodes can encrypt, but this connection uses plain text; something between them is blocking TLS";
             return Err(refused("plain_text", text.to_owned()));
         }
         self.check_names(request, nonce)?;
@@ -89,15 +89,16 @@ impl Handshake {
         })
     }
 
-    /// The newest version that both speak. The caller names its newest one, and refuses one that is too old for it.
+    /// Returns the newest version that both nodes support. The caller sends its newest version, and rejects the result
+    /// if that is too old for it.
     fn common_version(&self, theirs: u32) -> Result<u32, Refusal> {
         let (min, max) = (*self.identity.0.protocols.start(), *self.identity.0.protocols.end());
         if theirs >= min {
             return Ok(theirs.min(max));
         }
         let text = format!(
-            "this node speaks versions {min} to {max} of the protocol between nodes, and the other \
-             one none after {theirs}: upgrade the other one"
+            "this node supports versions {min} to {max} of the peer protocol, but the other node supports \
+                 only up to {theirs}; upgrade the other node"
         );
         Err(("version", CallError::new(ErrorKind::ProtocolVersion, text)))
     }
@@ -109,7 +110,7 @@ impl Handshake {
         let (cluster_id, own) = (self.identity.cluster_id(), self.identity.node().0);
         if request.to_node != 0 && request.to_node != own {
             let text = match own {
-                0 => "this node has no number yet; it is about to join".to_owned(),
+                0 => "this node has no id yet; it is about to join".to_owned(),
                 own => format!("this is node {own}, not node {}", request.to_node),
             };
             return Err(refused(OTHER_NODE, text));
@@ -119,16 +120,15 @@ impl Handshake {
         }
         if !request.cluster_id.is_empty() && request.cluster_id != cluster_id {
             let text = format!(
-                "this node belongs to cluster {cluster_id}, and the other one to {}; is one of \
-                 them set to the wrong peers, or to a data folder of another cluster?",
+                "this node belongs to cluster {cluster_id}, but the other node belongs to {}; check whether \
+                     one of them has the wrong peers or another cluster's data directory",
                 request.cluster_id
             );
             return Err(refused("cluster", text));
         }
         if request.from_node == own {
             let text = format!(
-                "both nodes say that they are node {own}; was a data folder copied? Give one of \
-                 them an empty one"
+                "both nodes claim to be node {own}; if a data directory was copied, give one of them an empty one"
             );
             return Err(refused("same_node", text));
         }
@@ -142,7 +142,8 @@ pub(super) fn refused(label: &'static str, text: String) -> Refusal {
 
 fn turn_away((label, error): &Refusal, remote: Option<SocketAddr>) -> Status {
     ::metrics::counter!(PEER_REFUSED, "reason" => *label).increment(1);
-    // Strangers could fill a log that tells of each; the counter does, and the other side's log.
+    // Log only at debug level, because unauthenticated callers could flood the log. The counter and the caller's own
+    // log report the rejection.
     tracing::debug!(?remote, reason = label, "a handshake was refused");
     to_status(error)
 }

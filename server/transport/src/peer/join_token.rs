@@ -1,7 +1,8 @@
-//! Join tokens: what a new node is given in place of the cluster's secret, and exchanges for it.
+//! Join tokens, which a new node exchanges for the cluster secret.
 //!
-//! A token names its cluster and its expiry, and holds a key derived from both and the secret. So every member can check
-//! it and nothing is stored. The key never travels: both sides prove it over their TLS connection, like the secret.
+//! A token contains its cluster id, its expiry time, and a key derived from those two and the secret. Any member can
+//! therefore verify it, and nothing is stored. The key is never sent. As with the secret, both sides prove that they
+//! have it, and the proofs are bound to their TLS connection.
 
 use std::str::FromStr;
 
@@ -20,12 +21,12 @@ use super::{
 };
 use crate::{accept::Binding, door::secret::unquoted};
 
-/// How a token begins, so that people and scanners know one when they see it.
+/// The prefix of every token, which lets people and secret scanners recognize one.
 const PREFIX: &str = "cbj_";
-/// The word of a refused token in metrics.
+/// The metrics label for a rejected token.
 const LABEL: &str = "join_token";
 
-/// Lets any number of nodes into one cluster until it expires.
+/// A token that lets any number of nodes join one cluster until it expires.
 #[derive(Clone, Debug)]
 pub struct JoinToken {
     cluster_id: String,
@@ -36,14 +37,14 @@ pub struct JoinToken {
 // === impl JoinToken ===
 
 impl JoinToken {
-    /// The token as people pass it on. Not for logs.
+    /// Returns the token as text. It is a credential and must not be logged.
     #[must_use]
     pub fn expose(&self) -> String {
         let key = URL_SAFE_NO_PAD.encode(self.key.expose());
         format!("{PREFIX}{}.{}.{key}", self.cluster_id, self.expires_at.0)
     }
 
-    /// When it expires, by the cluster's clock.
+    /// Returns the expiry time, by the cluster's clock.
     #[must_use]
     pub fn expires_at(&self) -> Millis {
         self.expires_at
@@ -58,12 +59,12 @@ impl JoinToken {
 }
 
 impl FromStr for JoinToken {
-    /// Goes on from the name of the setting, and never quotes the text.
+    /// A message that is worded to follow the setting's name. It never quotes the token.
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         Self::read(text).ok_or_else(|| {
-            format!("is no join token, or not all of one: `callboard cluster token` makes one, which begins with {PREFIX}")
+            format!("is not a complete join token; create one with `callboard cluster token` (it starts with {PREFIX})")
         })
     }
 }
@@ -71,19 +72,20 @@ impl FromStr for JoinToken {
 // === impl PeerIdentity ===
 
 impl PeerIdentity {
-    /// From now on this member issues and takes join tokens, which expire by this clock.
+    /// Enables this member to issue and accept join tokens, which expire by `clock`.
     pub fn accept_join_tokens(&self, clock: &ClusterClock) {
         self.0.clock.get_or_init(|| clock.clone());
     }
 
-    /// Issues a token that is valid for so many milliseconds.
+    /// Issues a token that is valid for `lasts_ms` milliseconds.
     ///
     /// # Errors
-    /// That is 0 or more than [`JOIN_TOKEN_DAYS_MAX`], or the node does not know the cluster's time yet.
+    /// Fails if the duration is 0 or longer than [`JOIN_TOKEN_DAYS_MAX`], or if the node does not have the cluster's
+    /// time yet.
     pub fn issue_join_token(&self, lasts_ms: u64) -> Result<JoinToken, CallError> {
         if !(1..=JOIN_TOKEN_DAYS_MAX * 86_400_000).contains(&lasts_ms) {
             let text = format!(
-                "a join token is valid for at least 1 ms and at most {JOIN_TOKEN_DAYS_MAX} days"
+                "a join token must be valid for at least 1 ms and at most {JOIN_TOKEN_DAYS_MAX} days"
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "lasts_ms"));
         }
@@ -93,10 +95,10 @@ impl PeerIdentity {
         Ok(JoinToken { cluster_id, expires_at, key })
     }
 
-    /// Exchanges a token for the cluster's secret, at the member with this address.
+    /// Exchanges a token for the cluster secret at the member with this address.
     ///
     /// # Errors
-    /// [`PeerError::Refused`] says why the token is no good there.
+    /// Returns [`PeerError::Refused`] with the reason if the member rejects the token.
     pub async fn redeem(&self, token: &JoinToken, address: &str) -> Result<Bytes, PeerError> {
         let to = Target { node: NodeId::ZERO, address: address.to_owned() };
         let (wire, Some(binding)) = Wire::connect(self, &to).await? else {
@@ -110,7 +112,7 @@ impl PeerIdentity {
         let mut client = HandshakeServiceClient::new(wire);
         let RedeemResponse { secret, proof } =
             match first_call(self, &to, client.redeem(request)).await {
-                // Not the handshake refused, but a guard that does not know the method.
+                // This rejection comes from the guard of an older release, which does not know the method.
                 Err(PeerError::Refused { peer, error })
                     if !error.metadata.contains_key(REFUSED_KEY) =>
                 {
@@ -124,7 +126,7 @@ impl PeerIdentity {
         }
     }
 
-    /// The member's side of [`redeem`](Self::redeem).
+    /// The server side of [`redeem`](Self::redeem).
     pub(super) fn grant(
         &self,
         request: &RedeemRequest,
@@ -132,21 +134,21 @@ impl PeerIdentity {
     ) -> Result<RedeemResponse, Refusal> {
         let refuse = |why: &str| {
             let text =
-                format!("the join token {why}; make a new one with `callboard cluster token`");
+                format!("the join token {why}; create a new one with `callboard cluster token`");
             Err(refused(LABEL, text))
         };
         let Some(binding) = binding else {
-            return Err(refused("plain_text", "join tokens are taken over TLS only".to_owned()));
+            return Err(refused("plain_text", "join tokens are accepted over TLS only".to_owned()));
         };
         let now = self.cluster_time().map_err(|error| (LABEL, error))?;
         if request.cluster_id != self.cluster_id() {
-            return refuse("is of another cluster");
+            return refuse("belongs to another cluster");
         }
-        // Never by the previous secret: whoever knows that one could make a token, and get the new one for it.
+        // Never accept the previous secret here. Anyone who knows it could forge a token and obtain the new secret.
         let secrets = self.0.secrets.load();
         let key = secrets.current.join_key(&request.cluster_id, Millis(request.expires_at_ms));
         if !key.claim_holds(Claim::Redeem(binding), &request.proof) {
-            return refuse("was altered, or the cluster's secret has changed since it was made");
+            return refuse("was altered, or the cluster's secret has changed since it was created");
         }
         if now.0 >= request.expires_at_ms {
             let seconds = now.0.saturating_sub(request.expires_at_ms) / 1_000;
@@ -160,7 +162,7 @@ impl PeerIdentity {
     fn cluster_time(&self) -> Result<Millis, CallError> {
         let clock = self.0.clock.get().filter(|clock| clock.is_set());
         clock.map(ClusterClock::now).ok_or_else(|| {
-            CallError::new(ErrorKind::ShuttingDown, "this node does not serve yet; try again")
+            CallError::new(ErrorKind::ShuttingDown, "this node is still starting; try again")
         })
     }
 }

@@ -1,5 +1,5 @@
-//! TLS between nodes by the certificates of a site's own CA. The secret is proved over it all the same: a CA often signs for
-//! more than one cluster.
+//! Mutual TLS between nodes, with certificates from the site's own CA. Nodes still prove the cluster secret, because
+//! one CA often signs for several clusters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio_rustls::rustls::{
 use super::tls::{Dialing, Name};
 use crate::certificates::{Fault, Files, Part, own, provider, roots};
 
-/// A node's certificate, which it shows as server and as client, and the CAs whose certificates it takes from other nodes.
+/// A node's certificate, which it presents as both server and client, and the CAs that it trusts for other nodes.
 #[derive(Debug)]
 pub struct MutualTls {
     pub(super) listening: ServerConfig,
@@ -26,11 +26,11 @@ pub struct MutualTls {
 // === impl MutualTls ===
 
 impl MutualTls {
-    /// [`Files::client_ca`] is trusted in both directions. A node that is called must have `name` in its certificate, or
-    /// without one the host that it is called by.
+    /// Builds the configuration. [`Files::client_ca`] is trusted in both directions. A dialed node's certificate must
+    /// contain `name` or, if that is `None`, the host that was dialed.
     ///
     /// # Errors
-    /// A file cannot be used, or a node with the same CAs would refuse the certificate.
+    /// Fails if a file is unusable, or if a node with the same CAs would reject the certificate.
     pub fn new(
         files: Files<'_>,
         name: Option<ServerName<'static>>,
@@ -44,24 +44,24 @@ impl MutualTls {
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 .build()
                 .map_err(|error| wrong_ca(format!("cannot be used: {error}")))?;
-        // Found here, it names the file; found by a peer, it is a connection that breaks.
+        // Verify our own certificate here, where the error can name the file. A peer would only close the connection.
         let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0.unsigned_abs()));
         verifier.verify_client_cert(&chain[0], &chain[1..], now).map_err(|error| Fault {
             part: Part::Certificate,
             reason: format!(
-                "would be refused by other nodes ({error}): a CA of cluster.tls_ca must have signed it, for both \
-                 serverAuth and clientAuth"
+                "would be rejected by other nodes ({error}); it must be signed by a CA in cluster.tls_ca and \
+                     allow both serverAuth and clientAuth"
             ),
         })?;
         let shown = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
         let mut listening = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
-            .expect("the provider has it")
+            .expect("the provider supports TLS 1.3")
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::clone(&shown) as _);
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
-            .expect("the provider has it")
+            .expect("the provider supports TLS 1.3")
             .with_root_certificates(roots)
             .with_client_cert_resolver(shown);
         // A resumed session would outlive its certificate.

@@ -1,7 +1,8 @@
-//! What is proved, and how: HMAC-SHA256 over everything that both sides said, with a label per direction.
+//! Computes and verifies handshake proofs: an HMAC-SHA256 over all fields that both sides sent, with a different label
+//! for each direction.
 //!
-//! The labels keep one side's proof from being played back as the other's. Fields have their length in front, so that no
-//! two different handshakes are the same bytes.
+//! The labels prevent one side's proof from being replayed as the other's. Fields are length-prefixed, so that
+//! different handshakes never have the same encoding.
 
 use std::fmt;
 
@@ -11,9 +12,9 @@ use sha2::Sha256;
 
 use crate::accept::Binding;
 
-/// Bytes that nobody can guess or has seen before.
+/// Random bytes that are used only once.
 pub(super) type Nonce = [u8; 32];
-/// What HMAC-SHA256 gives.
+/// An HMAC-SHA256 output.
 pub(super) type Digest = [u8; 32];
 
 const OFFER: &[u8] = b"callboard.peer.v1 offer";
@@ -23,27 +24,28 @@ const JOIN_KEY: &[u8] = b"callboard.peer.v1 join key";
 const REDEEM: &[u8] = b"callboard.peer.v1 redeem";
 const GRANT: &[u8] = b"callboard.peer.v1 grant";
 
-/// The cluster's secret, or the key of a join token. Never shown.
+/// The cluster secret, or the key of a join token. It is never printed.
 #[derive(Clone)]
 pub(super) struct Secret(Vec<u8>);
 
-/// What a side proves with the key of a join token. The binding is new with each connection, so no nonce is needed.
+/// A statement that is proved with the key of a join token. The channel binding is unique to each connection, so no
+/// nonce is needed.
 #[derive(Clone, Copy)]
 pub(super) enum Claim<'a> {
-    /// The new node: it has the token.
+    /// The new node proves that it has the token.
     Redeem(&'a Binding),
-    /// The member: this is the secret of the token's cluster.
+    /// The member proves that these bytes are the secret of the token's cluster.
     Grant(&'a Binding, &'a [u8]),
 }
 
-/// What a node proves that it knows, and what it takes from others beside that while the secret is being changed.
+/// The current secret, and the previous secret that is also accepted during a rotation.
 #[derive(Debug)]
 pub(super) struct Secrets {
     pub(super) current: Secret,
     pub(super) previous: Option<Secret>,
 }
 
-/// What the side that called says of itself.
+/// The handshake fields that the client sends.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Offer<'a> {
     pub(super) protocol: u32,
@@ -51,11 +53,11 @@ pub(super) struct Offer<'a> {
     pub(super) from_node: u64,
     pub(super) to_node: u64,
     pub(super) nonce: &'a Nonce,
-    /// Of the TLS connection that it is said on. None on plain text.
+    /// The channel binding of the TLS connection. `None` for plain text.
     pub(super) binding: Option<&'a Binding>,
 }
 
-/// What the side that was called says of itself.
+/// The handshake fields that the server sends.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Answer<'a> {
     pub(super) protocol: u32,
@@ -67,7 +69,7 @@ pub(super) struct Answer<'a> {
 // === impl Secrets ===
 
 impl Secrets {
-    /// The one that an offer was made with.
+    /// Returns the secret that the offer's proof was computed with, if any.
     pub(super) fn of_offer(&self, offer: &Offer<'_>, proof: &[u8]) -> Option<&Secret> {
         let mut known = std::iter::once(&self.current).chain(&self.previous);
         known.find(|secret| secret.offer_holds(offer, proof))
@@ -85,7 +87,7 @@ impl Secret {
         &self.0
     }
 
-    /// The key of a join token. It is another one for every other expiry, so that nobody can prolong a token.
+    /// Derives the key of a join token. The key depends on the expiry time, so a token cannot be extended.
     pub(super) fn join_key(&self, cluster_id: &str, expires_at: Millis) -> Self {
         let fields = [JOIN_KEY, cluster_id.as_bytes(), &expires_at.0.to_be_bytes()];
         Self::new(&digest(self.mac_of(&fields)))
@@ -95,7 +97,7 @@ impl Secret {
         digest(self.mac_of_claim(claim))
     }
 
-    /// In constant time.
+    /// Verifies the proof of a claim in constant time.
     pub(super) fn claim_holds(&self, claim: Claim<'_>, proof: &[u8]) -> bool {
         self.mac_of_claim(claim).verify_slice(proof).is_ok()
     }
@@ -104,7 +106,7 @@ impl Secret {
         digest(self.mac(OFFER, offer, None))
     }
 
-    /// In constant time.
+    /// Verifies the proof of an offer in constant time.
     pub(super) fn offer_holds(&self, offer: &Offer<'_>, proof: &[u8]) -> bool {
         self.mac(OFFER, offer, None).verify_slice(proof).is_ok()
     }
@@ -113,7 +115,7 @@ impl Secret {
         digest(self.mac(ANSWER, offer, Some(answer)))
     }
 
-    /// In constant time.
+    /// Verifies the proof of an answer in constant time.
     pub(super) fn answer_holds(
         &self,
         offer: &Offer<'_>,
@@ -123,7 +125,7 @@ impl Secret {
         self.mac(ANSWER, offer, Some(answer)).verify_slice(proof).is_ok()
     }
 
-    /// What the session's calls carry. Who only listened to the handshake cannot compute it.
+    /// Derives the session token. An eavesdropper on the handshake cannot compute it.
     pub(super) fn token(&self, offer: &Offer<'_>, answer: &Answer<'_>) -> Digest {
         digest(self.mac(SESSION, offer, Some(answer)))
     }

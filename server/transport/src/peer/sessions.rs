@@ -1,7 +1,7 @@
-//! The sessions that other nodes opened with this one: a bounded table.
+//! A bounded table of the sessions that other nodes opened with this node.
 //!
-//! It is full only if somebody opens sessions without using them, or connections come and go very often: those that were
-//! never used go first, then those that were not used for longest. A node whose session is gone opens another.
+//! The table fills up only if a client opens sessions without using them, or reconnects very often. Sessions that were
+//! never used are evicted first, then the least recently used. A node whose session was evicted opens a new one.
 
 use std::{
     collections::HashMap,
@@ -14,11 +14,11 @@ use parking_lot::RwLock;
 
 use super::{PeerNode, proof::Digest};
 
-/// The table. Written once per handshake; read once per request.
+/// The session table. It is written once per handshake and read once per request.
 #[derive(Debug)]
 pub(super) struct Sessions {
     max: usize,
-    /// Counts what happens to the table; the number is the time.
+    /// A logical clock that advances with each operation on the table.
     clock: AtomicU64,
     open: RwLock<HashMap<Digest, Session>>,
 }
@@ -26,10 +26,10 @@ pub(super) struct Sessions {
 #[derive(Debug)]
 struct Session {
     node: PeerNode,
-    /// The connection that it belongs to.
+    /// The remote address of the session's connection.
     remote: Option<SocketAddr>,
     opened: u64,
-    /// 0 if it was never used.
+    /// The logical time of the last use, or 0 if the session was never used.
     used: AtomicU64,
 }
 
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(sessions.open.read().len(), 4);
         assert_eq!(sessions.find(&[1; 32], address(1)), Some(PeerNode(NodeId(1))));
         assert_eq!(sessions.find(&[2; 32], address(2)), Some(PeerNode(NodeId(2))));
-        assert_eq!(sessions.find(&[100; 32], address(9)), None, "the oldest unused one went");
+        assert_eq!(sessions.find(&[100; 32], address(9)), None, "the oldest unused session was evicted");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Goal: nobody gets past the guard without the secret, the right cluster and the right number; everybody learns why.
-//! Method: real listeners and channels on loopback, and raw HTTP/2 where a client of ours would not misbehave.
+//! Tests that the guard admits only nodes with the right secret, cluster and id, and that each rejection gives its
+//! reason. The tests use real listeners and channels on loopback, and raw HTTP/2 to simulate misbehaving clients.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -43,7 +43,7 @@ mod mutual_tls;
 
 const SECRET: &str = "the secret of these tests";
 
-/// Answers with the number of the session that a request came on.
+/// A service that responds with the node id of the request's session.
 #[derive(Clone, Default)]
 struct Members(Arc<AtomicUsize>);
 
@@ -93,7 +93,7 @@ impl MembershipService for Members {
     }
 }
 
-/// Answers every handshake by echoing what it was sent, as somebody without the secret would.
+/// A server without the secret, which echoes every handshake request.
 #[derive(Clone)]
 struct Echo;
 
@@ -119,19 +119,19 @@ impl HandshakeService for Echo {
     }
 }
 
-/// A node's listener for nodes.
+/// A running peer listener.
 struct Listening {
     address: SocketAddr,
     identity: PeerIdentity,
     members: Members,
-    /// A process of its own, as far as connections are concerned: they break with it.
+    /// A separate runtime that simulates a process. Dropping it breaks the connections.
     runtime: Option<tokio::runtime::Runtime>,
 }
 
 impl Drop for Listening {
     fn drop(&mut self) {
         let runtime = self.runtime.take().expect("dropped once");
-        // A runtime may end only where none runs; its port is free when this returns.
+        // A runtime cannot be dropped inside another runtime. The port is free after the join.
         let _ = std::thread::spawn(move || drop(runtime)).join();
     }
 }
@@ -160,7 +160,7 @@ impl Listening {
             .layer(PeerGuard::new(identity.clone()))
             .add_service(identity.handshake_service())
             .add_service(MembershipServiceServer::new(members.clone()));
-        runtime.spawn(server.serve_with_incoming(lanes.pop().expect("one lane")));
+        runtime.spawn(server.serve_with_incoming(lanes.pop().expect("one queue")));
         Self { address, identity, members, runtime: Some(runtime) }
     }
 
@@ -234,7 +234,7 @@ async fn a_node_without_a_number_may_join_and_nothing_else() {
     let listening = Listening::start(node(1));
     let mut client = client(&PeerIdentity::new(SECRET), 0, &listening.address());
     let joined = client.join(JoinRequest::default()).await.expect("heard").into_inner();
-    assert_eq!(joined.node_id, 0, "the session has no number");
+    assert_eq!(joined.node_id, 0, "the session has no node id");
     client.greet(GreetRequest::default()).await.expect("heard");
     let status = client.renew_lease(renewal(1)).await.expect_err("refused");
     assert_eq!(from_status(&status).kind, ErrorKind::PeerRefused);
@@ -296,7 +296,7 @@ async fn a_node_that_moved_away_is_not_mistaken_for_the_one_at_its_address() {
 async fn two_nodes_with_one_number_are_told_to_part() {
     let listening = Listening::start(node(1));
     let (_, error) = refusal(node(1), 0, &listening).await;
-    assert!(error.to_string().contains("data folder copied"), "{error}");
+    assert!(error.to_string().contains("data directory was copied"), "{error}");
 }
 
 #[tokio::test]
@@ -323,7 +323,7 @@ async fn nodes_too_old_or_too_new_for_each_other_say_which_one_to_upgrade() {
     let error = old.meet(&listening.address()).await.expect_err("too old");
     let PeerError::Refused { error, .. } = error else { panic!("{error}") };
     assert_eq!(error.kind, ErrorKind::ProtocolVersion);
-    assert!(error.message.contains("upgrade the other one"), "{error}");
+    assert!(error.message.contains("upgrade the other node"), "{error}");
     let new = PeerDialer::new(PeerIdentity::with_protocols(SECRET, 4..=5));
     let error = new.meet(&listening.address()).await.expect_err("too new");
     assert!(matches!(error, PeerError::Version { theirs: 3, min: 4, max: 5, .. }), "{error}");

@@ -1,8 +1,9 @@
-//! Encryption between nodes, for which nobody has to prepare a certificate.
+//! Encrypts connections between nodes without any configured certificate.
 //!
-//! Each process makes a key pair when it starts, and shows the public key (RFC 7250). Nobody asks whose it is: TLS keeps
-//! listeners out, and the handshake after it proves the cluster's secret together with what only the two ends of this one
-//! TLS connection know (RFC 9266). Somebody in between has two connections, and a proof made for one fails on the other.
+//! Each process generates a key pair at startup and presents the raw public key (RFC 7250). The key's owner is not
+//! verified. TLS protects against eavesdropping, and the handshake that follows proves the cluster secret together with
+//! the connection's channel binding (RFC 9266). A man in the middle has two different connections, so a proof for one
+//! fails on the other.
 
 use std::{io, sync::Arc};
 
@@ -35,32 +36,32 @@ use crate::{
     certificates::provider,
 };
 
-/// What the process shows and takes. Made once per identity.
+/// The server and client TLS configurations for peer connections. Created once per identity.
 #[derive(Clone, Debug)]
 pub(super) struct PeerTls {
     pub(super) listening: Tls,
     dialing: Arc<ArcSwap<Dialing>>,
 }
 
-/// How other nodes are called.
+/// The TLS configuration for outgoing connections.
 #[derive(Debug)]
 pub(super) struct Dialing {
     pub(super) config: Arc<ClientConfig>,
     pub(super) name: Name,
 }
 
-/// The name that the node which is called must have in its certificate.
+/// The name that a dialed node's certificate must contain.
 #[derive(Debug)]
 pub(super) enum Name {
-    /// It has no certificate.
+    /// Nodes have no certificates.
     None,
-    /// The host of the address that is called.
+    /// The host of the dialed address.
     Host,
-    /// The same for all nodes.
+    /// One name that all nodes share.
     Shared(ServerName<'static>),
 }
 
-/// Takes every key, and makes sure that the other side has the private one.
+/// A verifier that accepts any public key, but checks that the server has the private key.
 #[derive(Debug)]
 struct AnyKey(WebPkiSupportedAlgorithms);
 
@@ -72,21 +73,21 @@ impl PeerTls {
         let algorithms = provider.signature_verification_algorithms;
         let key =
             EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new())
-                .expect("the machine has random numbers");
+                .expect("the system provides random numbers");
         let key = PrivatePkcs8KeyDer::from(key.as_ref().to_vec()).into();
-        let key = provider.key_provider.load_private_key(key).expect("it was just made");
-        let public = key.public_key().expect("keys of this kind tell theirs").to_vec();
+        let key = provider.key_provider.load_private_key(key).expect("the generated key is valid");
+        let public = key.public_key().expect("an ECDSA key has a public key").to_vec();
         let shown = CertifiedKey::new(vec![CertificateDer::from(public)], key);
         let listening = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
-            .expect("the provider has it");
+            .expect("the provider supports TLS 1.3");
         let mut listening = listening
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(shown))));
         listening.send_tls13_tickets = 0;
         let dialing = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
-            .expect("the provider has it");
+            .expect("the provider supports TLS 1.3");
         let dialing = dialing
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyKey(algorithms)))
@@ -107,12 +108,12 @@ impl PeerTls {
         self.dialing.store(Arc::new(dialing));
     }
 
-    /// True if both sides show certificates.
+    /// Returns true if both sides present certificates.
     pub(super) fn is_mutual(&self) -> bool {
         !matches!(self.dialing.load().name, Name::None)
     }
 
-    /// Encrypts a connection that was made to `address`, a host:port.
+    /// Starts TLS on a connection to `address`, which is host:port.
     pub(super) async fn connect(
         &self,
         stream: TcpStream,
@@ -120,7 +121,7 @@ impl PeerTls {
     ) -> io::Result<(TlsStream<TcpStream>, Binding)> {
         let dialing = self.dialing.load_full();
         let name = match &dialing.name {
-            // It is sent to nobody: keys have no names.
+            // This name is never sent or checked, because raw keys have no names.
             Name::None => ServerName::IpAddress(stream.peer_addr()?.ip().into()),
             Name::Host => {
                 let host = address.rsplit_once(':').map_or(address, |(host, _)| host);

@@ -1,4 +1,5 @@
-//! Goal: one hostile connection cannot take the server's memory or its time. Method: raw HTTP/2 against a real server.
+//! Tests that one hostile connection cannot exhaust the server's memory or CPU. The tests use raw HTTP/2 against a real
+//! server.
 
 mod floods;
 
@@ -20,7 +21,7 @@ use tonic_health::{
 use super::*;
 use crate::accept::{self, listen};
 
-/// Starts a server whose one service answers Check at once and holds Watch open.
+/// Starts a health server that responds to Check immediately and keeps Watch open.
 fn start() -> (SocketAddr, CancellationToken) {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (acceptor, mut lanes) = listen(any_port, accept::Options::default(), 1).expect("bind");
@@ -29,7 +30,7 @@ fn start() -> (SocketAddr, CancellationToken) {
     let health = tonic_health::server::HealthService::from_health_reporter(HealthReporter::new());
     let service =
         health_server::HealthServer::new(health).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let lane = lanes.pop().expect("one lane");
+    let lane = lanes.pop().expect("one queue");
     tokio::spawn(configure(Server::builder()).add_service(service).serve_with_incoming(lane));
     (address, shutdown)
 }
@@ -57,7 +58,7 @@ async fn ten_thousand_streams_on_one_connection_are_bounded() {
     tokio::spawn(connection);
     let mut open = Vec::new();
     for _ in 0..10_000 {
-        // A stream beyond the limit stays pending on this side: the server never hears of it.
+        // A stream beyond the limit stays pending in the client and never reaches the server.
         let Some(Ok(mut ready)) = futures::FutureExt::now_or_never(sending.clone().ready()) else {
             break;
         };
@@ -71,7 +72,7 @@ async fn ten_thousand_streams_on_one_connection_are_bounded() {
             break;
         }
     }
-    assert_eq!(sending.current_max_send_streams(), STREAMS_MAX as usize, "the server says so");
+    assert_eq!(sending.current_max_send_streams(), STREAMS_MAX as usize, "the server announces the limit");
     assert!(open.len() <= STREAMS_MAX as usize + 1, "{} streams", open.len());
     is_served(address).await;
     shutdown.cancel();

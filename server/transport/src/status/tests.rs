@@ -1,5 +1,5 @@
-//! Goal: every kind of error says the same on a unary method, on a stream, and after a hop over a peer. Method: each
-//! row of the table goes through both encodings and back.
+//! Tests that every kind of error is the same on a unary method, on a stream, and after forwarding by a peer. Each row
+//! of the table is converted to both wire formats and back.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn actor_error() -> CallError {
     error
 }
 
-/// (kind, code, reason, retry): what clients in four languages match on. Changing a row breaks them.
+/// Rows of (kind, code, reason, retry). Clients in four languages match on these values, so changing a row breaks them.
 const TABLE: &[(ErrorKind, Code, &str, Retry)] = &[
     (ErrorKind::UnknownSystem, Code::NotFound, "UNKNOWN_SYSTEM", Retry::Never),
     (ErrorKind::UnknownType, Code::NotFound, "UNKNOWN_TYPE", Retry::Never),
@@ -92,7 +92,7 @@ fn each_row_of_the_table_reads_the_same_on_every_surface() {
     }
 }
 
-/// Advice on when to retry travels only where a retry is allowed.
+/// Returns the error as a status carries it. The retry delay is sent only if a retry is allowed.
 fn error_as_sent(error: &CallError) -> CallError {
     let mut sent = error.clone();
     if error.retry() == Retry::Never {

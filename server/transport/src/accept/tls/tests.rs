@@ -1,4 +1,4 @@
-//! TLS against a real tonic server: who is served, who is closed, and what services know of their clients.
+//! Tests TLS against a real tonic server: which clients are served or rejected, and which client identity services see.
 
 use std::{net::SocketAddr, ops::Range, time::Duration};
 
@@ -41,7 +41,7 @@ impl Ca {
         self.issue_for(name, -1..1)
     }
 
-    /// A certificate that is good from one day to another, counted from today.
+    /// Issues a certificate that is valid for the given range of days, relative to today.
     fn issue_for(&self, name: &str, days: Range<i64>) -> (String, String) {
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
         let now = OffsetDateTime::now_utc();
@@ -53,7 +53,7 @@ impl Ca {
         (certificate.pem(), key.serialize_pem())
     }
 
-    /// Certificates of a listener on loopback that knows clients of the same CA.
+    /// Returns the TLS configuration of a loopback listener that trusts client certificates from the same CA.
     fn tls(&self) -> Tls {
         let (certificate, key) = self.issue("127.0.0.1");
         let ca = self.0.pem();
@@ -133,7 +133,7 @@ async fn services_know_who_showed_a_good_certificate_and_others_are_not_served()
     let serving = configure(Server::builder())
         .layer(MapRequestLayer::new(look))
         .add_service(tonic_health::server::health_reporter().1)
-        .serve_with_incoming(lanes.pop().expect("one lane"));
+        .serve_with_incoming(lanes.pop().expect("one queue"));
     tokio::spawn(serving);
     for (shown, name) in [(None, None), (Some(ca.issue("web.example")), Some("web.example"))] {
         let channel = ca.connect(address, shown).await.expect("TLS");
@@ -144,15 +144,15 @@ async fn services_know_who_showed_a_good_certificate_and_others_are_not_served()
         assert!(tcp.expect("libraries look for it").remote_addr.is_some());
     }
     for (bad, why) in [
-        (other.issue("web.example"), "signed by somebody else"),
+        (other.issue("web.example"), "signed by another CA"),
         (ca.issue_for("web.example", -3..-1), "expired"),
         (ca.issue_for("web.example", 1..3), "not valid yet, or the clock here is slow"),
     ] {
-        // With TLS 1.3 the client hears of it only with its first call.
+        // With TLS 1.3, the client sees the rejection only on its first call.
         if let Ok(channel) = ca.connect(address, Some(bad)).await {
             is_served(channel).await.expect_err(why);
         }
     }
-    assert!(told.try_recv().is_err(), "no service heard of it");
+    assert!(told.try_recv().is_err(), "no request reached the service");
     shutdown.cancel();
 }

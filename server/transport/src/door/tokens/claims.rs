@@ -1,4 +1,5 @@
-//! Turns the claims of a verified token into a principal. A claim that cannot be read completely refuses the token.
+//! Converts the claims of a verified token to a principal with its groups. A token is rejected if a required claim
+//! cannot be read completely.
 
 use std::sync::Arc;
 
@@ -12,14 +13,14 @@ use serde_json::{Map, Value};
 
 use super::LEEWAY_S;
 
-/// The start of a principal's name.
+/// The prefix of a principal's name.
 const JWT: &str = "jwt:";
-/// The start of a group's name.
+/// The prefix of a group's name.
 const GROUP: &str = "group:";
-/// Claims whose string is a list with spaces between its items (RFC 8693, section 4.2).
+/// Claims whose string value is a space-separated list (RFC 8693, section 4.2).
 const SPACE_SEPARATED: [&str; 2] = ["scope", "scp"];
 
-/// The trusted issuer, and how its tokens name a caller.
+/// The trusted issuer, and the claims that identify a caller in its tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Issuer {
     /// The required `iss`.
@@ -33,7 +34,7 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// The principal that these claims describe, or the reason to refuse them.
+    /// Returns the principal that the claims describe, or the reason for rejecting them.
     pub(super) fn principal(&self, token: &Map<String, Value>) -> Result<Principal, String> {
         self.check_issuer(token)?;
         self.check_audience(token)?;
@@ -76,7 +77,8 @@ impl Issuer {
         ))
     }
 
-    /// Entra ID replaces a long list of groups by a marker. Rules that deny a group could not be applied to such a token.
+    /// Rejects a token whose groups were omitted. Entra ID replaces a long list of groups with a marker, and rules that
+    /// deny a group could not be applied to such a token.
     fn check_groups_included(&self, token: &Map<String, Value>) -> Result<(), String> {
         let name = self.groups.as_str();
         let outer = name.split('.').next().unwrap_or(name);
@@ -99,7 +101,8 @@ impl Issuer {
             Some(Claim::Text(subject)) if !subject.is_empty() => subject,
             _ => {
                 return Err(format!(
-                    "the token has no text in the claim {:?}; access.jwt_subject names the claim that identifies a caller",
+                    "the token's claim {:?} is missing or is not a non-empty string; set access.jwt_subject \
+                         to the claim that identifies a caller",
                     self.subject
                 ));
             }
@@ -114,7 +117,8 @@ impl Issuer {
         let mut groups: Vec<&str> = match claims.get(name) {
             None => Vec::new(),
             Some(Claim::Text(list)) if SPACE_SEPARATED.contains(&name) => list.split(' ').collect(),
-            // AD FS sends a string to a user with one group, and names of groups may contain spaces.
+            // AD FS sends a plain string for a user with one group. Do not split it, because group names may contain
+            // spaces.
             Some(Claim::Text(group)) => vec![group],
             Some(Claim::Texts(groups)) => groups.iter().map(String::as_str).collect(),
             Some(Claim::Integers(_) | Claim::Object(_) | Claim::Other) => {
@@ -133,7 +137,7 @@ impl Issuer {
     }
 }
 
-/// A claim that is null counts as absent.
+/// Converts JSON claims. A null claim is treated as absent.
 fn convert(object: &Map<String, Value>) -> Claims {
     let present = object.iter().filter(|(_, value)| !value.is_null());
     Claims(present.map(|(name, value)| (name.clone(), claim(value))).collect())

@@ -1,4 +1,4 @@
-//! Signatures of tokens, by the library that does our TLS as well.
+//! Verifies token signatures with ring, the library that also implements TLS.
 
 use jsonwebtoken::signature::{Error, Verifier};
 use jsonwebtoken::{
@@ -13,7 +13,7 @@ use ring::signature::{
     UnparsedPublicKey, VerificationAlgorithm,
 };
 
-/// The algorithms that [`verifier`] knows.
+/// The algorithms that [`verifier`] supports.
 pub(super) const SUPPORTED: [Algorithm; 9] = [
     Algorithm::RS256,
     Algorithm::RS384,
@@ -26,16 +26,16 @@ pub(super) const SUPPORTED: [Algorithm; 9] = [
     Algorithm::EdDSA,
 ];
 
-/// Verifies only: a node signs no tokens.
+/// A provider that only verifies, because a node never signs tokens.
 static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: no_signer,
     verifier_factory: verifier,
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Has tokens verified. May be called again.
+/// Installs the provider. It is safe to call this more than once.
 pub(super) fn install() {
-    // Somebody was first.
+    // An error only means that a provider is already installed.
     let _ = PROVIDER.install_default();
 }
 
@@ -74,7 +74,7 @@ impl Verifier<Vec<u8>> for Signed {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> std::result::Result<(), Error> {
         let verified = match (&self.how, self.key.kind()) {
             (How::Rsa(parameters), DecodingKeyKind::RsaModulusExponent { n, e }) => {
-                // Some issuers put a zero byte before the modulus (RFC 7518, section 6.3.1.1), which ring refuses.
+                // Some issuers put a zero byte before the modulus (RFC 7518, section 6.3.1.1), which ring rejects.
                 let [n, e] = [n, e].map(|number| number.strip_prefix(&[0]).unwrap_or(number));
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature)
             }

@@ -11,7 +11,7 @@ pub(super) struct Key {
     material: DecodingKey,
 }
 
-/// Reads a key set. Keys that cannot verify a token are left out, as section 5 asks.
+/// Parses a key set. Keys that cannot verify a token are skipped, as section 5 recommends.
 pub(super) fn read(json: &str) -> Result<Vec<Key>, String> {
     let set: Value = serde_json::from_str(json).map_err(|error| error.to_string())?;
     let keys = set["keys"].as_array().ok_or("the document has no array \"keys\"")?;
@@ -40,7 +40,7 @@ impl Key {
         Some(Self { id: jwk.common.key_id, algorithms, material })
     }
 
-    /// True if the key may have signed a token with this header.
+    /// Returns true if the key could have signed a token with this algorithm and key id.
     pub(super) fn fits(&self, algorithm: Algorithm, key_id: Option<&str>) -> bool {
         let is_named = key_id.zip(self.id.as_deref()).is_none_or(|(wanted, own)| wanted == own);
         is_named && self.algorithms.contains(&algorithm)

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::door::secret::hash_of;
 
-/// An issuer with one key, and what takes its tokens.
+/// An issuer with one key, and a verifier for its tokens.
 struct Stage {
     key: Ed25519KeyPair,
     tokens: Tokens,
@@ -34,7 +34,7 @@ impl Stage {
         stage
     }
 
-    /// The key as the issuer publishes it, beside one that could sign.
+    /// Returns the issuer's key set: its public key, and a symmetric key that must be ignored.
     fn published(&self, id: &str) -> String {
         let x = BASE64.encode(self.key.public_key());
         let own = json!({"kty": "OKP", "crv": "Ed25519", "kid": id, "use": "sig", "x": x});
@@ -74,13 +74,13 @@ fn a_token_of_the_issuer_says_who_comes_and_in_which_groups() {
     let stage = Stage::new();
     let token = stage.signed(&header(), &claims());
     for _ in 0..2 {
-        let alice = stage.read(&token).expect("it holds");
+        let alice = stage.read(&token).expect("the token is valid");
         assert_eq!(alice.name, "jwt:alice");
         assert_eq!(*alice.groups, ["group:ops", "group:eu"]);
         assert!(alice.expires_at > Millis::now().plus(290_000));
     }
     stage.tokens.set_keys(&stage.published("two")).expect("a set");
-    assert_eq!(stage.read(&token), Err(ErrorKind::Unauthenticated), "its key is gone");
+    assert_eq!(stage.read(&token), Err(ErrorKind::Unauthenticated), "its key was removed");
 }
 
 #[test]
@@ -125,10 +125,10 @@ fn whatever_is_wrong_with_a_token_it_is_refused() {
     for token in bad {
         assert_eq!(stage.read(&token), Err(ErrorKind::Unauthenticated), "{token:.120}");
     }
-    assert!(stage.read(&good).is_ok(), "and the good one is taken still");
+    assert!(stage.read(&good).is_ok(), "the valid token is still accepted");
 }
 
-/// The groups of a token with these further claims, or the reason for its refusal.
+/// Returns the groups of a token with these additional claims, or the reason why it is rejected.
 fn groups(claim: &str, more: &Value) -> Result<Vec<String>, String> {
     let (stage, mut claims) = (Stage::with_groups(claim), claims());
     claims.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());

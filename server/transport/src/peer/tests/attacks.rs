@@ -1,8 +1,8 @@
-//! What a stranger on the network may try.
+//! Tests of attacks by an unauthenticated client.
 
 use super::*;
 
-/// The paths of everything that nodes call, from the protocol itself, so that new methods are covered.
+/// Returns the paths of all peer methods. They are read from the descriptors, so that new methods are covered.
 fn paths() -> Vec<String> {
     let set: prost_types::FileDescriptorSet =
         prost::Message::decode(callboard_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
@@ -34,7 +34,7 @@ async fn nothing_but_a_handshake_is_heard_without_a_session_and_no_body_is_read(
             }
             let request = request.body(()).expect("a request");
             sending = sending.ready().await.expect("ready");
-            // The body never comes, and the answer does not wait for it.
+            // The body is never sent, so the response must not depend on it.
             let (answer, _body) = sending.send_request(request, false).expect("send");
             let response = answer.await.expect("an answer");
             let status = Status::from_header_map(response.headers()).expect("a status");
@@ -88,7 +88,7 @@ async fn a_handshake_played_back_opens_nothing_for_who_only_listened() {
     let first = handshake.open(overheard.clone()).await.expect("sound").into_inner();
     let second = handshake.open(overheard.clone()).await.expect("sound").into_inner();
     assert_ne!(first.nonce, second.nonce, "each answer is fresh");
-    // All that the listener saw is tried as a token.
+    // Try every value that an eavesdropper saw as a session token.
     let mut client = MembershipServiceClient::new(channel);
     for seen in [&overheard.proof, &overheard.nonce, &second.proof, &second.nonce] {
         let text: String = seen.iter().map(|byte| format!("{byte:02x}")).collect();

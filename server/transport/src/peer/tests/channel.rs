@@ -1,4 +1,4 @@
-//! Channels: they come back, tell why they did not, and keep apart.
+//! Tests that channels reconnect, report why a connection failed, and use separate connections.
 
 use super::*;
 
@@ -19,7 +19,7 @@ async fn a_channel_comes_back_when_its_peer_does() {
     });
     let status = gone.await.expect("the node is gone");
     assert_eq!(status.code(), Code::Unavailable, "{status}");
-    // Another life of the node knows no session of the one before.
+    // A new incarnation of the node has none of the earlier sessions.
     let _back = Listening::start_at(address, node(1));
     let served = tokio::time::timeout(Duration::from_secs(60), async {
         while client.renew_lease(renewal(2)).await.is_err() {
@@ -40,14 +40,14 @@ async fn a_session_that_the_peer_forgot_costs_one_refused_call() {
         listening.identity.0.sessions.open(token, NodeId(9), None);
         assert!(listening.identity.session(&token, None).is_some());
     }
-    let status = client.renew_lease(renewal(2)).await.expect_err("the session went");
+    let status = client.renew_lease(renewal(2)).await.expect_err("the session was evicted");
     assert_eq!(from_status(&status).kind, ErrorKind::PeerRefused);
     client.renew_lease(renewal(2)).await.expect("another session");
 }
 
 #[tokio::test]
 async fn a_dead_address_fails_at_once_with_the_reason_and_calls_do_not_pile_up() {
-    // It never listens, and keeps the nodes of other tests from the port.
+    // Bind without listening, so that connections are refused and no other test can use the port.
     let held = tokio::net::TcpSocket::new_v4().expect("a socket");
     held.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("bind");
     let address = held.local_addr().expect("bound").to_string();
@@ -58,7 +58,7 @@ async fn a_dead_address_fails_at_once_with_the_reason_and_calls_do_not_pile_up()
     });
     let answers = tokio::time::timeout(Duration::from_secs(60), futures::future::join_all(calls));
     for answer in answers.await.expect("they fail fast") {
-        let status = answer.expect_err("nobody is there");
+        let status = answer.expect_err("nothing listens there");
         assert_eq!(status.code(), Code::Unavailable);
         assert!(status.message().contains("node 1 at "), "{status}");
     }
@@ -78,7 +78,7 @@ async fn channels_have_connections_of_their_own_and_clones_share_one() {
 
 #[tokio::test]
 async fn a_call_that_is_given_up_does_not_give_up_the_connection() {
-    // A listener that accepts when told to: connecting takes longer than the first call waits.
+    // The listener starts accepting only later, so connecting takes longer than the first call waits.
     let identity = node(1);
     let options = accept::Options { tls: Some(identity.tls()), ..accept::Options::default() };
     let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
@@ -86,13 +86,13 @@ async fn a_call_that_is_given_up_does_not_give_up_the_connection() {
     let mut impatient = client(&node(2), 1, &acceptor.local_address().to_string());
     let given_up =
         tokio::time::timeout(Duration::from_millis(50), impatient.renew_lease(renewal(2)));
-    given_up.await.expect_err("nobody answers the handshake yet");
+    given_up.await.expect_err("the handshake is not served yet");
     tokio::spawn(acceptor.run(CancellationToken::new()));
     let server = configure(Server::builder())
         .layer(PeerGuard::new(identity.clone()))
         .add_service(identity.handshake_service())
         .add_service(MembershipServiceServer::new(Members::default()));
-    tokio::spawn(server.serve_with_incoming(lanes.pop().expect("one lane")));
+    tokio::spawn(server.serve_with_incoming(lanes.pop().expect("one queue")));
     impatient.renew_lease(renewal(2)).await.expect("served");
-    assert_eq!(identity.0.sessions.len(), 1, "the first attempt went on");
+    assert_eq!(identity.0.sessions.len(), 1, "the first attempt continued");
 }

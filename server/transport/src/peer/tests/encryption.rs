@@ -1,19 +1,19 @@
-//! Who can read or change what nodes say to each other, and how a secret is changed under them.
+//! Tests that peer traffic cannot be read or downgraded, and that the secret can be rotated.
 
 use tokio::net::TcpListener;
 
 use super::*;
 
-/// What somebody between two nodes does with each connection.
+/// The behaviour of a man-in-the-middle proxy.
 #[derive(Clone, Copy)]
 pub(super) enum Between {
-    /// Ends the TLS of one side and begins another one to the other side.
+    /// Terminates TLS from one side and opens a new TLS connection to the other.
     Reads,
-    /// Keeps TLS out, hoping that the two speak plain text then.
+    /// Blocks TLS to force a downgrade to plain text.
     Strips,
 }
 
-/// Somebody between the nodes. Where to find them.
+/// Starts a man-in-the-middle proxy and returns its address.
 pub(super) async fn between(listening: &Listening, how: Between) -> String {
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("bind");
     let at = socket.local_addr().expect("bound").to_string();

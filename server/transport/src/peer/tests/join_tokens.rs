@@ -1,4 +1,4 @@
-//! Who gets the secret for a join token, and what the others are told.
+//! Tests of which join tokens are exchanged for the secret, and of the errors for the others.
 
 use super::{
     encryption::{Between, between},
@@ -43,7 +43,7 @@ async fn a_token_of_another_cluster_or_of_the_previous_secret_is_refused() {
     let member = Listening::start(node(1));
     let token = token_of(&member.identity);
     let foreign = token_of(&node_of("cluster-b", SECRET, 1));
-    assert_refused(&foreign, &member.address(), "of another cluster").await;
+    assert_refused(&foreign, &member.address(), "belongs to another cluster").await;
     member.identity.renew("the secret that comes after", Some(SECRET));
     assert_refused(&token, &member.address(), "secret has changed").await;
 }
@@ -53,7 +53,7 @@ async fn the_secret_is_not_sent_where_somebody_in_between_could_read_it() {
     let member = Listening::start(node(1));
     let token = token_of(&member.identity);
     assert_refused(&token, &between(&member, Between::Reads).await, "refused this node").await;
-    assert_refused(&token, &between(&member, Between::Strips).await, "takes no join tokens").await;
+    assert_refused(&token, &between(&member, Between::Strips).await, "does not support join tokens").await;
     let mut client = HandshakeServiceClient::new(plain(&member).await);
     let status = client.redeem(RedeemRequest::default()).await.expect_err("plain text");
     assert!(status.message().contains("TLS only"), "{status}");
@@ -66,8 +66,8 @@ async fn a_new_node_takes_no_secret_from_somebody_who_cannot_prove_the_token() {
     let address = acceptor.local_address().to_string();
     tokio::spawn(acceptor.run(CancellationToken::new()));
     let server = Server::builder().add_service(HandshakeServiceServer::new(Echo));
-    tokio::spawn(server.serve_with_incoming(lanes.pop().expect("one lane")));
-    assert_refused(&token_of(&node(1)), &address, "does not know the secret").await;
+    tokio::spawn(server.serve_with_incoming(lanes.pop().expect("one queue")));
+    assert_refused(&token_of(&node(1)), &address, "does not have the secret").await;
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Nodes with certificates of a site's own CA.
+//! Tests of nodes with certificates from the site's own CA.
 
 use callboard_types::Millis;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};

@@ -1,8 +1,8 @@
-//! Frames that cost their sender little and a careless server much, one after the other on one connection.
+//! Tests of floods of frames that are cheap to send but could be expensive for a server.
 
 use super::*;
 
-// Frames by their numbers in RFC 9113.
+// Frame types and flags from RFC 9113.
 const HEADERS: u8 = 1;
 const PRIORITY: u8 = 2;
 const SETTINGS: u8 = 4;
@@ -19,9 +19,9 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     made
 }
 
-/// The headers of a call that stays open.
+/// Returns the header block of a call that stays open.
 fn watch_headers() -> Vec<u8> {
-    // POST and http stand in HPACK's table; of the others the names do, or they are written out.
+    // POST and http are in HPACK's static table. The other headers have an indexed or literal name.
     let mut block = vec![0x83, 0x86];
     let named: [(&[u8], &str); 4] = [
         (&[0x04], "/grpc.health.v1.Health/Watch"),
@@ -37,8 +37,8 @@ fn watch_headers() -> Vec<u8> {
     block
 }
 
-/// Sends one frame after the other for as long as the server takes them, and reads what it says. The end of the connection
-/// can be waited for.
+/// Sends frames for as long as the server accepts them, and discards its responses. Returns a task that completes when
+/// the connection closes.
 async fn flood(
     address: SocketAddr,
     frames: impl Iterator<Item = Vec<u8>>,
@@ -56,7 +56,7 @@ async fn flood(
             break;
         }
     }
-    // Dropping this half would end the connection from here.
+    // Keep the write half open, because dropping it would close the connection from the client side.
     tokio::spawn(async move {
         let _ = ended.await;
         drop(writing);
@@ -77,7 +77,8 @@ async fn headers_without_end_end_their_connection_only() {
     shutdown.cancel();
 }
 
-/// Rapid reset by the other side: each stream breaks a rule after its request was taken.
+/// The MadeYouReset attack: each stream violates the protocol after its request is accepted, which makes the server
+/// reset it.
 #[tokio::test]
 async fn streams_that_make_the_server_reset_them_end_their_connection_only() {
     let (address, shutdown) = start();
