@@ -1,4 +1,4 @@
-//! What the data plane needs, said in the control plane's words.
+//! Implements the data plane's ports on top of the control plane.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use callboard_types::{
 };
 use tokio::sync::watch;
 
-/// The control plane as the data plane's directory.
+/// Implements the data plane's `Directory` with the control plane.
 #[derive(Debug)]
 pub(crate) struct ControlDirectory(pub(crate) Handle);
 
@@ -73,7 +73,7 @@ impl Directory for ControlDirectory {
     }
 }
 
-/// The control plane's schedules as the data plane's.
+/// Implements the data plane's `Schedules` with the control plane's schedules.
 #[derive(Debug)]
 struct ControlSchedules(callboard_control_plane::Schedules);
 

@@ -1,4 +1,4 @@
-//! Health and metrics over HTTP, for probes and Prometheus. Nothing here changes anything.
+//! The admin HTTP server. It serves health probes and Prometheus metrics, and all its endpoints are read-only.
 
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -10,28 +10,29 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::telemetry::scrape::Scraper;
 
-/// Open connections. The port has no authentication, so its clients must not be able to use up the node's file descriptors.
+/// The maximum number of open connections. The port has no authentication, so its clients must not be able to exhaust
+/// the node's file descriptors.
 const CONNECTIONS_MAX: usize = 128;
 /// How long a connection may last. Each serves one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_mins(1);
 /// The pause after `accept` fails, which happens when the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What probes are told.
+/// The status that `/readyz` reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Readiness {
-    /// True while the node serves.
+    /// True while the node is serving.
     pub(crate) ready: bool,
-    /// Why it does not, unless it stops.
+    /// The reason why the node is not ready. `None` if it is ready or shutting down.
     pub(crate) obstacle: Option<String>,
-    /// What an operator should know although the node serves. Empty if there is nothing.
+    /// A problem to report to operators even though the node is ready. Empty if there is none.
     pub(crate) warning: String,
 }
 
 /// Binds the admin address.
 ///
 /// # Errors
-/// It cannot be bound.
+/// Fails if the address cannot be bound.
 pub(crate) fn bind(address: SocketAddr) -> std::io::Result<std::net::TcpListener> {
     let listener = std::net::TcpListener::bind(address)?;
     listener.set_nonblocking(true)?;
@@ -59,7 +60,8 @@ pub(crate) async fn serve(
         };
         connections.retain(|connection| !connection.is_finished());
         if connections.len() >= CONNECTIONS_MAX {
-            // Closing the oldest, and not the new one, keeps idle connections from failing a liveness probe.
+            // Close the oldest connection instead of the new one, so that idle connections cannot make a liveness probe
+            // fail.
             connections.pop_front();
         }
         let service = TowerToHyperService::new(app.clone());

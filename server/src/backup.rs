@@ -1,4 +1,4 @@
-//! Full backups: the control plane and every row of the store, of one moment, in one file.
+//! Full backups: a consistent snapshot of the cluster metadata and all rows of the store, in one file.
 
 mod file;
 mod service;
@@ -17,11 +17,11 @@ use file::Reader;
 pub use file::{begins, is_full, verify};
 pub(crate) use service::Backups;
 
-/// Fills the empty store and data folder of a node with these settings from a full backup.
+/// Restores a full backup into the empty store and data directory that `config` specifies.
 ///
 /// # Errors
-/// The file is damaged, its key is missing, or folder or store are in use: nothing is restored then. After any other
-/// error no node starts on the store, and the restore can be repeated.
+/// Nothing is restored if the file is damaged, its encryption key is missing, or the directory or store is in use.
+/// After any other error, no node can start on the store, and the restore can be run again.
 #[boxed]
 pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     recover::check_folder(&config.node.data, config.store.is_shared())?;
@@ -32,7 +32,7 @@ pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     let loaded = load(&store, rows).await;
     store.close().await;
     loaded?;
-    // This also finds out whether the node has every key that the rows were written with.
+    // Reopening the store also checks that the node has every key that the rows were encrypted with.
     let store = node::open_store(config).await?;
     let finish = async {
         let recovered = recover::begin_anew(config, Some(control), cluster_id, &store).await?;
@@ -52,24 +52,24 @@ async fn load(store: &SqlStore, mut rows: Reader) -> Result<(), Error> {
     Ok(loader.end().await?)
 }
 
-/// The control plane in a backup of either kind, for [`recover::run`].
+/// Reads the cluster metadata from a full or metadata-only backup, for [`recover::run`].
 ///
 /// # Errors
-/// The file cannot be read, or is of a kind that people take for a backup.
+/// Fails if the file cannot be read, is compressed, or is an export instead of a backup.
 pub fn control_plane(path: &Path) -> io::Result<Vec<u8>> {
     if is_full(path) {
         return Ok(Reader::open(path)?.1);
     }
     let bytes = std::fs::read(path)?;
     match bytes[..] {
-        [0x1f, 0x8b, ..] => Err(io::Error::other("it is compressed; unpack it with gzip -d")),
+        [0x1f, 0x8b, ..] => Err(io::Error::other("the file is compressed; decompress it with gzip -d")),
         [b'{', b'"', ..] => {
-            Err(io::Error::other("it is an export, which `callboard import` takes"))
+            Err(io::Error::other("the file is an export, not a backup; load it with `callboard import`"))
         }
         _ => Ok(bytes),
     }
 }
 
 fn unreadable(error: &io::Error) -> Error {
-    Error::Cluster(format!("the backup cannot be read: {error}"))
+    Error::Cluster(format!("failed to read the backup: {error}"))
 }

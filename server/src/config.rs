@@ -1,7 +1,8 @@
-//! A node's settings, in layers: flags over environment over file over defaults. Checked before anything is bound.
+//! A node's settings. Flags override the environment, which overrides the file, which overrides the defaults. Settings
+//! are validated before any port is bound.
 //!
-//! Environment names are `CALLBOARD__SECTION__KEY`, for example `CALLBOARD__LISTEN__GATEWAY`. An unknown key is an error
-//! in every layer, so that a misspelt setting never silently means its default.
+//! Environment variables are named `CALLBOARD__SECTION__KEY`, for example `CALLBOARD__LISTEN__GATEWAY`. An unknown key
+//! is an error in every layer, so that a misspelt setting never silently falls back to its default.
 
 mod access;
 mod cluster;
@@ -38,77 +39,82 @@ pub(crate) use tls::TlsFiles;
 #[serde(deny_unknown_fields, default)]
 #[derive(Default)]
 pub struct Config {
-    /// The node itself.
+    /// General settings of the node.
     pub node: NodeConfig,
-    /// Where it listens.
+    /// Listen addresses, TLS and connection limits.
     pub listen: ListenConfig,
-    /// Who may do what.
+    /// Authentication of callers and hosts.
     pub access: AccessConfig,
-    /// The cluster that it is part of, if any.
+    /// Cluster membership, security and timing. All nodes of a cluster must use the same secret and timing settings.
     pub cluster: ClusterConfig,
-    /// Where actors are kept.
+    /// The database that stores actor state.
     pub store: StoreConfig,
-    /// How much its systems may have.
+    /// Resource limits.
     pub limits: LimitsConfig,
-    /// What it writes to the log.
+    /// Logging.
     pub log: LogConfig,
-    /// Where it sends traces and metrics.
+    /// Export of traces and metrics to an OpenTelemetry collector.
     pub otlp: OtlpConfig,
 }
 
-/// The node itself.
+/// General settings of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodeConfig {
-    /// The data folder; created if it is missing. One node at a time holds it.
+    /// The data directory. It is created if it does not exist. Only one node can use it at a time.
     pub data: PathBuf,
-    /// Shard workers, 1 to 256; 0 means one per core but one, at least one.
+    /// The number of shard worker threads, from 1 to 256. 0 means the number of cores minus one, but at least one.
     pub workers: usize,
-    /// How often a host is asked for a sign of life, in milliseconds; it is cut off after two that stay unanswered.
+    /// The interval between pings to a host, in milliseconds. A host is disconnected after two unanswered pings.
     pub host_ping_ms: u64,
-    /// How long the node may take to end its calls after SIGTERM, in milliseconds.
+    /// How long the node may take to finish its calls after SIGTERM, in milliseconds.
     pub drain_ms: u64,
 }
 
-/// Where a node listens.
+/// Listen addresses, TLS and connection limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenConfig {
-    /// Callers and hosts. Port 0 means any free one.
+    /// The address that callers and hosts connect to. Port 0 selects a free port.
     pub gateway: SocketAddr,
-    /// Health and metrics over HTTP, read-only and without authentication or TLS. It may listen beyond loopback, for probes
-    /// and Prometheus. Port 0 means any free one.
+    /// The address of the HTTP endpoints for health and metrics. They are read-only and have no authentication or TLS.
+    /// A non-loopback address is allowed, for probes and Prometheus. Port 0 selects a free port.
     pub admin: SocketAddr,
-    /// The other nodes of a cluster. Not bound by a node that is alone. Port 0 means any free one.
+    /// The address that other nodes of the cluster connect to. A standalone node does not bind it. Port 0 selects a
+    /// free port.
     pub peer: SocketAddr,
-    /// host:port under which others reach the gateway; empty for the address that it listens on.
+    /// The `host:port` at which clients reach the gateway. If empty, the listen address is used.
     pub advertise: String,
-    /// host:port under which the other nodes reach this one; empty for the address that it listens on.
+    /// The `host:port` at which other nodes reach this node. If empty, the listen address is used.
     pub advertise_peer: String,
-    /// The certificate that callers and hosts see, and those between it and its CA, in PEM. With it they must speak TLS.
+    /// A PEM file with the gateway's certificate, followed by any intermediate certificates. If set, callers and hosts
+    /// must use TLS.
     pub tls_cert: PathBuf,
-    /// Its key; empty if it is in the same file. Refused if everybody may read it.
+    /// A PEM file with the private key of `tls_cert`. Leave it empty if the key is in the certificate's file. The file
+    /// must not be world-readable.
     pub tls_key: PathBuf,
-    /// The CAs of the certificates that callers and hosts may show, in PEM. Empty asks nobody for one.
+    /// A PEM file with the CAs that issue client certificates for callers and hosts. If empty, the node does not
+    /// request client certificates.
     pub tls_client_ca: PathBuf,
-    /// True to let the gateway listen beyond loopback without TLS or without authentication.
+    /// Allows the gateway to listen on a non-loopback address without TLS or without authentication.
     pub insecure: bool,
-    /// The web pages that may call, for example `https://shop.example`; `*` for all.
+    /// The web origins that may call the node, for example `https://shop.example`. `*` allows all origins.
     pub cors_origins: Vec<String>,
-    /// Connections open at a time.
+    /// The maximum number of open connections.
     pub connections_max: usize,
-    /// Connections open at a time from one IP address.
+    /// The maximum number of open connections from one IP address.
     pub connections_per_ip_max: usize,
 }
 
-/// How much a node and its systems may have. A node refuses what it is asked for beyond.
+/// Resource limits of a node and its systems. The node rejects requests that would exceed them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsConfig {
-    /// Schedules of one system, delayed calls included. Give every node of a cluster the same.
+    /// The maximum number of schedules per system, including delayed calls. Use the same value on every node.
     pub schedules_per_system: u64,
-    /// What calls, states, commits and messages may fill of the memory: a size like 600MB, or a share of what the machine,
-    /// its control group and the limits of the process leave. Near it idle actors leave, then new work is refused.
+    /// The memory budget for calls, actor state, commits and messages. Either a size such as 600MB, or a percentage of
+    /// the memory that the machine, the cgroup and the process limits allow. Near the limit, the node first deactivates
+    /// idle actors and then rejects new work.
     pub memory: Memory,
 }
 
@@ -118,28 +124,29 @@ impl Default for LimitsConfig {
     }
 }
 
-/// What a node logs unless somebody says otherwise. openraft tells of every vote and every unreachable peer; what its
-/// callers make of it is logged here. PostgreSQL tells that a connection needed no clearing when it came back.
+/// The default log filter. It hides openraft's messages about every vote and every unreachable peer, because the
+/// control plane logs the consequences itself. It also hides PostgreSQL's notice that a connection returned to the pool
+/// needed no cleanup.
 const LOG_FILTER: &str = "info,openraft=error,sqlx::postgres::notice=error";
 
-/// What a node writes to the log.
+/// Logging settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogConfig {
-    /// Levels per module, for example `info,callboard_data_plane=debug`.
+    /// The log level of each module, for example `info,callboard_data_plane=debug`.
     pub filter: String,
-    /// `text` or `json`.
+    /// The log format: `text` or `json`.
     pub format: LogFormat,
 }
 
-/// How a log line looks.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// For machines: one JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -180,7 +187,7 @@ impl Default for LogConfig {
 }
 
 impl Config {
-    /// The settings of `callboard dev`: loopback, a data folder.
+    /// Returns the settings for `callboard dev`: loopback addresses and the given data directory.
     #[must_use]
     pub fn dev(data: impl Into<PathBuf>, gateway_port: u16, admin_port: u16) -> Self {
         let mut config = Self::default();
@@ -190,10 +197,10 @@ impl Config {
         config
     }
 
-    /// Checks what the types of the settings cannot say.
+    /// Validates the constraints that the types of the settings cannot express.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the rule.
+    /// Returns [`Error::Invalid`] with the violated constraint.
     pub fn check(&self) -> Result<(), Error> {
         let listen = &self.listen;
         let is_exposed = !listen.gateway.ip().is_loopback() && !listen.insecure;
@@ -205,8 +212,8 @@ impl Config {
                 "authentication is off. Set access.required and listen.tls_cert"
             };
             return Err(Error::Invalid(format!(
-                "listen.gateway {} can be reached from other machines, and {what}, listen on loopback, or pass \
-                 --insecure (listen.insecure) if the network is closed",
+                "listen.gateway {} is reachable from other machines, and {what}, listen on loopback, or pass \
+                     --insecure (listen.insecure) if the network is trusted",
                 listen.gateway
             )));
         }
@@ -224,7 +231,7 @@ impl Config {
         }
         self.cluster.check(self)?;
         if self.node.workers > 256 {
-            return Err(Error::Invalid("node.workers must be 0 to 256".to_owned()));
+            return Err(Error::Invalid("node.workers must be between 0 and 256".to_owned()));
         }
         if self.node.host_ping_ms == 0 {
             return Err(Error::Invalid("node.host_ping_ms must be at least 1".to_owned()));
@@ -232,14 +239,14 @@ impl Config {
         Ok(())
     }
 
-    /// Which web pages may call.
+    /// Returns the web origins that may call the node.
     pub(crate) fn origins(&self) -> Result<Origins, Error> {
         let loopback = self.listen.gateway.ip().is_loopback();
         let origins = Origins::new(&self.listen.cors_origins, loopback, self.access.required);
         origins.map_err(|why| Error::Invalid(format!("listen.cors_origins: {why}")))
     }
 
-    /// How many shard workers there are.
+    /// Returns the number of shard workers.
     #[must_use]
     pub fn worker_count(&self) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -249,7 +256,7 @@ impl Config {
         }
     }
 
-    /// True if the node is, or is to be, part of a cluster: it listens for other nodes then.
+    /// Returns true if the node is configured to form or join a cluster, and therefore listens for other nodes.
     #[must_use]
     pub fn is_clustered(&self) -> bool {
         self.cluster.bootstrap_expect > 0 || !self.cluster.peers.is_empty()

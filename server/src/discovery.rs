@@ -1,7 +1,7 @@
-//! Where other nodes may be: from the settings, and from DNS, looked up again and again.
+//! Discovers the addresses of other nodes from the settings and from periodic DNS lookups.
 //!
-//! What is found are hints, as host:port of peer listeners: who is there, and whether it belongs to the same cluster, is
-//! found out by asking. So stale or foreign addresses do no harm, and the node itself may be among them.
+//! The results are only hints. A node contacts each address to learn which node is there and whether it belongs to the
+//! same cluster, so stale or foreign addresses are harmless. The results may include the node's own address.
 
 use std::{
     collections::BTreeSet,
@@ -18,33 +18,33 @@ use hickory_resolver::{
 };
 use tokio::sync::watch;
 
-/// How often names are looked up again. Kubernetes changes a headless service within seconds of a pod.
+/// The interval between DNS lookups. Kubernetes updates a headless service within seconds of a pod change.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How long one question to a name server may take, and how often it is asked.
+/// The timeout and the number of attempts for one DNS query.
 const QUESTION: (Duration, usize) = (Duration::from_secs(1), 2);
-/// Addresses that one name gives at most; more nodes than that do not help anybody to join.
+/// The maximum number of addresses used from one name. More would not help a node to join.
 const ADDRESSES_MAX: usize = 64;
 
 /// An entry of `cluster.peers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// `host:port`. Names are looked up by the operating system whenever somebody connects.
+    /// `host:port`. The operating system resolves the name for each connection.
     Address(String),
     /// `dns:name:port`: every address of a name, for example of a headless service.
     Dns {
-        /// The name.
+        /// The DNS name.
         name: String,
-        /// The port at every address.
+        /// The port to use with every address.
         port: u16,
     },
-    /// `srv:_service._tcp.name`: hosts and ports by SRV records.
+    /// `srv:_service._tcp.name`: hosts and ports from SRV records.
     Srv(String),
 }
 
-/// Looks places up.
+/// Resolves the entries of `cluster.peers` to addresses.
 pub struct Discovery {
     places: Vec<Place>,
-    /// None if there is nothing to look up, or the system has no settings for it.
+    /// `None` if no entry needs DNS, or the system has no DNS configuration.
     resolver: Option<TokioResolver>,
 }
 
@@ -54,8 +54,7 @@ impl FromStr for Place {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "\"{text}\" is no place of a peer: write host:port, dns:name:port or \
-                 srv:_service._tcp.name"
+                "\"{text}\" is not a valid peer address; use host:port, dns:name:port or srv:_service._tcp.name"
             )
         };
         if let Some(name) = text.strip_prefix("srv:") {
@@ -86,7 +85,7 @@ impl fmt::Debug for Discovery {
 // === impl Discovery ===
 
 impl Discovery {
-    /// Looks names up at the name servers of this machine.
+    /// Creates a discovery that uses the system's name servers.
     #[must_use]
     pub fn new(places: Vec<Place>) -> Self {
         let names = places.iter().any(|place| !matches!(place, Place::Address(_)));
@@ -95,7 +94,7 @@ impl Discovery {
             builder.and_then(|builder| Self::tuned(builder).build())
         });
         let resolver = resolver.transpose().unwrap_or_else(|error| {
-            tracing::error!(%error, "no name server is known; names of peers cannot be looked up");
+            tracing::error!(%error, "no name server is configured; peer names cannot be resolved");
             None
         });
         Self { places, resolver }
@@ -107,27 +106,27 @@ impl Discovery {
         let options = builder.options_mut();
         (options.timeout, options.attempts) = QUESTION;
         options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
-        // A node that joins must not be told for minutes that nobody is there.
+        // Disable the cache, which could hide new peers from a joining node for minutes.
         options.cache_size = 0;
         builder
     }
 
-    /// Looks everything up once. Names that cannot be looked up now give nothing.
+    /// Resolves all entries once. Names that fail to resolve are skipped.
     pub async fn look(&self) -> Vec<String> {
         let found = futures::future::join_all(self.places.iter().map(|place| async move {
             self.addresses(place).await.unwrap_or_else(|error| {
-                tracing::warn!(?place, %error, "peers cannot be looked up now; it is tried again");
+                tracing::warn!(place = ?place, %error, "failed to resolve peers; retrying");
                 Vec::new()
             })
         }));
-        // In the order of the settings, each once.
+        // Keep the order of the settings and remove duplicates.
         let mut seen = BTreeSet::new();
         let all = found.await.into_iter().flatten();
         all.filter(|address| seen.insert(address.clone())).collect()
     }
 
-    /// Looks up again and again and tells of changes, for as long as somebody listens. What was found is kept while a
-    /// name server does not answer.
+    /// Resolves the entries periodically and sends changes to `found`, until all receivers are dropped. An empty
+    /// result, such as during a DNS outage, does not replace the last one.
     pub async fn run(self, found: watch::Sender<Vec<String>>) {
         if self.resolver.is_none() {
             return;
@@ -141,7 +140,7 @@ impl Discovery {
             found.send_if_modified(|before| {
                 let changed = !now.is_empty() && *before != now;
                 if changed {
-                    tracing::info!(peers = ?now, "the addresses of peers changed");
+                    tracing::info!(peers = ?now, "peer addresses changed");
                     *before = now;
                 }
                 changed
@@ -167,11 +166,11 @@ impl Discovery {
                 let mut all = Vec::new();
                 for record in lookup.answers().iter().take(ADDRESSES_MAX) {
                     if let RData::SRV(srv) = &record.data {
-                        // One host that cannot be found does not hide the others.
+                        // Continue with the other hosts if one cannot be resolved.
                         match addresses_of(resolver, &srv.target.to_string(), srv.port).await {
                             Ok(addresses) => all.extend(addresses),
                             Err(error) => {
-                                tracing::debug!(target = %srv.target, %error, "no address");
+                                tracing::debug!(target = %srv.target, %error, "failed to resolve SRV target");
                             }
                         }
                     }

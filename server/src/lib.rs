@@ -1,15 +1,16 @@
-//! One Callboard node: the only place that knows both planes.
+//! Assembles a Callboard node. This is the only crate that depends on both the control plane and the data plane.
 //!
-//! * [`config`]: settings in layers, with the origin of each.
-//! * [`discovery`]: where other nodes may be.
-//! * [`node`]: the composition root: who gets which handle, in what order things start and stop.
-//! * `adapters`: what the data plane needs, said in the control plane's words.
-//! * `admin`: health and metrics over HTTP. * `threads`: a runtime per shard worker.
-//! * [`backup`]: control plane and store in one file, and back.
-//! * [`recover`]: a control plane from what the store knows.
+//! * [`config`]: layered settings, with the origin of each.
+//! * [`discovery`]: finds the addresses of other nodes.
+//! * [`node`]: the composition root, which connects the components and starts and stops them in order.
+//! * `plane_adapters`: implements the data plane's ports with the control plane.
+//! * `admin`: health and metrics over HTTP.
+//! * `threads`: one runtime per shard worker.
+//! * [`backup`]: full backups and their restore.
+//! * [`recover`]: rebuilds a lost control plane from the state store.
 //! * [`telemetry`]: logs and the metrics recorder.
 //!
-//! No rule about actors stands here; those are the planes'.
+//! Actor logic belongs in the two planes, not in this crate.
 
 mod adapters;
 mod admin;
@@ -27,5 +28,5 @@ pub use callboard_statestore_sql::vacuum;
 pub use config::Config;
 pub use node::Node;
 
-/// The version of this server, as hosts and operators see it.
+/// The server version that is reported to hosts and operators.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

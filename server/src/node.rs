@@ -1,8 +1,8 @@
-//! The composition root: builds the parts of a node in the order of their dependencies, and stops them in reverse.
+//! The composition root. Starts the components of a node in dependency order, and stops them in reverse.
 //!
 //! The order is: admin port, store, other ports, control plane (which may have to join a cluster first), data plane,
-//! service. `membership` says how a node becomes part of its cluster, `peers` and `gateway` what its ports serve,
-//! `certificates` how they are renewed, `keeper` when it is ready.
+//! gateway. `membership` joins the cluster, `peers` and `gateway` serve the ports, `certificates` reloads TLS
+//! certificates, and `readiness` reports whether the node is ready.
 
 mod access;
 mod certificates;
@@ -47,7 +47,8 @@ use peers::LateForwarding;
 
 /// How long the lease of a stopping node may be expired before the node checks whether others can still take its shards.
 const SHARDS_GRACE: Duration = Duration::from_millis(100);
-/// How long the lease may be expired before an isolated node cancels its calls. Some can end without the other nodes.
+/// How long the lease may be expired before an isolated node cancels its calls. Some calls can complete without other
+/// nodes.
 const CALLS_GRACE: Duration = Duration::from_millis(300);
 
 /// A running node.
@@ -64,18 +65,17 @@ pub struct Node {
     background: Background,
     keeper: tokio::task::JoinHandle<()>,
     observers: Observers,
-    /// Cancelled when callers are to go elsewhere: no connection is taken any more, and those that there are take no new
-    /// request.
+    /// Cancelled to send callers to other nodes. The gateway stops accepting connections and new requests.
     closing: CancellationToken,
-    /// Cancelled when the node is no longer ready, long before it stops.
+    /// Cancelled at the start of shutdown, when the node stops reporting that it is ready.
     leaving: CancellationToken,
-    /// Stops taking connections and answering probes.
+    /// Cancelled at the end of shutdown. Closes all listeners, including the admin port.
     stop: CancellationToken,
     failed: watch::Receiver<Option<String>>,
     drain: Duration,
 }
 
-/// Tasks that end with the node.
+/// Background tasks, which are aborted when the node is dropped.
 #[derive(Debug, Default)]
 struct Background(Vec<tokio::task::JoinHandle<()>>);
 
@@ -94,25 +94,27 @@ impl Drop for Background {
 }
 
 impl Node {
-    /// Builds and starts a node. When it returns, the node serves: its ports are open, and everything that was ever
-    /// committed is there. A node that waits for its cluster waits here; dropping the future gives up.
+    /// Builds and starts a node. When this returns, the node's ports are open and all committed data is available.
+    ///
+    /// This waits as long as the node waits for its cluster. Drop the future to cancel the start.
     ///
     /// # Errors
-    /// What keeps it from starting. Nothing is left running then.
+    /// Returns the error that prevented the start. Nothing is left running in that case.
     #[boxed]
     pub async fn start(config: &Config) -> Result<Self, Error> {
         let _ = telemetry::metrics();
         let (stop, mut background) = (CancellationToken::new(), Background::default());
-        // Probes are answered from the start. Otherwise a supervisor would kill a node that waits for its database.
+        // Serve probes from the start. Otherwise a supervisor would kill a node that is waiting for its database.
         let mut observers = match Observers::listen(config, &stop, &mut background) {
             Ok(observers) => observers,
             Err(error) => return Err(Box::pin(folder_in_use(config)).await.unwrap_or(error)),
         };
-        // Boxed: the future holds every part of a node, and callers keep theirs on their stacks.
+        // The future is boxed because it contains every component of the node, which would otherwise be on the caller's
+        // stack.
         let readiness = observers.readiness.clone();
         let starting = Box::pin(startup::reporting_to(readiness, async {
             startup::report("opening the state store, and migrating its schema if needed");
-            // A data folder's lock comes first: whatever follows may rely on being alone in it.
+            // Lock the data directory first, so that the following steps have exclusive access to it.
             let store = Arc::new(membership::open_store(config).await?);
             let started =
                 Self::start_over(config, &store, &mut observers, &stop, &mut background).await;
@@ -129,7 +131,7 @@ impl Node {
         }
     }
 
-    /// Starts everything above the store.
+    /// Starts all components that depend on the store.
     async fn start_over(
         config: &Config,
         store: &Arc<SqlStore>,
@@ -138,7 +140,8 @@ impl Node {
         background: &mut Background,
     ) -> Result<Parts, Error> {
         membership::patiently(|| store.check_whole()).await?;
-        // Ports come before the control plane, which tells others the real ones; nothing is accepted yet.
+        // Bind the ports first, because the control plane advertises the bound addresses. No connection is accepted
+        // yet.
         let listeners = Listeners::bind(config)?;
         let addresses = listeners.addresses();
         let identity = listeners.secrets.as_ref().map(Secrets::identity);
@@ -218,32 +221,32 @@ impl Node {
         })
     }
 
-    /// Where callers and hosts connect.
+    /// Returns the address that callers and hosts connect to.
     #[must_use]
     pub fn gateway_address(&self) -> SocketAddr {
         self.gateway_address
     }
 
-    /// Where health and metrics are.
+    /// Returns the address of the health and metrics endpoints.
     #[must_use]
     pub fn admin_address(&self) -> SocketAddr {
         self.admin_address
     }
 
-    /// Where other nodes connect. None on a node that is alone.
+    /// Returns the address that other nodes connect to, or `None` on a standalone node.
     #[must_use]
     pub fn peer_address(&self) -> Option<SocketAddr> {
         self.peer_address
     }
 
-    /// The node's number in its cluster.
+    /// Returns the node's id in its cluster.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.control_handle.node().0
     }
 
-    /// Waits until a part failed that the node cannot go on without, or another life of the node has begun. The process
-    /// must exit then, without draining: what is in memory can no longer be made durable.
+    /// Waits until an essential component fails or a newer incarnation of the node has started. The process must then
+    /// exit without draining, because its in-memory state can no longer be made durable.
     pub async fn failed(&mut self) -> Error {
         let mut data = self.data.clone();
         let why = tokio::select! {
@@ -252,20 +255,21 @@ impl Node {
             why = data.fatal() => why,
             failed = self.failed.wait_for(Option::is_some) => match failed {
                 Ok(why) => why.clone().unwrap_or_default(),
-                Err(_) => "the workers have ended".to_owned(),
+                Err(_) => "the shard workers have stopped".to_owned(),
             },
         };
         Error::Failed(why)
     }
 
-    /// Stops in order: shards go to other nodes while calls are still taken, then no new calls, running ones end,
-    /// everything is saved, then the parts. True if every call ended in time.
+    /// Shuts the node down gracefully. It moves its shards to other nodes while still accepting calls, then rejects new
+    /// calls, waits for running calls, saves all state and stops its components. Returns true if every call completed
+    /// in time.
     pub async fn stop(self) -> bool {
         let patience = self.drain;
         Box::pin(self.stop_within(patience)).await
     }
 
-    /// Stops like [`stop`](Self::stop), but waits only this long for moves and running calls together.
+    /// Like [`stop`](Self::stop), but waits at most `timeout` in total for shard moves and running calls.
     #[boxed]
     pub async fn stop_within(self, patience: Duration) -> bool {
         let begun = tokio::time::Instant::now();
@@ -274,23 +278,23 @@ impl Node {
         self.data.start_draining();
         let control = &self.control_handle;
         let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
-        // Half of the time is left for what cannot move.
+        // Reserve half of the time for calls on shards that cannot be moved.
         let moving = Box::pin(self.control_handle.drain_self(patience / 2));
         match isolation.interrupts(SHARDS_GRACE, moving).await {
             Some(true) => {}
             Some(false) => {
-                tracing::info!("some shards stay with this node until others take them over");
+                tracing::info!("some shards could not be moved; other nodes will take them over later");
             }
             None => {
-                tracing::warn!("no majority of the cluster can be reached; this node ends alone");
+                tracing::warn!("cannot reach a majority of the cluster; shutting down without moving shards");
             }
         }
-        // Callers go to other nodes, or a busy gateway would never be idle.
+        // Send callers to other nodes, or a busy gateway would never become idle.
         self.closing.cancel();
         let ending = Box::pin(self.data.drain(patience.saturating_sub(begun.elapsed())));
         let drained = match isolation.interrupts(CALLS_GRACE, ending).await {
             Some(drained) => drained,
-            // Hosts and callers are cut off.
+            // Disconnect hosts and callers immediately.
             None => self.data.drain(Duration::ZERO).await,
         };
         drop(self.data);
@@ -310,7 +314,7 @@ impl Node {
     }
 }
 
-/// What a node is made of, besides what it was built on.
+/// The components that `start_components` creates.
 struct Parts {
     addresses: Addresses,
     control: ControlPlane,
@@ -353,8 +357,8 @@ impl Parts {
     }
 }
 
-/// The error of a SQLite store that another node holds. A second node with the same settings fails at the admin port first,
-/// and this is the more useful message.
+/// Returns the error from opening a SQLite store that another node has locked. A second node with the same settings
+/// fails to bind the admin port first, but this error is more useful.
 async fn folder_in_use(config: &Config) -> Option<Error> {
     if config.store.is_shared() || !config.node.data.exists() {
         return None;

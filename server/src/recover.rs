@@ -1,8 +1,9 @@
-//! Rebuilds a control plane that was lost, in the data folder of one node, from what the state store knows.
+//! Rebuilds a lost control plane from the state store, in the data directory of one node.
 //!
-//! Every node must be stopped: nothing here can see one that still runs. If one does, it commits nothing from here on:
-//! every shard in the store is claimed for nobody, one epoch higher, before the new control plane is made. What that one
-//! grants is refused by the store until it is higher still, whether it knew a type from a backup or not.
+//! Every node must be stopped first, and this module cannot check that. As a safeguard, it fences every shard in the
+//! store at the next epoch, with no owner, before it creates the new control plane. A node that is still running can
+//! then commit nothing. The store also rejects the new control plane's grants until their epochs are higher still,
+//! whether or not the type was in a backup.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -21,26 +22,27 @@ use crate::{
     node::{self, Error},
 };
 
-/// What was rebuilt.
+/// The result of a recovery.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// The cluster's name: the one that the store has.
+    /// The cluster id, as recorded in the store.
     pub cluster_id: String,
-    /// The number of the node whose folder it is.
+    /// The id of the node that owns the data directory.
     pub node: u64,
-    /// Shards whose epochs the store knows.
+    /// The number of shards that have an epoch in the store.
     pub shards: usize,
 }
 
-/// Shards that are claimed at once.
+/// The number of shards claimed per batch.
 const BATCH: usize = 1_000;
 
-/// Rebuilds the control plane of a node with these settings. Its data folder must be empty; an SQLite store may be in it.
-/// `backup` is what `ControlPlane`'s backup returned, if there is such a thing.
+/// Rebuilds the control plane of the node that `config` describes. Its data directory must be empty, except for a
+/// SQLite store. `backup` is an optional backup of the cluster metadata.
 ///
 /// # Errors
-/// The folder is in use, the backup is damaged, the store has no cluster or another one than the backup, or what keeps
-/// any of them from being used. If it is about what was given, the folder and the store are as before.
+/// Fails if the directory is in use, the backup is damaged, the store belongs to no cluster or to a different cluster
+/// than the backup, or any of them is inaccessible. If the inputs are rejected, the directory and the store are
+/// unchanged.
 #[boxed]
 pub async fn run(config: &Config, backup: Option<Vec<u8>>) -> Result<Recovered, Error> {
     check_folder(&config.node.data, config.store.is_shared())?;
@@ -52,21 +54,22 @@ pub async fn run(config: &Config, backup: Option<Vec<u8>>) -> Result<Recovered, 
     recovered
 }
 
-/// Decrypts and checks a backup of the control plane. Returns it with the cluster that it was made of.
+/// Decrypts and validates a backup of the cluster metadata. Returns it with the id of its cluster.
 pub(crate) fn open_backup(config: &Config, sealed: Vec<u8>) -> Result<(Vec<u8>, String), Error> {
     let backup = node::encryption_keys(config)?.open(PLACE, sealed);
     let backup =
-        backup.map_err(|error| Error::Cluster(format!("the backup cannot be read: {error}")))?;
+        backup.map_err(|error| Error::Cluster(format!("failed to read the backup: {error}")))?;
     let made_of = inspect(&backup)?.cluster_id;
     Ok((backup, made_of))
 }
 
-/// Refuses a folder that another node may have used. Only its database may be there, if it is the node's own.
+/// Rejects a data directory that another node may have used. Unless `must_be_empty` is set, it may contain the node's
+/// own SQLite database.
 pub(crate) fn check_folder(data: &Path, must_be_empty: bool) -> Result<(), Error> {
     let shown = data.display();
     if data.join("control/identity.json").exists() {
         return Err(Error::Cluster(format!(
-            "{shown} has a control plane; start it with `callboard serve`, or name an empty folder"
+            "{shown} already has a control plane; start it with `callboard serve`, or use an empty directory"
         )));
     }
     let unreadable = |error| Error::Cluster(format!("{shown} cannot be read: {error}"));
@@ -76,27 +79,27 @@ pub(crate) fn check_folder(data: &Path, must_be_empty: bool) -> Result<(), Error
     };
     for entry in entries {
         let name = entry.map_err(unreadable)?.file_name();
-        // A control plane without an identity was never finished; the other one comes with every ext4 volume.
+        // Ignore a control directory without an identity, which was never completed, and the lost+found of an ext4
+        // volume.
         if must_be_empty && name != "control" && name != "lost+found" {
             let name = name.display();
-            return Err(Error::Cluster(format!("{shown} is not empty: {name} is in it")));
+            return Err(Error::Cluster(format!("{shown} is not empty: it contains {name}")));
         }
     }
     Ok(())
 }
 
-/// Takes every shard from whoever has it. Returns the epochs that the store has then.
+/// Revokes every shard from its owner by incrementing its epoch. Returns the new epochs.
 async fn fence(
     store: &SqlStore,
     stored: Vec<(ShardId, Epoch)>,
 ) -> Result<Vec<(ShardId, Epoch)>, Error> {
     if let Some((shard, epoch)) = stored.iter().find(|(_, epoch)| *epoch >= EPOCH_MAX) {
         return Err(Error::Cluster(format!(
-            "the store names epoch {epoch} for shard {shard}, which no cluster can have reached: \
-             its row in shard_fence is damaged"
+            "the store has the impossibly high epoch {epoch} for shard {shard}; its row in shard_fence is damaged"
         )));
     }
-    // No node has number 0, so no node's claim can be taken for this one.
+    // No node has id 0, so this claim cannot be mistaken for a node's claim.
     let nobodys = |(shard, epoch): (ShardId, Epoch)| ShardClaim {
         shard,
         epoch: epoch.next(),
@@ -107,7 +110,7 @@ async fn fence(
         let answers = store.claim(batch).await?;
         if answers.iter().any(|answer| matches!(answer, Claimed::Lost { .. })) {
             return Err(Error::Cluster(
-                "a node still runs and took a shard just now: stop every node, then try again"
+                "a node is still running and has just claimed a shard; stop every node, then try again"
                     .to_owned(),
             ));
         }
@@ -124,21 +127,20 @@ async fn rebuild(
     store.check_whole().await?;
     let Some(cluster_id) = store.cluster_id().await? else {
         return Err(Error::Cluster(
-            "the store does not belong to a cluster: there is nothing to recover. Restore the \
-             database first, and name it with store.url; a backup has the store only if it was made with --full"
+            "the store does not belong to a cluster, so there is nothing to recover. Restore the database \
+                 first and set store.url to it; a backup includes the store only if it was created with --full"
                 .to_owned(),
         ));
     };
     if let Some(made_of) = made_of.filter(|made_of| *made_of != cluster_id) {
         return Err(Error::Cluster(format!(
-            "the backup was made of cluster {made_of}, and the state store belongs to cluster \
-             {cluster_id}"
+            "the backup is from cluster {made_of}, but the state store belongs to cluster {cluster_id}"
         )));
     }
     begin_anew(config, backup, cluster_id, store).await
 }
 
-/// Makes the control plane of a store that is known to be this cluster's.
+/// Creates a new control plane for a store that is known to belong to `cluster_id`.
 pub(crate) async fn begin_anew(
     config: &Config,
     backup: Option<Vec<u8>>,
@@ -167,7 +169,7 @@ pub(crate) async fn begin_anew(
         backup: backup.map(Arc::from),
         epochs,
     };
-    // It is started once, so that whoever starts the node next meets a control plane that has worked.
+    // Start the control plane once, to verify that it works before the operator starts the node.
     let (control, handle) = ControlPlane::start(options).await?;
     let recovered = Recovered { cluster_id, node: handle.node().0, shards };
     control.shutdown().await;

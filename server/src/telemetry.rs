@@ -1,4 +1,4 @@
-//! Logs, and the recorder behind `/metrics`. Both are the process's, not a node's.
+//! Sets up logging and the metrics recorder behind `/metrics`. Both are global to the process, not specific to a node.
 
 mod escape;
 pub(crate) mod otlp;
@@ -19,24 +19,24 @@ use tracing_subscriber::{
 
 use crate::config::{LogConfig, LogFormat};
 
-/// Upper bounds of duration histograms in seconds: from a memory access over the network to a stuck disk.
+/// The bucket bounds of duration histograms, in seconds. They range from a fast network round trip to a stuck disk.
 const SECONDS: &[f64] = &[
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
     1.0, 5.0, 30.0,
 ];
-/// Upper bounds of histograms that count things.
+/// The bucket bounds of count histograms.
 const COUNTS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0];
 
-/// Longest filter that is read.
+/// The maximum length of a log filter, in bytes.
 const FILTER_BYTES_MAX: usize = 4_096;
 
-/// The filter of the log that the process writes.
+/// The handle for changing the process's log filter.
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
-/// Begins to write the log to standard error.
+/// Starts logging to standard error.
 ///
 /// # Errors
-/// The filter cannot be read, or the process writes a log already.
+/// Fails if the filter is invalid or a logger is already installed.
 pub fn log_to_stderr(config: &LogConfig) -> Result<(), String> {
     let (filter, handle) = reload::Layer::new(read(&config.filter)?);
     let lines = fmt::layer()
@@ -56,42 +56,43 @@ pub fn log_to_stderr(config: &LogConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes by another filter from here on.
+/// Replaces the log filter.
 ///
 /// # Errors
-/// The filter cannot be read, or the process writes no log of ours.
+/// Fails if the filter is invalid or logging was not set up by [`log_to_stderr`].
 pub(crate) fn filter_log(filter: &str) -> Result<(), String> {
     let filter = read(filter)?;
-    let log = FILTER.get().ok_or("the program that this node runs in writes the log")?;
+    let log = FILTER.get().ok_or("the log filter cannot be changed, because the program that embeds this node controls logging")?;
     log.reload(filter).map_err(|error| error.to_string())
 }
 
 fn read(filter: &str) -> Result<EnvFilter, String> {
     if filter.len() > FILTER_BYTES_MAX {
-        return Err(format!("log.filter has more than {FILTER_BYTES_MAX} bytes"));
+        return Err(format!("log.filter is longer than {FILTER_BYTES_MAX} bytes"));
     }
     let read = EnvFilter::try_new(filter)
-        .map_err(|error| format!("log.filter {filter:?} cannot be read: {error}"))?;
-    // Names of modules alone would silence everything else, and a level that is misspelt is taken for the name of one.
+        .map_err(|error| format!("invalid log.filter {filter:?}: {error}"))?;
+    // Default to warnings. A filter with only module names would silence everything else, and a misspelt level is
+    // parsed as a module name.
     let has_level = filter.split(',').any(|part| part.trim().parse::<LevelFilter>().is_ok());
     let read = if has_level || filter.trim().is_empty() {
         read
     } else {
         read.add_directive(LevelFilter::WARN.into())
     };
-    // Who was refused and who changed what is told however quiet the log is.
-    let audit = format!("{AUDIT}=info").parse().expect("the name of a module and a level");
+    // Audit records of denied requests and of changes are always logged, regardless of the filter.
+    let audit = format!("{AUDIT}=info").parse().expect("the audit directive is valid");
     Ok(read.add_directive(audit))
 }
 
-/// The process's metrics, installed at first use.
+/// Returns the process's metrics recorder, installing it on first use.
 ///
 /// # Panics
-/// If another recorder was installed in the process.
+/// Panics if another recorder is already installed.
 #[must_use]
 pub fn metrics() -> &'static PrometheusHandle {
     static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
-    HANDLE.get_or_init(|| install().expect("nobody else installs a metrics recorder"))
+    HANDLE.get_or_init(|| install().expect("no other metrics recorder is installed"))
 }
 
 fn install() -> Result<PrometheusHandle, BuildError> {

@@ -1,15 +1,15 @@
-//! A thread with a runtime of its own per shard worker: it runs the worker and serves a share of the connections, so
-//! that a call whose actor and host live on one thread never leaves it.
+//! Starts threads that each have their own runtime. Each shard worker has such a thread, which also serves a share of
+//! the connections. A call whose actor and host are on the same thread therefore never leaves it.
 
 use std::{future::Future, thread::JoinHandle};
 
 use tokio::{runtime::Builder, task::LocalSet};
 
-/// Starts a named thread that runs `work` on a current-thread runtime until it ends. What it spawns stays on the
+/// Starts a named thread that runs `work` to completion on a current-thread runtime. Tasks that it spawns stay on the
 /// thread.
 ///
 /// # Errors
-/// The thread or its runtime cannot be made.
+/// Fails if the thread or its runtime cannot be created.
 pub(crate) fn spawn<F>(
     name: String,
     work: impl FnOnce() -> F + Send + 'static,

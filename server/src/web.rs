@@ -35,18 +35,20 @@ struct NoRoots {
     warning: Once,
 }
 
-/// A request that got no response. The text includes every cause, because hyper's own says only "client error (Connect)".
+/// The error for a request that got no response. It includes every cause, because hyper's own message is only "client
+/// error (Connect)".
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Error(String);
 
-/// The text of an error, followed by those of its causes.
+/// Returns an error's message, followed by the messages of its causes.
 pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// A client that trusts the CAs in the file of a setting, or else those of the system.
+/// Creates a client that trusts the CAs in the file `ca`, or the system's CAs if the path is empty. `setting` names the
+/// setting in errors.
 pub(crate) fn client(setting: &str, ca: &Path) -> Result<Web, String> {
     let mut roots = RootCertStore::empty();
     let found = if ca.as_os_str().is_empty() {
@@ -58,7 +60,7 @@ pub(crate) fn client(setting: &str, ca: &Path) -> Result<Web, String> {
     };
     roots.add_parsable_certificates(found);
     let no_roots = roots.is_empty().then(|| {
-        let advice = format!("the trust store is empty; install the package ca-certificates, or name a CA file in {setting}");
+        let advice = format!("the trust store is empty; install the package ca-certificates, or set {setting} to a CA file");
         Arc::new(NoRoots { advice, warning: Once::new() })
     });
     let builder = ClientConfig::builder_with_provider(Arc::new(provider()));
@@ -92,7 +94,7 @@ impl Web {
             no_roots.warning.call_once(|| {
                 tracing::warn!(
                     host = url.host(),
-                    "no https server can be verified: {}",
+                    "cannot verify any HTTPS server: {}",
                     no_roots.advice
                 );
             });

@@ -1,8 +1,9 @@
-//! The file of a full backup; frozen.
+//! The file format of a full backup. The format is frozen.
 //!
-//! After [`MAGIC`] and [`FORMAT`] come frames: the control plane, the pieces of the store, and an empty one. A frame is
-//! its length, a checksum, its bytes and a checksum. Numbers have 64 bits, big-endian. Each checksum is the XXH3 of all
-//! lengths and bytes so far, so that no frame can be missing or out of place, and no damaged length is believed.
+//! The file starts with [`MAGIC`] and [`FORMAT`], followed by frames: one with the cluster metadata, one for each chunk
+//! of the store, and an empty one that marks the end. A frame consists of its length, a checksum, its bytes and another
+//! checksum. Numbers are 64-bit big-endian. Each checksum is the XXH3 of all lengths and bytes so far. This detects
+//! missing or reordered frames, and a damaged length is detected before it is used.
 
 use std::{
     fs::File,
@@ -15,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 const MAGIC: &[u8] = b"callboard full backup\n";
 const FORMAT: u8 = 1;
 
-/// Makes the bytes of a file.
+/// Encodes the frames of a backup file.
 #[derive(Default)]
 pub(super) struct Writer {
     checksum: Box<Xxh3>,
@@ -23,7 +24,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// The next frame. An empty one ends the file.
+    /// Encodes the next frame. An empty frame ends the file.
     pub(super) fn frame(&mut self, body: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(body.len() + 64);
         if !std::mem::replace(&mut self.has_begun, true) {
@@ -46,23 +47,24 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Reads a file up to the pieces of the store. Returns the control plane as well.
+    /// Opens a backup and reads the cluster metadata. Returns that metadata and a reader positioned at the store's
+    /// first chunk.
     pub(super) fn open(path: &Path) -> io::Result<(Self, Vec<u8>)> {
         let file = BufReader::new(File::open(path)?);
         let mut reader = Self { file, checksum: Box::default(), position: 0 };
         if reader.bytes(MAGIC.len() as u64 + 1)? != [MAGIC, &[FORMAT]].concat() {
-            return Err(io::Error::other("it is damaged, or a newer release made it"));
+            return Err(io::Error::other("the file is damaged, or was created by a newer release"));
         }
         let control = reader.next_frame()?.unwrap_or_default();
         Ok((reader, control))
     }
 
-    /// `None` at the end of a file that is whole.
+    /// Reads the next frame. Returns `None` at the end of a complete file.
     pub(super) fn next_frame(&mut self) -> io::Result<Option<Vec<u8>>> {
         let length = self.checked(8)?.try_into().expect("eight bytes were read");
         let body = self.checked(u64::from_be_bytes(length))?;
         if body.is_empty() && self.file.read(&mut [0])? > 0 {
-            return Err(io::Error::other("it is damaged: something follows its end"));
+            return Err(io::Error::other("the file is damaged: there is data after its end marker"));
         }
         Ok(Some(body).filter(|body| !body.is_empty()))
     }
@@ -72,7 +74,7 @@ impl Reader {
         let bytes = self.bytes(length)?;
         self.checksum.update(&bytes);
         if self.bytes(8)? != self.checksum.digest().to_be_bytes() {
-            let text = format!("it is damaged between bytes {from} and {}", self.position);
+            let text = format!("the file is damaged between bytes {from} and {}", self.position);
             return Err(io::Error::other(text));
         }
         Ok(bytes)
@@ -83,19 +85,20 @@ impl Reader {
         let read = self.file.by_ref().take(length).read_to_end(&mut bytes)? as u64;
         self.position += read;
         if read < length {
-            return Err(io::Error::other(format!("it is cut off after {} bytes", self.position)));
+            return Err(io::Error::other(format!("the file is truncated after {} bytes", self.position)));
         }
         Ok(bytes)
     }
 }
 
-/// True if a full backup begins with these bytes.
+/// Returns true if `head` is the start of a full backup.
 #[must_use]
 pub fn begins(head: &[u8]) -> bool {
     head.starts_with(MAGIC)
 }
 
-/// True if a file begins as a full backup does. Of a pipe nothing is read: a restore reads its file twice.
+/// Returns true if `path` is a regular file that starts like a full backup. A pipe is never read, because a restore
+/// must read its file twice.
 #[must_use]
 pub fn is_full(path: &Path) -> bool {
     let mut head = [0; MAGIC.len()];
@@ -104,10 +107,10 @@ pub fn is_full(path: &Path) -> bool {
         && begins(&head)
 }
 
-/// Reads a full backup to its end.
+/// Reads a full backup to its end and verifies its checksums.
 ///
 /// # Errors
-/// Says where it is damaged or cut off.
+/// Fails if the file is damaged or truncated. The error gives the position.
 pub fn verify(path: &Path) -> io::Result<()> {
     let (mut reader, _) = Reader::open(path)?;
     while reader.next_frame()?.is_some() {}

@@ -1,4 +1,5 @@
-//! `callboard.control.v1.BackupService`. Each backup has a thread, so that no SQL runs where calls are served.
+//! Implements `callboard.control.v1.BackupService`. Each backup runs on its own thread, so that its SQL does not delay
+//! calls.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +22,7 @@ use tonic::{Request, Response, Status};
 use super::file::Writer;
 use crate::threads;
 
-/// How often a snapshot is taken in the hope that no schedule changes meanwhile.
+/// The maximum number of attempts to take a snapshot during which no schedule changes.
 const ATTEMPTS_MAX: u32 = 50;
 
 #[derive(Clone)]
@@ -46,7 +47,8 @@ impl Backups {
         let mut out = Out { to, file: Writer::default(), warning };
         let (pieces, mut read) = mpsc::channel(1);
         let passing = async {
-            // The snapshot locks its tables before its first piece, and should do so soon.
+            // Receive the first chunk right away, because the snapshot locks its tables before it produces that chunk,
+            // and should do so promptly.
             let mut next: Option<Vec<u8>> = read.recv().await;
             out.frame(&self.control.backup_of(&agreed)?).await?;
             while let Some(piece) = next {
@@ -59,8 +61,11 @@ impl Backups {
         out.frame(&[]).await
     }
 
-    /// Takes the snapshot between two looks at the control plane. The second knows every type that has rows; schedules
-    /// fit the rows exactly if they are the same in both. Otherwise there is a warning.
+    /// Takes the store snapshot between two reads of the cluster metadata, and returns the second read, which includes
+    /// every type that has rows.
+    ///
+    /// The schedules are consistent with the rows if they are equal in both reads. If no attempt achieves that, this
+    /// also returns a warning.
     async fn moment(&self, snapshot: &mut Snapshot) -> Result<(Agreed, String), CallError> {
         let mut attempts = 0;
         loop {
@@ -76,8 +81,8 @@ impl Backups {
                 let ms = Tick::now().micros_since(begun).div_ceil(1_000);
                 after.rewind_schedules(&before);
                 let warning = format!(
-                    "schedules changed without a pause: those that fired or were deleted within {ms} ms of the backup's \
-                     moment may fire again after a restore"
+                    "schedules changed continuously during the backup; those that fired or were deleted \
+                         within {ms} ms of the snapshot may fire again after a restore"
                 );
                 return Ok((after, warning));
             }
@@ -85,7 +90,7 @@ impl Backups {
     }
 }
 
-/// The way to the backup's reader.
+/// Sends the frames of a backup to the client.
 struct Out {
     to: mpsc::Sender<CreateBackupResponse>,
     file: Writer,
@@ -101,7 +106,7 @@ impl Out {
             let message = CreateBackupResponse { chunk: frame.slice_ref(chunk), warning };
             self.to.send_timeout(message, stall).await.map_err(|_| {
                 let text = format!(
-                    "the backup was given up: nothing of it was read for {} s",
+                    "the backup was aborted because the client read nothing for {} s",
                     stall.as_secs()
                 );
                 CallError::new(ErrorKind::DeadlineExceeded, text)
@@ -112,7 +117,7 @@ impl Out {
 }
 
 fn not_read(error: impl std::fmt::Display) -> CallError {
-    CallError::new(ErrorKind::StoreUnavailable, format!("no backup was made: {error}"))
+    CallError::new(ErrorKind::StoreUnavailable, format!("the backup failed: {error}"))
 }
 
 #[tonic::async_trait]
@@ -128,7 +133,7 @@ impl BackupService for Backups {
             .check(&access, &Target::CLUSTER)
             .map_err(|error| to_status(&error))?;
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
-            let text = "the node sends as many backups as it may; wait for one to end";
+            let text = "the node is already sending the maximum number of backups; wait for one to finish";
             to_status(
                 &CallError::new(ErrorKind::MailboxFull, text).with("limit", limits::BACKUPS_MAX),
             )
@@ -142,7 +147,7 @@ impl BackupService for Backups {
         };
         threads::spawn("backup".to_owned(), work).map_err(|error| to_status(&not_read(error)))?;
         let failure = stream::once(end).filter_map(|end| async {
-            let sent = end.unwrap_or_else(|_| Err(not_read("its thread ended; see the log")));
+            let sent = end.unwrap_or_else(|_| Err(not_read("its thread exited unexpectedly; see the node's log")));
             sent.err().map(|error| Err(to_status(&error)))
         });
         Ok(Response::new(ReceiverStream::new(chunks).map(Ok).chain(failure).boxed()))

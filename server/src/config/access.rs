@@ -1,4 +1,4 @@
-//! Whether callers and hosts must say who they are.
+//! The `access` settings, which control the authentication of callers and hosts.
 
 use std::path::PathBuf;
 
@@ -7,29 +7,34 @@ use serde::{Deserialize, Serialize};
 
 use super::{Error, Secret, secret};
 
-/// Who may do what. Keys and rules themselves are part of what the cluster agrees on: `callboard keys`, `callboard access`.
+/// Authentication settings. API keys and access rules are stored in the cluster metadata instead; manage them with
+/// `callboard keys` and `callboard access`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AccessConfig {
-    /// True to ask callers and hosts who they are, and to let them do only what rules allow. The same on every node.
+    /// Requires callers and hosts to authenticate, and limits them to the operations that access rules allow. Use the
+    /// same value on every node.
     pub required: bool,
-    /// A key whose holder may do everything, to make the first keys and rules with. At least 16 bytes. Printed as
-    /// "redacted".
+    /// A key with all permissions, for creating the first API keys and rules. It must be at least 16 bytes long. Shown
+    /// as "redacted".
     pub admin_key: Secret,
-    /// A file with that key instead; white space around it does not count. Refused if everybody may read it.
+    /// A file that contains the admin key, as an alternative to `admin_key`. Surrounding white space is ignored. The
+    /// file must not be world-readable.
     pub admin_key_file: PathBuf,
-    /// The issuer of JSON web tokens that are taken: what their `iss` says. Empty for none.
+    /// The issuer (`iss` claim) whose JSON Web Tokens are accepted. If empty, no tokens are accepted.
     pub jwt_issuer: String,
-    /// What must be among the `aud` of a token.
+    /// The audience that a token's `aud` claim must contain.
     pub jwt_audience: String,
-    /// Where the issuer's keys are: a URL or a file; empty to ask the issuer itself, as OpenID Connect says.
+    /// The URL or file of the issuer's public keys (JWKS). If empty, the node finds them with OpenID Connect discovery.
     pub jwt_keys: String,
-    /// A file with the certificates of who vouches for the issuer; empty for those of the system.
+    /// A PEM file with the CAs for verifying the issuer's TLS certificate. If empty, the operating system's CAs are
+    /// used.
     pub jwt_ca: PathBuf,
-    /// The claim that identifies a caller, such as `oid` or `upn`; empty for `sub`. Users must not be able to choose its
-    /// value.
+    /// The claim that identifies a caller, such as `oid` or `upn`. If empty, `sub` is used. Users must not be able to
+    /// choose the claim's value.
     pub jwt_subject: String,
-    /// The claim with a caller's groups: its name, or a path such as `realm_access.roles`; empty for `groups`.
+    /// The claim that lists a caller's groups, as a name or as a path such as `realm_access.roles`. If empty, `groups`
+    /// is used.
     pub jwt_groups: String,
 }
 
@@ -38,33 +43,33 @@ impl AccessConfig {
         let key = self.read_admin_key()?;
         if key.as_ref().is_some_and(|key| !key.bytes().all(|byte| byte.is_ascii_graphic())) {
             return Err(Error::Invalid(
-                "access.admin_key has blanks, line ends or letters beyond ASCII inside, which no request can carry; use \
-                 `openssl rand -hex 32`"
+                "access.admin_key contains spaces, line breaks or non-ASCII characters, which cannot be sent \
+                     in a header; generate a key with `openssl rand -hex 32`"
                     .into(),
             ));
         }
         let has_key = key.is_some();
         if !self.required && (has_key || !self.jwt_issuer.is_empty()) {
             return Err(Error::Invalid(
-                "access.admin_key and access.jwt_issuer mean nothing while access.required is false, and everybody may do \
-                 everything: set it to true, or leave them out"
+                "access.admin_key and access.jwt_issuer have no effect while access.required is false, which \
+                     gives everyone full access; set it to true, or remove them"
                     .into(),
             ));
         }
         if self.jwt_issuer.is_empty() != self.jwt_audience.is_empty() {
             return Err(Error::Invalid(
-                "access.jwt_issuer and access.jwt_audience belong together: without an audience, tokens that the issuer made \
-                 for other services would be taken"
+                "access.jwt_issuer and access.jwt_audience must be set together; without an audience, tokens \
+                     issued for other services would be accepted"
                     .into(),
             ));
         }
         Ok(())
     }
 
-    /// The admin's key, wherever it is, if there is one.
+    /// Reads the admin key from its setting or file. Returns `None` if neither is set.
     ///
     /// # Errors
-    /// It is too short; the file cannot be read, or everybody can.
+    /// Fails if the key is too short, or if the file is unreadable or world-readable.
     pub fn read_admin_key(&self) -> Result<Option<String>, Error> {
         let (said, file) = (&self.admin_key, &self.admin_key_file);
         let key = secret::read("access.admin_key", said, file, SECRET_BYTES_MIN)?;

@@ -1,4 +1,4 @@
-//! The settings of a cluster: who the others are, the secret that all share, and the times that all keep.
+//! The `cluster` settings: peer addresses, the shared secret, and the timing of elections and leases.
 
 use std::path::PathBuf;
 
@@ -8,54 +8,69 @@ use serde::{Deserialize, Serialize};
 use super::{Config, Error, Secret, secret};
 use crate::discovery::Place;
 
-/// The cluster that a node is part of. Every node of a cluster has the same secret and the same times.
+/// Cluster settings. All nodes of a cluster must use the same secret and timing settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterConfig {
-    /// Where other nodes are: `host:port`, `dns:name:port` (every address of the name), or `srv:_peer._tcp.name`. The
-    /// node itself may be among them. With `bootstrap_expect` 0, the node joins the cluster that it finds there.
+    /// The addresses of other nodes: `host:port`, `dns:name:port` (every address of the name), or
+    /// `srv:_peer._tcp.name`. The list may include this node. If `bootstrap_expect` is 0, the node joins the cluster
+    /// that it finds at these addresses.
     pub peers: Vec<String>,
-    /// How many nodes without a cluster must see each other before one of them begins it; 1 begins it at once, 0 never.
-    /// Ignored once the node is a member.
+    /// The number of new nodes that must discover each other before one of them creates the cluster. With 1, the node
+    /// creates it immediately. With 0, it never creates one. Ignored once the node is a member.
     pub bootstrap_expect: usize,
-    /// What nodes prove to each other that they know. At least 16 bytes. Printed as "redacted".
+    /// The shared secret with which nodes authenticate each other. It must be at least 16 bytes long. Shown as
+    /// "redacted".
     pub secret: Secret,
-    /// A file with the secret instead; white space around it does not count. Refused if everybody may read it.
+    /// A file that contains the secret, as an alternative to `secret`. Surrounding white space is ignored. The file
+    /// must not be world-readable.
     pub secret_file: PathBuf,
-    /// The secret before that, while it is being changed. Nodes that still have it are reached, and reach this one.
+    /// The old secret during a rotation. It lets this node communicate with nodes that still use the old secret.
     pub previous_secret: Secret,
-    /// A file with it instead; empty while nothing is being changed.
+    /// A file that contains the old secret, as an alternative to `previous_secret`. The file may be empty when no
+    /// rotation is in progress.
     pub previous_secret_file: PathBuf,
-    /// What `callboard cluster token` made. A node without a secret exchanges it for the secret, and keeps that in its data
-    /// folder. Printed as "redacted".
+    /// A token from `callboard cluster token`. A node without a secret exchanges the token for the secret, and stores
+    /// the secret in its data directory. Shown as "redacted".
     pub join_token: Secret,
-    /// A file with the token instead. Refused if everybody may read it; not needed once the node has joined.
+    /// A file that contains the token, as an alternative to `join_token`. The file must not be world-readable. It is
+    /// not needed after the node has joined.
     pub join_token_file: PathBuf,
-    /// The certificate that other nodes see, and those between it and its CA, in PEM. With it they must show one, too.
+    /// A PEM file with the certificate that this node presents to other nodes, followed by any intermediate
+    /// certificates. If set, other nodes must present a certificate too.
     pub tls_cert: PathBuf,
-    /// Its key; empty if it is in the same file. Refused if everybody may read it.
+    /// A PEM file with the private key of `tls_cert`. Leave it empty if the key is in the certificate's file. The file
+    /// must not be world-readable.
     pub tls_key: PathBuf,
-    /// The CAs of the nodes' certificates, in PEM.
+    /// A PEM file with the CAs that issue the nodes' certificates.
     pub tls_ca: PathBuf,
-    /// A DNS name that every node's certificate has; empty if each names the host that its node is called by.
+    /// A DNS name that every node's certificate contains. If empty, each certificate must contain the host name or
+    /// address that is used to reach its node.
     pub tls_name: String,
-    /// How often the leader shows that it is there, in milliseconds; 0 is as seldom as elections allow.
+    /// The interval between the leader's heartbeats, in milliseconds. 0 selects the longest interval that the election
+    /// timeout allows.
     pub heartbeat_ms: u64,
-    /// Silence of the leader after which a node may stand for election, in milliseconds: at least.
+    /// The minimum election timeout, in milliseconds. A node starts an election if it receives nothing from the leader
+    /// within the timeout.
     pub election_min_ms: u64,
-    /// The same: at most. Each election draws a time between the two.
+    /// The maximum election timeout, in milliseconds. Each timeout is chosen at random between the minimum and the
+    /// maximum.
     pub election_max_ms: u64,
-    /// How long a node may serve its shards after it last showed that it is alive, in milliseconds, less the margin.
+    /// The lease duration, in milliseconds. After its last renewal, a node may serve its shards for this long, minus
+    /// `lease_margin_ms`.
     pub lease_ms: u64,
-    /// What clocks may go wrong within one lease, in milliseconds.
+    /// The allowance for clock drift during one lease, in milliseconds.
     pub lease_margin_ms: u64,
-    /// How often a node shows that it is alive, in milliseconds; 0 is as seldom as the lease allows.
+    /// The interval between a node's lease renewals, in milliseconds. 0 derives the interval from the lease duration.
     pub renewal_ms: u64,
-    /// How long a node without a host of a type stays eligible for it, in milliseconds.
+    /// How long a node remains eligible for a type's shards after its last host of that type disconnects, in
+    /// milliseconds.
     pub host_grace_ms: u64,
-    /// How long a node may be down before it is removed for good, in seconds; 0 keeps it until somebody removes it.
+    /// How long a node may be down before it is permanently removed from the cluster, in seconds. 0 disables automatic
+    /// removal.
     pub remove_down_after_s: u64,
-    /// How many nodes vote at most; the others learn what was agreed.
+    /// The maximum number of voting nodes. The other nodes are learners, which replicate the cluster metadata but do
+    /// not vote.
     pub voters_max: usize,
 }
 
@@ -89,23 +104,23 @@ impl Default for ClusterConfig {
 
 // === impl ClusterConfig ===
 
-/// How often the leader shows that it is there at most if nobody says it, in milliseconds.
+/// The lower bound of the default heartbeat interval, in milliseconds.
 const HEARTBEAT_MS_MIN: u64 = 100;
-/// How often a node shows that it is alive if nobody says it, in milliseconds: at most, and at least. Four attempts fit
-/// into a lease, and each costs a round among the nodes.
+/// The lower and upper bounds of the default lease renewal interval, in milliseconds. A lease should allow four
+/// attempts, but each attempt costs a quorum round.
 const RENEWAL_MS: (u64, u64) = (250, 400);
 
 impl ClusterConfig {
-    /// How often the leader shows that it is there, in milliseconds.
+    /// Returns the leader's heartbeat interval, in milliseconds.
     pub(crate) fn heartbeat(&self) -> u64 {
         match self.heartbeat_ms {
-            // A little less than half of the shortest silence that counts.
+            // Slightly less than half of the minimum election timeout.
             0 => (self.election_min_ms * 15 / 32).max(HEARTBEAT_MS_MIN),
             given => given,
         }
     }
 
-    /// How often a node shows that it is alive, in milliseconds.
+    /// Returns the lease renewal interval, in milliseconds.
     pub(crate) fn renewal(&self) -> u64 {
         match self.renewal_ms {
             0 => {
@@ -117,26 +132,26 @@ impl ClusterConfig {
         }
     }
 
-    /// The secret, wherever it is.
+    /// Reads the cluster secret from its setting or file.
     ///
     /// # Errors
-    /// There is none, or it is too short; the file cannot be read, or everybody can.
+    /// Fails if the secret is missing or too short, or if the file is unreadable or world-readable.
     pub fn read_secret(&self) -> Result<String, Error> {
         let found =
             secret::read("cluster.secret", &self.secret, &self.secret_file, SECRET_BYTES_MIN)?;
         found.ok_or_else(|| {
             Error::Invalid(format!(
-                "a node of a cluster needs the cluster's secret: set cluster.secret or \
-                 cluster.secret_file to the same {SECRET_BYTES_MIN} bytes or more on every node, \
-                 for example from `openssl rand -hex 32`; or join with --join-token, from `callboard cluster token`"
+                "the cluster secret is not set; set cluster.secret or cluster.secret_file to the same value \
+                     of at least {SECRET_BYTES_MIN} bytes on every node (for example from `openssl rand -hex \
+                     32`), or pass --join-token with a token from `callboard cluster token`"
             ))
         })
     }
 
-    /// The previous secret, wherever it is. None unless it is being changed.
+    /// Reads the previous secret from its setting or file. Returns `None` unless a rotation is in progress.
     ///
     /// # Errors
-    /// As with [`read_secret`](Self::read_secret).
+    /// Same as [`read_secret`](Self::read_secret).
     pub fn read_previous_secret(&self) -> Result<Option<String>, Error> {
         let (said, file) = (&self.previous_secret, &self.previous_secret_file);
         secret::read_at_times("cluster.previous_secret", said, file, SECRET_BYTES_MIN)
@@ -149,9 +164,9 @@ impl ClusterConfig {
         let usable = self.lease_ms.saturating_sub(self.lease_margin_ms + self.renewal());
         if usable <= 2 * self.election_max_ms {
             return invalid(format!(
-                "cluster.lease_ms ({}) less lease_margin_ms ({}) and renewal_ms ({}) must be more \
-                 than twice election_max_ms ({}), or an election would end every lease: make the \
-                 lease longer, or elections shorter",
+                "cluster.lease_ms ({}) minus lease_margin_ms ({}) and renewal_ms ({}) must be more than \
+                     twice election_max_ms ({}), or all leases would expire during an election; make the lease \
+                     longer, or elections shorter",
                 self.lease_ms,
                 self.lease_margin_ms,
                 self.renewal(),
@@ -160,30 +175,32 @@ impl ClusterConfig {
         }
         if self.election_min_ms < 2 * self.heartbeat() {
             return invalid(
-                "cluster.election_min_ms must be at least twice heartbeat_ms, or one late heartbeat \
-                 would begin an election",
+                "cluster.election_min_ms must be at least twice heartbeat_ms, or one late heartbeat would \
+                     start an election",
             );
         }
         if self.election_max_ms <= self.election_min_ms {
-            return invalid("cluster.election_max_ms must be more than election_min_ms");
+            return invalid("cluster.election_max_ms must be greater than election_min_ms");
         }
-        // The owner gives up `margin` early and the leader waits `margin` longer: clocks that differ by a tenth.
+        // The owner stops serving `margin` early and the leader waits `margin` longer. Together they tolerate clock
+        // rates that differ by 10%.
         if self.lease_margin_ms * 20 < self.lease_ms {
             return invalid("cluster.lease_margin_ms must be at least a twentieth of lease_ms");
         }
         if !(1..=9).contains(&self.voters_max) {
-            return invalid("cluster.voters_max must be 1 to 9");
+            return invalid("cluster.voters_max must be between 1 and 9");
         }
         if self.bootstrap_expect > 1 && self.peers.is_empty() {
             return invalid(format!(
-                "cluster.bootstrap_expect is {}, and cluster.peers names nobody: say where the \
-                 other nodes are",
+                "cluster.bootstrap_expect is {}, but cluster.peers is empty; set it to the addresses of the \
+                     other nodes",
                 self.bootstrap_expect
             ));
         }
         if self.has_join_token() && self.peers.is_empty() {
             return invalid(
-                "a join token does not say where its cluster is: name a node of it with --join or cluster.peers",
+                "a join token does not contain the cluster's address; give the address of a node with --join \
+                     or cluster.peers",
             );
         }
         if !config.is_clustered() {
@@ -191,9 +208,9 @@ impl ClusterConfig {
         }
         if (self.bootstrap_expect != 1 || !self.peers.is_empty()) && !config.store.is_shared() {
             return invalid(
-                "nodes of a cluster share one state store, and SQLite is one node's: set store.url \
-                 to a postgres:// or mysql:// address that all nodes have, or leave cluster.peers and \
-                 cluster.bootstrap_expect out for a node that is alone",
+                "the nodes of a cluster must share one state store, and SQLite cannot be shared; set \
+                     store.url to the same postgres:// or mysql:// URL on all nodes, or remove cluster.peers and \
+                     cluster.bootstrap_expect to run a standalone node",
             );
         }
         match config.pending_join_token()? {
@@ -203,7 +220,7 @@ impl ClusterConfig {
     }
 }
 
-/// True for host:port, where the host may be an IPv6 address in brackets.
+/// Returns true if `text` has the form host:port. The host may be an IPv6 address in brackets.
 pub(crate) fn is_host_and_port(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));

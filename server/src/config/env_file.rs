@@ -1,16 +1,17 @@
-//! Removes what env files leave around a value.
+//! Strips the stray characters that env files leave around a value.
 //!
-//! A shell that sources a file with Windows line ends keeps the carriage return. `docker run --env-file` keeps quotes and
-//! trailing spaces. Editors put a byte order mark before the first name.
+//! A shell that sources a file with Windows line endings keeps the carriage return. `docker run --env-file` keeps
+//! quotes and trailing spaces. Some editors put a byte order mark before the first name.
 
 use std::path::Path;
 
 const QUOTES: [char; 2] = ['"', '\''];
-/// Quotes are part of these secrets in running clusters, so the code that reads them decides what quotes mean.
+/// Settings whose quotes are not stripped here, because existing clusters may have quotes as part of the secret. The
+/// code that reads these secrets handles the quotes.
 const CLUSTER_SECRETS: [&str; 2] = ["cluster.secret", "cluster.previous_secret"];
 const ADMIN_KEY: &str = "access.admin_key";
 
-/// A value without surrounding white space, a byte order mark, and one pair of enclosing quotes.
+/// Strips surrounding white space, a byte order mark, and one pair of enclosing quotes from a value.
 #[must_use]
 pub fn clean(text: &str) -> &str {
     let text = trim(text);
@@ -30,21 +31,22 @@ pub(super) fn trim(text: &str) -> &str {
 /// The text to use for a setting.
 pub(super) struct Cleaned<'a> {
     pub(super) text: &'a str,
-    /// Why the text was not cleaned, if the operator should know.
+    /// A warning for the operator that explains why the text was not cleaned.
     pub(super) warning: Option<String>,
 }
 
-/// Cleans the value of a setting, unless an existing installation depends on the value as it is.
+/// Cleans the value of a setting, unless an existing installation depends on the raw value.
 ///
 /// # Errors
-/// A data folder or a setting for tokens looks like a mistake. The node would start with no data, or with no groups.
+/// Fails if the data directory or a JWT setting looks malformed. Otherwise the node would start with no data, or find
+/// no groups in tokens.
 pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String> {
     let text = clean(raw);
     let keep = |warning| Ok(Cleaned { text: raw, warning });
     if CLUSTER_SECRETS.contains(&key) && !text.is_empty() && text != raw.trim() {
         return keep(Some(format!(
-            "{key} has quotes or a byte order mark around it, which count as part of the secret. Remove them, one node \
-             at a time, while cluster.previous_secret is not set"
+            "{key} is surrounded by quotes or a byte order mark, which are treated as part of the secret. \
+                 Remove them, one node at a time, while cluster.previous_secret is not set"
         )));
     }
     if key == ADMIN_KEY && !text.is_empty() {
@@ -52,7 +54,8 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     }
     if text != raw && Path::new(path_in(key, raw)).exists() {
         return keep(Some(format!(
-            "{key} is used as it is, because {:?} exists. To use {:?}, rename it and correct the value",
+            "{key} is used unchanged, because the path {:?} exists. To use {:?} instead, rename that path \
+                 and correct the value",
             path_in(key, raw),
             path_in(key, text)
         )));
@@ -60,7 +63,7 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     if key == "node.data" || (key == "store.url" && text.starts_with("sqlite:")) {
         check_folder(path_in(key, text)).map_err(|why| format!("{key} {why}"))?;
     }
-    // A claim with a mistyped name is absent from every token, so that no rule would deny a group.
+    // A mistyped claim name is missing from every token, so rules that deny a group would never apply.
     if let Some(flaw) =
         flaw(text).filter(|_| key.starts_with("access.jwt_") && !Path::new(text).exists())
     {
@@ -69,7 +72,7 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     Ok(Cleaned { text, warning: None })
 }
 
-/// What an env file has left in a value.
+/// Describes the env file syntax that remains in a value, if any.
 fn flaw(text: &str) -> Option<&'static str> {
     if text.starts_with(QUOTES) || text.ends_with(QUOTES) {
         Some("an unmatched quote")
@@ -80,7 +83,7 @@ fn flaw(text: &str) -> Option<&'static str> {
     }
 }
 
-/// The part of a value that may be a path.
+/// Returns the part of a value that may be a file system path.
 fn path_in<'a>(key: &str, text: &'a str) -> &'a str {
     let Some(rest) = text.strip_prefix("sqlite:").filter(|_| key == "store.url") else {
         return text;
@@ -91,22 +94,22 @@ fn path_in<'a>(key: &str, text: &'a str) -> &'a str {
 
 fn check_folder(folder: &str) -> Result<(), String> {
     if folder.is_empty() {
-        // An empty path is the working directory, where a node may already keep its files.
+        // An empty path means the working directory. Allow it only if a node already stores its files there.
         return match Path::new("control/identity.json").exists() {
             true => Ok(()),
-            false => Err("is empty; name a folder, or remove the setting".to_owned()),
+            false => Err("is empty; specify a directory, or remove the setting".to_owned()),
         };
     }
     let Some(flaw) = flaw(folder) else { return Ok(()) };
     match Path::new(folder).exists() {
         true => Ok(()),
         false => Err(format!(
-            "{folder:?} contains {flaw}; remove it, or create the folder if that is its name"
+            "{folder:?} contains {flaw}; remove it, or create the directory if the name is correct"
         )),
     }
 }
 
-/// Reads a boolean as YAML, systemd and Python write it.
+/// Parses a boolean in the forms that YAML, systemd and Python use.
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Some(true),

@@ -1,4 +1,5 @@
-//! Where a node's secret comes from: from its settings, else from its data folder, else in exchange for a join token.
+//! Finds a node's cluster secret. The settings take precedence, then the data directory, and then a join token that is
+//! exchanged for the secret.
 
 use std::path::{Path, PathBuf};
 
@@ -6,9 +7,9 @@ use callboard_transport::peer::{JoinToken, SECRET_BYTES_MIN};
 
 use super::{ClusterConfig, Config, Error, Secret, env_file, secret};
 
-/// In the data folder of a node that joined with a token: the secret.
+/// The file in the data directory that stores the secret of a node that joined with a token.
 const SECRET_FILE: &str = "cluster.secret";
-/// Beside it, while the secret is being changed: the previous one.
+/// The file in the data directory that stores the previous secret during a rotation.
 const PREVIOUS_FILE: &str = "cluster.previous";
 
 fn is_set(said: &Secret, file: &Path) -> bool {
@@ -22,12 +23,13 @@ impl ClusterConfig {
 }
 
 impl Config {
-    /// Where the node keeps the secret that it got for a join token.
+    /// Returns the path at which the node stores the secret that it received for a join token.
     pub(crate) fn kept_secret_file(&self) -> PathBuf {
         self.node.data.join(SECRET_FILE)
     }
 
-    /// The join token, if the node needs it. One that has the secret starts whatever has become of its token.
+    /// Returns the join token, if the node still needs it. A node that has the secret ignores the token, so it starts
+    /// even if the token is missing or expired.
     pub(crate) fn pending_join_token(&self) -> Result<Option<JoinToken>, Error> {
         const KEY: &str = "cluster.join_token";
         let cluster = &self.cluster;
@@ -39,7 +41,7 @@ impl Config {
         token.map_err(|reason| Error::Invalid(format!("{KEY} {reason}")))
     }
 
-    /// The secret, and the previous one while it is being changed.
+    /// Reads the cluster secret, and the previous secret if a rotation is in progress.
     pub(crate) fn read_secrets(&self) -> Result<(String, Option<String>), Error> {
         let mut cluster = self.cluster.clone();
         let kept = |name| Some(self.node.data.join(name)).filter(|file| file.exists());
@@ -50,7 +52,8 @@ impl Config {
             }
         }
         let secret = cluster.read_secret()?;
-        // Some tools keep the quotes of an env file and others remove them. A node that has them accepts both forms.
+        // Some tools keep the quotes from an env file and others strip them, so a node with a quoted secret accepts
+        // both forms.
         let unquoted = env_file::clean(&secret);
         let unquoted =
             (unquoted != secret && unquoted.len() >= SECRET_BYTES_MIN).then(|| unquoted.to_owned());

@@ -1,4 +1,4 @@
-//! How settings are put together from their layers.
+//! Merges the settings from defaults, the configuration file, the environment and flags.
 
 use std::{
     collections::BTreeMap,
@@ -10,13 +10,13 @@ use toml::{Table, Value};
 
 use super::{Config, env_file, otel_env, secret};
 
-/// What environment variables begin with.
+/// The prefix of environment variables that hold settings.
 pub const ENV_PREFIX: &str = "CALLBOARD__";
 
-/// Which layer a setting comes from.
+/// The layer that a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody said anything.
+    /// The built-in default.
     Default,
     /// A configuration file.
     File(PathBuf),
@@ -42,43 +42,43 @@ impl fmt::Display for Origin {
 pub struct Loaded {
     /// The settings.
     pub config: Config,
-    /// Per key (`listen.gateway`), where it comes from.
+    /// The origin of each setting, by key such as `listen.gateway`.
     pub origins: BTreeMap<String, Origin>,
-    /// Values that are used in an unexpected way, and variables that are ignored.
+    /// Warnings about ignored variables and about values that may not work as intended.
     pub warnings: Vec<String>,
 }
 
-/// What is wrong with the settings.
+/// An error in the settings.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file cannot be read.
-    #[error("the configuration file {path} cannot be read: {error}")]
+    /// The configuration file cannot be read.
+    #[error("failed to read the configuration file {path}: {error}")]
     File {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: String,
     },
-    /// A layer has a key that no setting has.
-    #[error("{origin}: there is no setting {key}{hint}")]
+    /// A layer contains an unknown key.
+    #[error("{origin}: unknown setting {key}{hint}")]
     Unknown {
-        /// The layer.
+        /// The layer that contains the key.
         origin: Origin,
-        /// The key.
+        /// The unknown key.
         key: String,
-        /// "; did you mean ...?", or nothing.
+        /// A suggestion such as "; did you mean ...?", or an empty string.
         hint: String,
     },
-    /// A value does not fit its setting.
-    #[error("the settings cannot be used: {0}")]
+    /// A value is not valid for its setting.
+    #[error("invalid configuration: {0}")]
     Invalid(String),
 }
 
-/// Puts the layers together. `env` is the process's environment, `flags` are (key, value) as the command line gives
-/// them.
+/// Merges and validates the layers. `env` is the process environment, and `flags` are the (key, value) pairs from the
+/// command line.
 ///
 /// # Errors
-/// The first thing that is wrong, with the layer that says it.
+/// Returns the first error, with the layer that caused it.
 pub fn load(
     file: Option<&Path>,
     env: impl IntoIterator<Item = (String, String)>,
@@ -93,7 +93,7 @@ pub fn load(
         let wrong = |error: String| Error::File { path: path.to_owned(), error };
         let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
         let text = callboard_types::text::decode(bytes).map_err(wrong)?;
-        // The parser's whole words would show the line, and with it a secret.
+        // The parser's full message would quote the line, which may contain a secret.
         let unread = |error: toml::de::Error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             wrong(format!("line {}: {}", before.matches('\n').count() + 1, error.message()))
@@ -111,7 +111,7 @@ pub fn load(
             ]
             .contains(&key.as_str())
             {
-                let what = format!("a configuration file that holds {key}");
+                let what = format!("a configuration file that contains {key}");
                 secret::check_private(path, &what)?;
             }
             layers.set(&key, value, Origin::File(path.to_owned()))?;
@@ -120,12 +120,13 @@ pub fn load(
     let env: Vec<_> =
         env.into_iter().map(|(name, value)| (env_file::trim(&name).to_owned(), value)).collect();
     for (name, value) in env.iter().cloned() {
-        // `CALLBOARD_ACCESS__REQUIRED` would seem to protect a node that is open.
+        // Reject a typo such as `CALLBOARD_ACCESS__REQUIRED`, which would silently leave the node without
+        // authentication.
         if !name.starts_with(ENV_PREFIX)
             && let Some((section, _)) =
                 name.strip_prefix("CALLBOARD_").and_then(|rest| rest.split_once("__"))
         {
-            let hint = format!("; two underscores stand before {section}, too");
+            let hint = format!("; put two underscores before {section} as well");
             return Err(Error::Unknown { origin: Origin::Env(name.clone()), key: name, hint });
         }
         if let Some(key) = single_underscores(&name, layers.values.keys()) {
@@ -150,7 +151,8 @@ pub fn load(
     layers.finish()
 }
 
-/// The setting about who may come in that a variable like `CALLBOARD_ACCESS_REQUIRED` was meant for. The node would be open.
+/// Returns the `access` setting that a misspelt variable such as `CALLBOARD_ACCESS_REQUIRED` was meant to set. Ignoring
+/// such a variable would leave the node without authentication.
 fn single_underscores<'a>(
     name: &str,
     mut keys: impl Iterator<Item = &'a String>,
@@ -178,12 +180,12 @@ impl Layers {
         Ok(())
     }
 
-    /// Sets a value that came as text: it is read as what the setting's default is.
+    /// Sets a value that was given as text. The text is parsed as the type of the setting's default.
     fn set_text(&mut self, key: &str, raw: &str, origin: Origin) -> Result<(), Error> {
         let invalid = |why: String| Error::Invalid(format!("{origin}: {why}"));
         let env_file::Cleaned { text, warning } = env_file::setting(key, raw).map_err(invalid)?;
         self.warnings.extend(warning.map(|warning| format!("{origin}: {warning}")));
-        // Any text is a valid secret, so this never shows one.
+        // This error cannot reveal a secret, because any text is a valid secret.
         let wrong = |why: &str| match text {
             "" => {
                 invalid(format!("{key} is empty; give it a value, or remove the setting ({why})"))
@@ -207,13 +209,13 @@ impl Layers {
         self.set(key, value, origin)
     }
 
-    /// The settings so far. A value that does not fit its setting is reported with its origin.
+    /// Builds the settings from the layers applied so far. An invalid value is reported with its origin.
     fn config(&self) -> Result<Config, Error> {
         for (key, value) in
             self.values.iter().filter(|(key, _)| self.origins[*key] != Origin::Default)
         {
             parse([(key, value)]).map_err(|error| {
-                let what = if value.as_str() == Some("") { "is empty" } else { "cannot be used" };
+                let what = if value.as_str() == Some("") { "is empty" } else { "is invalid" };
                 Error::Invalid(format!("{}: {key} {what}: {}", self.origins[key], error.message()))
             })?;
         }
@@ -227,7 +229,7 @@ impl Layers {
     }
 }
 
-/// Settings from values by key. Missing ones have their defaults.
+/// Builds the settings from key-value pairs. Missing keys get their defaults.
 fn parse<'a>(
     values: impl IntoIterator<Item = (&'a String, &'a Value)>,
 ) -> Result<Config, toml::de::Error> {
@@ -244,7 +246,7 @@ fn parse<'a>(
     table.try_into()
 }
 
-/// Reads a list: as a file writes it, or with commas.
+/// Parses a list in TOML syntax or as comma-separated items.
 fn list(text: &str) -> Option<Value> {
     if text.trim_start().starts_with('[') {
         let table: Table = format!("list = {text}").parse().ok()?;
@@ -269,13 +271,13 @@ fn flatten(table: &Table) -> BTreeMap<String, Value> {
     flat
 }
 
-/// The name that shares most letters with `key`, if it is near enough to be meant.
+/// Returns the name with the smallest edit distance to `key`, if it is close enough to be a likely typo.
 fn nearest<'a>(key: &str, names: impl Iterator<Item = &'a String>) -> Option<&'a String> {
     let distance = |name: &&String| edit_distance(key, name);
     names.min_by_key(distance).filter(|name| edit_distance(key, name) <= key.len() / 3)
 }
 
-/// Levenshtein's distance between two short names.
+/// Returns the Levenshtein distance between two short names.
 fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

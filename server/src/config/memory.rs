@@ -1,29 +1,29 @@
-//! How much memory a node's work may fill: a size, or a share of what the machine leaves the process.
+//! Parses `limits.memory`, the node's memory budget, and detects how much memory is available to the process.
 
 use std::{fmt, fs, path::Path, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// What a node needs for its calls at the very least, in bytes.
+/// The smallest budget that a node can work with, in bytes.
 const LEAST: u64 = 64_000_000;
-/// What a node takes before its first call, the stacks of its threads included, in bytes.
+/// The memory that an idle node uses, including thread stacks, in bytes.
 const OWN: u64 = 160_000_000;
-/// What a machine is taken to have that does not say.
+/// The memory size to assume if it cannot be detected, in bytes.
 const UNKNOWN: u64 = 4_000_000_000;
-/// Where Linux shows control groups.
+/// The mount point of Linux control groups.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
 /// The setting `limits.memory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Memory {
-    /// So many hundredths of what the process may have beside what it takes when idle.
+    /// A percentage of the available memory, after subtracting the idle node's own usage.
     Share(u8),
-    /// So many bytes.
+    /// A fixed number of bytes.
     Bytes(u64),
 }
 
 impl Memory {
-    /// The bytes that it comes to here and now.
+    /// Returns the budget in bytes for this process.
     #[must_use]
     pub fn bytes(self) -> u64 {
         match self {
@@ -37,7 +37,8 @@ impl Memory {
 }
 
 impl Default for Memory {
-    /// The other half is for what is not counted: connections, the store, what the allocator keeps.
+    /// Returns 50%. The other half is for memory that the budget does not track: connections, the store and allocator
+    /// overhead.
     fn default() -> Self {
         Self::Share(50)
     }
@@ -49,7 +50,7 @@ impl FromStr for Memory {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "limits.memory must be a size like 600MB or 2GiB, or a share like 50%, and not \"{}\"",
+                "limits.memory must be a size such as 600MB or 2GiB, or a percentage such as 50%, not \"{}\"",
                 text.escape_debug()
             )
         };
@@ -58,13 +59,13 @@ impl FromStr for Memory {
             let share: f64 = share.trim().parse().map_err(|_| wrong())?;
             return match share {
                 1.0..=90.0 => Ok(Self::Share(share as u8)),
-                _ => Err("limits.memory must be 1% to 90%".to_owned()),
+                _ => Err("limits.memory must be between 1% and 90%".to_owned()),
             };
         }
         let bytes = size(trimmed).ok_or_else(wrong)?;
         if bytes < LEAST {
             return Err(format!(
-                "limits.memory must be at least {}MB, and \"{trimmed}\" is less",
+                "limits.memory must be at least {}MB, but is \"{trimmed}\"",
                 LEAST / 1_000_000
             ));
         }
@@ -72,7 +73,7 @@ impl FromStr for Memory {
     }
 }
 
-/// Reads a size in bytes as people write it, like `600MB` or `2GiB`.
+/// Parses a size such as `600MB` or `2GiB` into bytes.
 #[must_use]
 pub fn size(text: &str) -> Option<u64> {
     let text = text.trim();
@@ -106,7 +107,7 @@ impl Serialize for Memory {
 
 impl<'de> Deserialize<'de> for Memory {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        /// A file may hold a plain number.
+        /// A configuration file may give a plain number instead of a string.
         #[derive(Deserialize)]
         #[serde(untagged)]
         enum Given {
@@ -121,7 +122,8 @@ impl<'de> Deserialize<'de> for Memory {
     }
 }
 
-/// What the process may have: the least that machine, control group and limits of the process say.
+/// Returns the memory available to the process: the smallest of the machine's memory, the cgroup limit and the
+/// process's resource limits.
 fn available() -> u64 {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let machine = kilobytes(&read("/proc/meminfo"), "MemTotal:");
@@ -131,19 +133,19 @@ fn available() -> u64 {
     machine.into_iter().chain(own.into_iter().flatten()).chain(group).min().unwrap_or(UNKNOWN)
 }
 
-/// A line like `MemTotal:  16309012 kB`.
+/// Returns the value, in bytes, of a line such as `MemTotal:  16309012 kB`.
 fn kilobytes(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse::<u64>().ok().map(|kilobytes| kilobytes * 1_024)
 }
 
-/// A line like `Max data size  629145600  unlimited  bytes`: the first number counts.
+/// Returns the soft limit, which is the first number, from a line such as `Max data size  629145600  unlimited  bytes`.
 fn soft_limit(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// The least limit of the process's control group and of those around it, in either version of control groups.
+/// Returns the lowest memory limit of the process's cgroup and its ancestors. Supports cgroup v1 and v2.
 fn group_limit(root: &Path, own: &str) -> Option<u64> {
     let mut least: Option<u64> = None;
     for line in own.lines() {

@@ -1,7 +1,7 @@
 //! Translates OpenTelemetry's standard `OTEL_*` variables into `otlp.*` settings.
 //!
-//! These variables are often set for every program on a machine. They rank below the node's own settings, and one that the
-//! node cannot follow causes a warning and never an error.
+//! These variables are often set for every program on a machine. The node's own settings therefore take precedence, and
+//! an unsupported variable causes a warning, never an error.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ use super::{
 
 const EXPORTER: &str = "OTEL_EXPORTER_OTLP_";
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
-/// Variables that would affect a node's traces or metrics. Those for logs and for single languages never do.
+/// The prefixes of variables that would affect a node's traces or metrics. Variables for logs and for specific
+/// languages are not relevant.
 const RELEVANT: [&str; 11] = [
     EXPORTER,
     "OTEL_ATTRIBUTE_",
@@ -29,32 +30,34 @@ const RELEVANT: [&str; 11] = [
     "OTEL_SPAN_",
     "OTEL_TRACES_",
 ];
-/// Values of `OTEL_TRACES_EXPORTER` and `OTEL_METRICS_EXPORTER` that choose another destination than a collector.
+/// Values of `OTEL_TRACES_EXPORTER` and `OTEL_METRICS_EXPORTER` that select a destination other than an OTLP collector.
 const OTHER_EXPORTERS: [&str; 6] =
     ["console", "logging", "otlp/stdout", "prometheus", "zipkin", "jaeger"];
 
 const NO_GRPC: &str =
-    "nodes speak OTLP over HTTP only; set otlp.endpoint to the collector's port 4318";
+    "nodes support OTLP only over HTTP; set otlp.endpoint to the collector's port 4318";
 const BAD_URL: &str = "it must look like http://localhost:4318";
 const BAD_HEADERS: &str = "the OTEL_EXPORTER_OTLP headers must be name=value,name=value";
 
-/// What the variables mean for a node.
+/// The settings and warnings that result from the variables.
 #[derive(Default)]
 pub(super) struct Translation {
-    /// The key of a setting, the variable that sets it, and its value.
+    /// Each entry is a setting's key, the variable that sets it, and its value.
     pub(super) settings: Vec<(&'static str, String, Value)>,
     pub(super) warnings: Vec<String>,
-    /// Why nothing is sent to `OTEL_EXPORTER_OTLP_ENDPOINT`, if that is so.
+    /// The reason why `OTEL_EXPORTER_OTLP_ENDPOINT` is ignored, if it is.
     endpoint_ignored: Option<&'static str>,
 }
 
-/// Why a node sends nothing to `OTEL_EXPORTER_OTLP_ENDPOINT`, although that is set.
+/// Returns the reason why a node would ignore `OTEL_EXPORTER_OTLP_ENDPOINT`. Returns `None` if the variable is usable
+/// or not set.
 #[must_use]
 pub fn otlp_passed_over(env: &[(String, String)]) -> Option<&'static str> {
     read(env, &OtlpConfig::default(), &|_| false).endpoint_ignored
 }
 
-/// Reads the variables. `own` has the node's own settings, and `is_set` tells which of them the operator has set.
+/// Translates the variables. `own` holds the node's own settings, and `is_set` reports whether the operator set a given
+/// key.
 pub(super) fn read(
     env: &[(String, String)],
     own: &OtlpConfig,
@@ -75,11 +78,12 @@ pub(super) fn read(
     let mut is_sending = [&own.endpoint, &own.traces_endpoint, &own.metrics_endpoint]
         .iter()
         .any(|url| !url.is_empty());
-    // Headers hold credentials, so they go only to the collector that the same variables name.
+    // Headers contain credentials, so headers from `OTEL_*` variables are sent only to a collector from `OTEL_*`
+    // variables.
     if ["otlp.endpoint", "otlp.traces_endpoint", "otlp.metrics_endpoint"].into_iter().any(is_set) {
         reader.ignore_all(
             |name| name.starts_with(EXPORTER),
-            "the node's own otlp settings name the collector",
+            "the node's own otlp settings specify the collector",
         );
     } else {
         is_sending = reader.collectors();
@@ -87,13 +91,13 @@ pub(super) fn read(
     reader.exporters();
     reader.resource(own);
     reader
-        .ignore_all(|name| name.starts_with("OTEL_TRACES_SAMPLER"), "nodes sample by otlp.sample");
+        .ignore_all(|name| name.starts_with("OTEL_TRACES_SAMPLER"), "use otlp.sample to configure sampling");
     reader.ignore_all(
         |name| RELEVANT.iter().any(|prefix| name.starts_with(prefix)),
         "nodes do not support it",
     );
     if !is_sending {
-        // Without a collector the other variables are meant for other programs.
+        // Without a collector, the other variables must be meant for other programs, so do not warn about them.
         reader.out.warnings.retain(|warning| warning.contains("_ENDPOINT"));
         reader.out.warnings.retain(|_| !is_set("otlp.endpoint"));
     }
@@ -102,7 +106,7 @@ pub(super) fn read(
 
 struct Reader<'a> {
     variables: BTreeMap<&'a str, &'a str>,
-    /// The names of the variables that have been dealt with.
+    /// The names of the variables that have already been handled.
     read: Vec<String>,
     is_set: &'a dyn Fn(&str) -> bool,
     out: Translation,
@@ -114,7 +118,7 @@ impl<'a> Reader<'a> {
         self.variables.get(name).copied()
     }
 
-    /// An exporter option of one signal, or else the general one. Returns the variable's name too.
+    /// Returns the name and value of a signal's exporter variable, falling back to the variable for all signals.
     fn option(&mut self, signal: Signal, option: &str) -> Option<(String, &'a str)> {
         let names = [
             format!("{EXPORTER}{}_{option}", signal.name().to_uppercase()),
@@ -123,7 +127,7 @@ impl<'a> Reader<'a> {
         names.map(|name| self.get(&name).map(|value| (name, value))).into_iter().flatten().next()
     }
 
-    /// Sets a setting, unless the operator or an earlier variable has.
+    /// Applies a setting, unless the operator or an earlier variable has already set it.
     fn set(&mut self, key: &'static str, variable: &str, value: impl Into<Value>) {
         if !(self.is_set)(key) && !self.out.settings.iter().any(|(known, ..)| *known == key) {
             self.out.settings.push((key, variable.to_owned(), value.into()));
@@ -151,7 +155,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Takes the endpoints with their headers and CA. Returns whether any signal has an endpoint that can be used.
+    /// Applies the endpoints with their headers and CA. Returns true if any signal has a usable endpoint.
     fn collectors(&mut self) -> bool {
         let mut usable = Vec::new();
         let mut unusable = Vec::new();
@@ -179,7 +183,8 @@ impl<'a> Reader<'a> {
             } else if unusable.is_empty() {
                 self.set("otlp.endpoint", variable, *url);
             } else {
-                // The general setting would also receive the signal whose own variables cannot be followed.
+                // Do not use the general setting, because it would also send the signal whose own variables are
+                // unusable.
                 self.set(
                     url_key,
                     variable,
@@ -197,12 +202,12 @@ impl<'a> Reader<'a> {
         !usable.is_empty()
     }
 
-    /// Why a signal cannot be sent to its endpoint.
+    /// Returns the reason why a signal cannot be sent to its endpoint, if there is one.
     fn obstacle(&mut self, signal: Signal, url: &str) -> Option<&'static str> {
         match self.option(signal, "PROTOCOL") {
             Some((_, protocol)) if protocol.eq_ignore_ascii_case("grpc") => return Some(NO_GRPC),
             Some((name, protocol)) if !protocol.eq_ignore_ascii_case("http/protobuf") => {
-                self.ignore(&name, "nodes send http/protobuf");
+                self.ignore(&name, "nodes always use http/protobuf");
             }
             _ => {}
         }
@@ -224,7 +229,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Turns off the signals that are not to go to a collector, and takes the interval of metrics.
+    /// Disables the signals whose exporter is not OTLP, and applies the metrics export interval.
     fn exporters(&mut self) {
         for (name, key, off) in [
             ("OTEL_TRACES_EXPORTER", "otlp.traces", Value::Boolean(false)),

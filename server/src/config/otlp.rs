@@ -1,4 +1,4 @@
-//! Where traces and metrics go: an OpenTelemetry collector, over OTLP/HTTP.
+//! The `otlp` settings, which control the export of traces and metrics to an OpenTelemetry collector over OTLP/HTTP.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -8,35 +8,37 @@ use serde::{Deserialize, Serialize};
 
 use super::{Error, Secret};
 
-/// The collector of traces and metrics.
+/// Settings for exporting traces and metrics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct OtlpConfig {
-    /// The collector's OTLP/HTTP address, such as `http://localhost:4318`; `/v1/traces` and `/v1/metrics` are added. Without
-    /// any endpoint, nothing is sent. The standard `OTEL_` variables apply to settings that are not set; see
-    /// docs/monitoring.md.
+    /// The collector's OTLP/HTTP base URL, such as `http://localhost:4318`. The node appends `/v1/traces` and
+    /// `/v1/metrics`. If no endpoint is set, nothing is sent. Settings that are not set fall back to the standard
+    /// `OTEL_` variables; see docs/monitoring.md.
     pub endpoint: String,
-    /// The complete URL for traces, in place of `endpoint`.
+    /// The complete URL for traces. Overrides `endpoint`.
     pub traces_endpoint: String,
-    /// The complete URL for metrics, in place of `endpoint`.
+    /// The complete URL for metrics. Overrides `endpoint`.
     pub metrics_endpoint: String,
-    /// Headers of each request, as `name=value,name=value` with percent-encoding. Printed as "redacted".
+    /// Headers to send with each request, as `name=value,name=value` with percent-encoding. Shown as "redacted".
     pub headers: Secret,
-    /// Headers for traces, in place of `headers`. Printed as "redacted".
+    /// Headers for traces. Overrides `headers`. Shown as "redacted".
     pub traces_headers: Secret,
-    /// Headers for metrics, in place of `headers`. Printed as "redacted".
+    /// Headers for metrics. Overrides `headers`. Shown as "redacted".
     pub metrics_headers: Secret,
-    /// The CAs of the collector's certificate, in PEM; empty for those of the system.
+    /// A PEM file with the CAs for verifying the collector's certificate. If empty, the operating system's CAs are
+    /// used.
     pub ca: PathBuf,
-    /// False to send no traces.
+    /// Whether to send traces.
     pub traces: bool,
-    /// The share of calls without a `traceparent` that begin a trace: 0 to 1, or `1%`. Other calls follow their own flag.
+    /// The fraction of calls without a `traceparent` that start a trace: a number from 0 to 1, or a percentage such as
+    /// `1%`. A call with a `traceparent` is traced if its sampled flag is set.
     pub sample: Share,
-    /// How often metrics are sent, in milliseconds; 0 sends none.
+    /// The interval between metric exports, in milliseconds. 0 disables the export of metrics.
     pub metrics_ms: u64,
-    /// The node's `service.name`.
+    /// The node's `service.name` resource attribute.
     pub service_name: String,
-    /// More resource attributes, as `name=value,name=value` with percent-encoding, for example
+    /// Additional resource attributes, as `name=value,name=value` with percent-encoding, for example
     /// `deployment.environment.name=staging`.
     pub resource_attributes: String,
 }
@@ -65,7 +67,7 @@ impl Default for OtlpConfig {
 #[serde(try_from = "Said")]
 pub struct Share(pub f64);
 
-// None that is read is NaN.
+// Parsing rejects NaN, so equality is reflexive.
 impl Eq for Share {}
 
 #[derive(Deserialize)]
@@ -88,7 +90,7 @@ impl TryFrom<Said> for Share {
             },
         };
         let share = share.filter(|share| (0.0..=1.0).contains(share));
-        share.map(Self).ok_or("otlp.sample is a share from 0 to 1, such as 0.01, or one like 1%")
+        share.map(Self).ok_or("otlp.sample must be a number from 0 to 1, such as 0.01, or a percentage such as 1%")
     }
 }
 
@@ -110,7 +112,7 @@ impl Signal {
     }
 }
 
-/// Where one signal is sent. Not `Debug`, because the headers hold credentials.
+/// The URL and headers for one signal. It does not implement `Debug`, because the headers contain credentials.
 pub(crate) struct Destination {
     pub(crate) url: Uri,
     pub(crate) headers: HeaderMap,
@@ -122,7 +124,7 @@ impl OtlpConfig {
         self.attributes().map(drop)
     }
 
-    /// `None` if the signal is not sent.
+    /// Returns the destination of a signal, or `None` if the signal is not exported.
     pub(crate) fn destination(&self, signal: Signal) -> Result<Option<Destination>, Error> {
         let name = signal.name();
         let (own_url, own_headers, is_on) = match signal {
@@ -138,7 +140,7 @@ impl OtlpConfig {
         };
         let url = parse_url(&url).ok_or_else(|| {
             Error::Invalid(format!(
-                "otlp.{key} must look like http://localhost:4318; credentials go into otlp.headers"
+                "otlp.{key} must be a URL such as http://localhost:4318; put credentials in otlp.headers"
             ))
         })?;
         let (key, headers) = match own_headers.0.trim() {
@@ -149,7 +151,7 @@ impl OtlpConfig {
         Ok(is_on.then_some(Destination { url, headers }))
     }
 
-    /// The decoded `resource_attributes`.
+    /// Returns the decoded `resource_attributes`.
     pub(crate) fn attributes(&self) -> Result<BTreeMap<String, String>, Error> {
         parse_attributes(&self.resource_attributes).ok_or_else(|| malformed("resource_attributes"))
     }
@@ -182,7 +184,7 @@ pub(super) fn parse_attributes(text: &str) -> Option<BTreeMap<String, String>> {
         .collect()
 }
 
-/// The items of `name=value,name=value`, with `None` for one that is malformed.
+/// Splits `name=value,name=value` into pairs. Yields `None` for a malformed pair.
 fn pairs(text: &str) -> impl Iterator<Item = Option<(&str, &str)>> {
     text.split(',').filter(|pair| !pair.trim().is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=')?;

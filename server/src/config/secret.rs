@@ -1,4 +1,4 @@
-//! Secrets among the settings: said directly or in a file, and never printed.
+//! Secret settings. They are given inline or in a file, and are never printed.
 
 use std::{fmt, os::unix::fs::PermissionsExt, path::Path};
 
@@ -29,7 +29,8 @@ impl Secret {
     }
 }
 
-/// The secret of a setting, said there or in the file of the setting with `_file` at its end. None if neither is set.
+/// Reads the secret `key` from its inline value or from the file in the setting `{key}_file`. Returns `None` if neither
+/// is set.
 pub(super) fn read(
     key: &str,
     said: &Secret,
@@ -41,14 +42,15 @@ pub(super) fn read(
     };
     if text.len() < bytes_min {
         return Err(Error::Invalid(format!(
-            "{origin} has {} bytes, and fewer than {bytes_min} could be guessed; use `openssl rand -hex 32`",
+            "{origin} is only {} bytes long and could be guessed; use at least {bytes_min} bytes, for \
+                 example from `openssl rand -hex 32`",
             text.len()
         )));
     }
     Ok(Some(text))
 }
 
-/// The same for a secret that there is only at times: its file may be empty.
+/// Like [`read`], but returns `None` for an empty file.
 pub(super) fn read_at_times(
     key: &str,
     said: &Secret,
@@ -61,7 +63,7 @@ pub(super) fn read_at_times(
     }
 }
 
-/// The text, and where it stands.
+/// Returns the secret and the name of the setting that it came from.
 fn find(key: &str, said: &Secret, file: &Path) -> Result<Option<(String, String)>, Error> {
     match (said.0.trim(), file.as_os_str().is_empty()) {
         ("", true) => Ok(None),
@@ -76,18 +78,18 @@ fn find(key: &str, said: &Secret, file: &Path) -> Result<Option<(String, String)
         }
         (text, true) => Ok(Some((text.to_owned(), key.to_owned()))),
         (_, false) => {
-            let text = format!("{key} and {key}_file are both set; one of them must go");
+            let text = format!("{key} and {key}_file are both set; remove one of them");
             Err(Error::Invalid(text))
         }
     }
 }
 
-/// Refuses a file that everybody may read.
+/// Rejects a world-readable file.
 pub(super) fn check_private(path: &Path, what: &str) -> Result<(), Error> {
     let mode = std::fs::metadata(path).map_or(0, |data| data.permissions().mode());
     if mode & 0o007 == 0 {
         return Ok(());
     }
     let path = path.display();
-    Err(Error::Invalid(format!("{what} may be read by everybody: chmod o-rwx {path}")))
+    Err(Error::Invalid(format!("{what} is world-readable; run chmod o-rwx {path}")))
 }

@@ -1,4 +1,4 @@
-//! Where actors are kept, and the keys that they are encrypted with.
+//! The `store` settings: the database URL and the encryption keys.
 
 use std::{fmt, path::PathBuf};
 
@@ -8,38 +8,40 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Error, Secret, secret};
 
-/// Where actors are kept.
+/// Settings of the state store.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StoreConfig {
-    /// `postgres://user:password@host:port/database` or the same with `mysql://`, which nodes can share (docs/databases.md);
-    /// `sqlite:FOLDER?setting=value`; empty for SQLite in the data folder. Printed without the password.
+    /// The database URL. Use `postgres://user:password@host:port/database` or the same form with `mysql://` for a
+    /// database that nodes can share (docs/databases.md), or `sqlite:FOLDER?setting=value`. If empty, the node uses
+    /// SQLite in its data directory. Shown without the password.
     #[serde(serialize_with = "for_people")]
     pub url: String,
-    /// Keys that what actors are made of is encrypted with, one a line: `NAME:KEY`, 32 bytes in base64 or hexadecimal
-    /// digits. The first one writes, all of them read. The same on every node. Printed as "redacted".
+    /// The keys for encrypting stored actor data, one `NAME:KEY` per line. Each key is 32 bytes in base64 or
+    /// hexadecimal. The first key encrypts new data, and all keys can decrypt. Use the same keys on every node. Shown
+    /// as "redacted".
     pub encryption_keys: Secret,
-    /// A file with those keys instead. Refused if everybody may read it.
+    /// A file that contains the keys, as an alternative to `encryption_keys`. The file must not be world-readable.
     pub encryption_keys_file: PathBuf,
 }
 
 impl StoreConfig {
-    /// True if several nodes can share it.
+    /// Returns true if several nodes can share the store.
     #[must_use]
     pub fn is_shared(&self) -> bool {
         SharedOptions::accepts(&self.url)
     }
 
-    /// The URL as people may see it.
+    /// Returns the URL without its password.
     #[must_use]
     pub fn url_for_people(&self) -> String {
         without_password(&self.url)
     }
 
-    /// The keys, wherever they are. None in them if neither setting says any.
+    /// Reads the encryption keys from their setting or file. The result is empty if neither is set.
     ///
     /// # Errors
-    /// A line is no key; the file cannot be read, or everybody can.
+    /// Fails if a line is not a valid key, or if the file is unreadable or world-readable.
     pub fn read_encryption_keys(&self) -> Result<Keys, Error> {
         let (said, file) = (&self.encryption_keys, &self.encryption_keys_file);
         let Some(text) = secret::read("store.encryption_keys", said, file, 0)? else {

@@ -1,4 +1,4 @@
-//! What the layers make of settings, and which settings are refused.
+//! Tests of how settings are merged and validated.
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn the_admin_port_opens_without_insecure_and_the_gateway_stays_guarded() {
     let mut flags = vec![("listen.admin", "0.0.0.0:7071".to_owned())];
     load(None, [], &flags).expect("only health and metrics are exposed");
     flags.push(("listen.gateway", "0.0.0.0:7070".to_owned()));
-    let error = load(None, [], &flags).expect_err("the gateway is open to everybody").to_string();
+    let error = load(None, [], &flags).expect_err("the gateway would be open to everyone").to_string();
     assert!(error.contains("listen.gateway") && error.contains("listen.insecure"), "{error}");
     flags.extend([
         ("access.required", "true".to_owned()),
@@ -94,7 +94,7 @@ fn a_slip_in_a_file_is_told_without_the_line_that_has_it() {
         ["\n[access]\nadmin_key = hunter2\"\n", "\n[store]\nurl = \"postgres://a:hunter2@b\n"]
     {
         std::fs::write(&path, text).expect("written");
-        let error = load(Some(&path), [], &[]).expect_err("no TOML").to_string();
+        let error = load(Some(&path), [], &[]).expect_err("invalid TOML").to_string();
         assert!(error.contains("line 3") && !error.contains("hunter2"), "{error}");
     }
     let meant = env("CALLBOARD_ACCESS_ADMIN_KEY_FILE", "key");
@@ -118,8 +118,8 @@ fn what_no_cluster_can_run_with_is_refused_with_what_to_do() {
     let refused: [(&[(&str, &str)], &str); 9] = [
         (&[(SECRET, "")], "openssl rand"),
         (&[(SECRET, "short")], "could be guessed"),
-        (&[("cluster.secret_file", "elsewhere")], "one of them must go"),
-        (&[("store.url", "")], "SQLite is one node's"),
+        (&[("cluster.secret_file", "elsewhere")], "remove one of them"),
+        (&[("store.url", "")], "SQLite cannot be shared"),
         (&[("store.url", "sqlite:folder"), ("cluster.bootstrap_expect", "3")], "SQLite"),
         (&[("cluster.lease_ms", "1500")], "make the lease longer"),
         (&[("cluster.election_min_ms", "100")], "late heartbeat"),

@@ -1,4 +1,5 @@
-//! The files behind `listen.tls_*` and `cluster.tls_*`: read together, refused by name.
+//! Reads and validates the files in the `listen.tls_*` and `cluster.tls_*` settings. Errors name the setting and the
+//! file.
 
 use std::{
     fs::File,
@@ -15,13 +16,13 @@ use tokio_rustls::rustls::{ServerConfig, pki_types::ServerName};
 
 use super::{ClusterConfig, Error, ListenConfig, secret::check_private};
 
-/// Largest file that is read, in bytes. The CAs of the whole world are 200 KiB.
+/// The maximum size of a certificate or key file, in bytes. A bundle of all public CAs is about 200 KiB.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The name of a setting, and the file that it names.
+/// A setting's name and its file path.
 type Setting<'a> = (&'static str, &'a Path);
 
-/// The settings, and what their files held when they were read.
+/// The contents of the certificate, key and CA files at the time they were read.
 #[derive(PartialEq, Eq)]
 pub(crate) struct TlsFiles {
     certificate: Source,
@@ -39,33 +40,33 @@ struct Source {
 // === impl TlsFiles ===
 
 impl TlsFiles {
-    /// Reads the files. None if the node is to speak plain text.
+    /// Reads the gateway's TLS files. Returns `None` if TLS is not configured.
     ///
     /// # Errors
-    /// A setting without the one that it belongs to, or a file that cannot be read or that everybody may read.
+    /// Fails if a key or CA is set without a certificate, a file cannot be read, or the key file is world-readable.
     pub(crate) fn read(listen: &ListenConfig) -> Result<Option<Self>, Error> {
         Self::read_settings(
             ("listen.tls_cert", &listen.tls_cert),
             ("listen.tls_key", &listen.tls_key),
             ("listen.tls_client_ca", &listen.tls_client_ca),
-            "`callboard certs` makes certificates",
+            "create certificates with `callboard certs`",
         )
     }
 
-    /// The same for the port for nodes. None if they have no certificates.
+    /// Reads the TLS files of the peer port. Returns `None` if no node certificate is configured.
     pub(crate) fn of_cluster(cluster: &ClusterConfig) -> Result<Option<Self>, Error> {
         let files = Self::read_settings(
             ("cluster.tls_cert", &cluster.tls_cert),
             ("cluster.tls_key", &cluster.tls_key),
             ("cluster.tls_ca", &cluster.tls_ca),
-            "name this node's certificate there",
+            "set that to this node's certificate",
         )?;
         let text = match &files {
             Some(Self { client_ca: None, .. }) => {
-                "cluster.tls_cert needs cluster.tls_ca: the CAs of the nodes' certificates"
+                "cluster.tls_cert requires cluster.tls_ca; set it to the CAs that issue the nodes' certificates"
             }
             None if !cluster.tls_name.is_empty() => {
-                "cluster.tls_name does nothing without cluster.tls_cert"
+                "cluster.tls_name has no effect without cluster.tls_cert"
             }
             _ => return Ok(files),
         };
@@ -82,7 +83,7 @@ impl TlsFiles {
         if !is_set(&cert) {
             return match [key, ca].into_iter().find(is_set) {
                 Some((setting, _)) => Err(Error::Invalid(format!(
-                    "{setting} does nothing without {}; {advice}",
+                    "{setting} has no effect without {}; {advice}",
                     cert.0
                 ))),
                 None => Ok(None),
@@ -90,23 +91,23 @@ impl TlsFiles {
         }
         let certificate = Source::read(cert)?;
         let key = Source::read(if is_set(&key) { key } else { cert })?;
-        check_private(&key.path, &format!("{}, which holds a key,", key.setting))?;
+        check_private(&key.path, &format!("{}, which contains a private key,", key.setting))?;
         let client_ca = is_set(&ca).then(|| Source::read(ca)).transpose()?;
         Ok(Some(Self { certificate, key, client_ca }))
     }
 
-    /// What a listener speaks TLS with.
+    /// Builds the TLS configuration of a listener.
     ///
     /// # Errors
-    /// The setting, the file, and why it cannot be used.
+    /// Fails if a file is unusable. The error names the setting, the file and the reason.
     pub(crate) fn server_config(&self, now: Millis) -> Result<ServerConfig, Error> {
         certificates::server_config(self.files(), now).map_err(|fault| self.wrong(fault))
     }
 
-    /// What nodes speak TLS with to each other. `name` is `cluster.tls_name`.
+    /// Builds the mutual TLS configuration for connections between nodes. `name` is `cluster.tls_name`.
     ///
     /// # Errors
-    /// As for [`server_config`](Self::server_config).
+    /// Same as [`server_config`](Self::server_config).
     pub(crate) fn mutual_tls(&self, name: &str, now: Millis) -> Result<MutualTls, Error> {
         let shared = (!name.is_empty()).then(|| ServerName::try_from(name.to_owned())).transpose();
         let shared = shared.map_err(|_| {
@@ -123,10 +124,10 @@ impl TlsFiles {
         }
     }
 
-    /// From when until when its certificate is good.
+    /// Returns the start and end of the certificate's validity period.
     ///
     /// # Errors
-    /// As for [`server_config`](Self::server_config).
+    /// Same as [`server_config`](Self::server_config).
     pub(crate) fn validity(&self, now: Millis) -> Result<(Millis, Millis), Error> {
         let validity = certificates::validity(&self.certificate.bytes, &self.key.bytes, now);
         validity.map_err(|fault| self.wrong(fault))
@@ -148,15 +149,15 @@ impl Source {
     fn read((setting, path): Setting<'_>) -> Result<Self, Error> {
         let mut source = Self { setting, path: path.to_owned(), bytes: Vec::new() };
         let read = File::open(path).and_then(|file| {
-            // A pipe would be empty when it is read again.
+            // Reject pipes, which would be empty when the file is reloaded.
             if !file.metadata()?.is_file() {
-                return Err(std::io::Error::other("it is no file"));
+                return Err(std::io::Error::other("it is not a regular file"));
             }
             file.take(FILE_BYTES_MAX + 1).read_to_end(&mut source.bytes)
         });
         match read {
             Ok(bytes) if bytes as u64 > FILE_BYTES_MAX => {
-                Err(source.wrong(&format!("has more than {FILE_BYTES_MAX} bytes")))
+                Err(source.wrong(&format!("is larger than {FILE_BYTES_MAX} bytes")))
             }
             Ok(_) => Ok(source),
             Err(error) => Err(source.wrong(&format!("cannot be read: {error}"))),

@@ -1,5 +1,5 @@
-//! Goal: a node finds its peers by A, AAAA and SRV records, and notices when they change. Method: a real name server on
-//! loopback, small enough to stand here.
+//! Tests that a node finds its peers through A, AAAA and SRV records, and notices changes. The tests run a minimal name
+//! server on loopback.
 
 use std::{
     net::{Ipv4Addr, Ipv6Addr},
@@ -21,7 +21,7 @@ use tokio::net::UdpSocket;
 
 use super::*;
 
-/// (name, record) pairs that the server answers from.
+/// The (name, record) pairs that the name server serves.
 type Zone = Arc<Mutex<Vec<(Name, RData)>>>;
 
 fn name(text: &str) -> Name {
@@ -36,7 +36,7 @@ fn srv(of: &str, port: u16, target: &str) -> (Name, RData) {
     (name(of), RData::SRV(SRV::new(0, 0, port, name(target))))
 }
 
-/// Answers questions on loopback until the test ends.
+/// Serves DNS queries on loopback until the test ends.
 async fn serve(zone: Zone) -> SocketAddr {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("bind");
     let address = socket.local_addr().expect("bound");
@@ -111,7 +111,7 @@ async fn names_give_every_address_and_srv_records_give_ports_too() {
 async fn nodes_that_come_and_go_are_noticed_and_a_silent_name_server_changes_nothing() {
     let zone: Zone = Arc::default();
     let discovery = discovery(&zone, &["dns:nodes.example:7072"]).await;
-    assert!(discovery.look().await.is_empty(), "nobody is there yet");
+    assert!(discovery.look().await.is_empty(), "no peer exists yet");
     let (sender, mut seen) = watch::channel(Vec::new());
     let run = tokio::spawn(discovery.run(sender));
     let set = |records: Vec<(Name, RData)>| *zone.lock().expect("not poisoned") = records;
@@ -122,7 +122,7 @@ async fn nodes_that_come_and_go_are_noticed_and_a_silent_name_server_changes_not
     set(Vec::new());
     seen.mark_unchanged();
     let changed = tokio::time::timeout(2 * INTERVAL, seen.changed()).await;
-    changed.expect_err("what was found is kept");
+    changed.expect_err("the last result is kept");
     run.abort();
 }
 

@@ -8,7 +8,7 @@ use callboard_transport::door::{Door, Keys, secret::hash_of};
 use super::{Background, Error, issuer, settings};
 use crate::Config;
 
-/// Builds the check that authenticates callers and hosts, and starts the tasks that keep it current.
+/// Builds the authenticator for callers and hosts, and starts the tasks that keep it up to date.
 pub(super) async fn door_of(
     config: &Config,
     control: &ControlHandle,
@@ -18,8 +18,8 @@ pub(super) async fn door_of(
     if !config.access.required {
         if view.borrow().access.keys().next().is_some() {
             tracing::warn!(
-                "the cluster has API keys, and this node asks for none: everybody who reaches it may do everything; set \
-                 access.required or access.admin_key_file"
+                "the cluster has API keys, but authentication is off on this node, so anyone who can reach \
+                     it has full access; set access.required or access.admin_key_file"
             );
         }
         return Ok(Door::open(view));
@@ -27,13 +27,13 @@ pub(super) async fn door_of(
     let root = config.access.read_admin_key().map_err(|error| settings(&error))?;
     if root.is_none() && view.borrow().access.rules().next().is_none() {
         tracing::warn!(
-            "no rule lets anybody in, and there is no admin key to make one with: set access.admin_key_file"
+            "no access rule exists, and there is no admin key to create one with; set access.admin_key_file"
         );
     }
     let issuer = issuer::of(&config.access)?;
     let tokens = issuer.as_ref().map(|issuer| Arc::clone(&issuer.tokens));
     if let Some(issuer) = issuer {
-        // Callers do not repeat a call whose token was refused.
+        // Fetch the keys before serving, because callers do not retry a call whose token was rejected.
         issuer.refresh().await;
         background.spawn(issuer.follow());
     }

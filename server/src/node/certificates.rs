@@ -1,5 +1,5 @@
-//! The certificates of the gateway's port: read at the start, and again whenever their files change. Connections that there
-//! are stay as they are.
+//! Loads the gateway's TLS certificates at startup and reloads them when their files change. Existing connections are
+//! not affected.
 
 use std::path::Path;
 
@@ -9,28 +9,29 @@ use callboard_types::Millis;
 use super::files::Files;
 use crate::config::{Error, ListenConfig, TlsFiles};
 
-/// What the port speaks TLS with, and the files that it came from.
+/// The gateway's TLS configuration and the files that it was built from.
 pub(super) struct Certificates {
     listen: ListenConfig,
     tls: Tls,
-    /// What is in use.
+    /// The file contents currently in use.
     used: TlsFiles,
     expiry: Expiry,
 }
 
-/// Tells operators when a certificate ends.
+/// Reports a certificate's expiry in a metric and in the log.
 pub(super) struct Expiry {
-    /// From when until when the certificate is good.
+    /// The start and end of the certificate's validity period.
     validity: (Millis, Millis),
-    /// The log hears of a certificate that is about to end once a day.
+    /// The earliest time of the next expiry warning, which is logged once a day.
     next_word: Millis,
 }
 
 const DAY_MS: i64 = 24 * 3_600_000;
-/// How long before its end a certificate should be renewed: this, or a quarter of the time that it is good for.
+/// How long before its expiry a certificate should be renewed. A quarter of the validity period applies if that is
+/// shorter.
 const RENEW_WITHIN_MS: i64 = 14 * DAY_MS;
 
-/// True for a certificate that should have been renewed by now.
+/// Returns true if the certificate should already have been renewed.
 fn is_overdue((begins, ends): (Millis, Millis), now: Millis) -> bool {
     let within = RENEW_WITHIN_MS.min(ends.0.saturating_sub(begins.0) / 4);
     now.0 >= ends.0.saturating_sub(within)
@@ -43,15 +44,15 @@ impl Expiry {
         Ok(Self { validity: files.validity(now)?, next_word: now })
     }
 
-    /// Sets the gauge, and warns if the certificate in this file is overdue.
+    /// Sets the expiry gauge, and logs a warning if the certificate in `file` is overdue for renewal.
     pub(super) fn report(&mut self, gauge: &'static str, file: &Path, now: Millis) {
         ::metrics::gauge!(gauge).set((self.validity.1.0 / 1_000) as f64);
         if is_overdue(self.validity, now) && now >= self.next_word {
             self.next_word = now.plus(DAY_MS);
             let hours = (self.validity.1.0 - now.0) / 3_600_000;
             tracing::warn!(
-                "the certificate {} ends in {hours} hours, and nobody can connect then: put a new one there. The node \
-                 takes it by itself",
+                "the certificate {} expires in {hours} hours, after which connections will fail; replace the \
+                     file, and the node will reload it",
                 file.display()
             );
         }
@@ -61,10 +62,10 @@ impl Expiry {
 // === impl Certificates ===
 
 impl Certificates {
-    /// Reads the files. None if the port speaks plain text.
+    /// Reads the files. Returns `None` if TLS is not configured.
     ///
     /// # Errors
-    /// The setting, the file, and why it cannot be used.
+    /// Fails if a file is unusable. The error names the setting, the file and the reason.
     pub(super) fn load(listen: &ListenConfig) -> Result<Option<Self>, Error> {
         let Some(used) = TlsFiles::read(listen)? else {
             return Ok(None);
@@ -91,7 +92,7 @@ impl Files for Certificates {
             let expiry = Expiry::of(&files, now)?;
             self.tls.replace(files.server_config(now)?);
             (self.used, self.expiry) = (files, expiry);
-            tracing::info!("new connections get the new certificate");
+            tracing::info!("reloaded the certificate; new connections use it");
         }
         self.expiry.report(CERTIFICATE_EXPIRES, &self.listen.tls_cert, now);
         Ok(())

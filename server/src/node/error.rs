@@ -1,36 +1,37 @@
-//! The errors of a node's start and of its fatal end.
+//! Startup errors and fatal errors of a node.
 
 use std::net::SocketAddr;
 
-/// Why a node did not start, or stopped.
+/// The reason why a node failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The state store.
+    /// The state store failed.
     #[error("{0}")]
     Store(#[from] callboard_statestore::Error),
-    /// The control plane.
+    /// The control plane failed.
     #[error("{0}")]
     Control(#[from] callboard_control_plane::Error),
     /// An address cannot be bound.
     #[error(
-        "{address} cannot be listened on: {error}. Is another node running there? Name another port"
+        "failed to listen on {address}: {error}. Check whether another node is using the port, or choose a \
+             different one"
     )]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The cause.
         error: std::io::Error,
     },
     /// A certificate or key cannot be used.
     #[error("{0}")]
     Certificate(crate::config::Error),
-    /// The node and its cluster do not fit together.
+    /// The node's settings or data do not match its cluster.
     #[error("{0}")]
     Cluster(String),
-    /// A thread cannot be made.
-    #[error("a thread cannot be started: {0}")]
+    /// A thread cannot be started.
+    #[error("failed to start a thread: {0}")]
     Thread(std::io::Error),
-    /// A part failed while the node ran.
+    /// A component failed while the node was running.
     #[error("{0}")]
     Failed(String),
 }

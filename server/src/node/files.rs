@@ -1,4 +1,4 @@
-//! Files that a node reads again while it runs.
+//! Reloads files, such as certificates and secrets, while the node runs.
 
 use std::time::Duration;
 
@@ -9,33 +9,33 @@ use tokio::{
 
 use crate::config::Error;
 
-/// How often files are looked at. SIGHUP has them looked at as well.
+/// The interval between checks for changed files. SIGHUP also triggers a check.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// Files, and what was made of them.
+/// A value that is built from files and can be reloaded.
 pub(super) trait Files: Send + 'static {
-    /// What is made of them, at the beginning of a sentence.
+    /// The name of the value in log messages.
     const WHAT: &'static str;
 
-    /// Takes them into use if they have changed.
+    /// Reloads the value if its files have changed.
     ///
     /// # Errors
-    /// They cannot be used; what was in use still is.
+    /// Fails if the files are unusable. The previous value stays in use.
     fn look(&mut self) -> Result<(), Error>;
 }
 
-/// What the log hears of files that cannot be used.
+/// The most recent reload error, and whether it has been logged.
 #[derive(Debug, Default)]
 struct Trouble {
     why: String,
     is_told: bool,
 }
 
-/// Looks at the files for as long as the node runs.
+/// Reloads the files periodically for as long as the node runs.
 pub(super) async fn follow<F: Files>(mut files: F) {
     let mut every = tokio::time::interval(LOOK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // Who changes files may say so; without a handler the signal would end the node.
+    // Operators may send SIGHUP after changing files. Without a handler, the signal would terminate the node.
     let mut asked = signal(SignalKind::hangup()).ok();
     let mut trouble = Trouble::default();
     loop {
@@ -43,7 +43,7 @@ pub(super) async fn follow<F: Files>(mut files: F) {
             _ = every.tick() => {}
             Some(()) = async { asked.as_mut()?.recv().await } => {}
         }
-        // Files may lie on a disk that hangs.
+        // Use a blocking task, because the disk may hang.
         let looked = tokio::task::spawn_blocking(move || {
             let looked = files.look();
             (files, looked)
@@ -52,11 +52,11 @@ pub(super) async fn follow<F: Files>(mut files: F) {
             Ok((back, looked)) => {
                 files = back;
                 if let Some(why) = trouble.is_news(looked) {
-                    tracing::error!("{} stays the old one: {why}", F::WHAT);
+                    tracing::error!("failed to reload {}; keeping the old one: {why}", F::WHAT);
                 }
             }
             Err(error) => {
-                return tracing::error!(%error, "{} is no longer renewed", F::WHAT);
+                return tracing::error!(%error, "stopped reloading {}", F::WHAT);
             }
         }
     }
@@ -65,7 +65,8 @@ pub(super) async fn follow<F: Files>(mut files: F) {
 // === impl Trouble ===
 
 impl Trouble {
-    /// What to tell, once. Files are written one after the other; only what stays wrong is worth a line.
+    /// Returns an error to log, once, when it occurs twice in a row. Files are written one at a time, so a single
+    /// failure may be transient.
     fn is_news(&mut self, looked: Result<(), Error>) -> Option<&str> {
         let why = looked.err().map(|error| error.to_string()).unwrap_or_default();
         if why != self.why {

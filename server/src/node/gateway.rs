@@ -1,4 +1,4 @@
-//! The gateway's port: which services it has, and how the workers' threads serve its connections.
+//! Sets up the gateway port: registers its services and serves its connections on the worker threads.
 
 use std::{sync::Arc, time::Duration};
 
@@ -47,7 +47,7 @@ use crate::{backup::Backups, threads};
 /// How long connections may take to send their last replies when the node stops.
 const LAST_REPLIES: Duration = Duration::from_secs(1);
 
-/// Tells the node that a worker's thread ended without being asked.
+/// A drop guard that notifies the node when a worker's thread exits unexpectedly.
 struct Alarm(watch::Sender<Option<String>>);
 
 impl Alarm {
@@ -59,27 +59,27 @@ impl Alarm {
 impl Drop for Alarm {
     fn drop(&mut self) {
         self.0.send_replace(Some(
-            "a shard worker or the commit writer ended; see the log".to_owned(),
+            "a shard worker or the commit writer stopped unexpectedly; see the log".to_owned(),
         ));
     }
 }
 
-/// When connections end.
+/// The signals that shut connections down.
 #[derive(Clone)]
 pub(super) struct Ends {
-    /// They take no new request from here on; what runs on them goes on.
+    /// Stops new requests. Requests in progress continue.
     pub(super) closing: CancellationToken,
-    /// They are cut off.
+    /// Closes the connections.
     pub(super) stop: CancellationToken,
 }
 
-/// A share of the connections, and what answers them.
+/// One worker's share of the connections, and the service that handles them.
 struct Served {
     incoming: accept::Incoming,
     front: Front,
 }
 
-/// Starts a thread for each worker with its share of the connections. The store's tasks go beside the first one.
+/// Starts one thread per worker, each with its share of the connections. The store's tasks run on the first thread.
 pub(super) fn spawn(
     workers: impl Iterator<Item = (Worker, accept::Incoming)>,
     mut store_tasks: Vec<BoxFuture<'static, ()>>,
@@ -96,7 +96,7 @@ pub(super) fn spawn(
     workers.enumerate().map(spawn).collect()
 }
 
-/// What a worker's thread does: runs the worker with what goes beside it, and serves its share of the connections.
+/// The body of a worker thread. Runs the worker and any extra tasks, and serves the worker's share of the connections.
 async fn serve(
     worker: Worker,
     beside: Vec<BoxFuture<'static, ()>>,
@@ -108,7 +108,7 @@ async fn serve(
     let serving = server.serve_with_incoming_shutdown(front, incoming, closing.cancelled_owned());
     let serving = tokio::task::spawn_local(serving);
     for task in beside {
-        // Its end, or its panic, ends the node: nobody else writes and reads.
+        // If the task exits or panics, the node must stop, because nothing else accesses the store.
         let alarm = Alarm(alarm.0.clone());
         tokio::task::spawn_local(async move {
             task.await;
@@ -118,7 +118,7 @@ async fn serve(
     tokio::select! {
         () = worker.run() => {}
         () = stop.cancelled() => {
-            // Last replies leave; streams that their callers keep open are cut off.
+            // Allow time for the last replies, then close the streams that callers still have open.
             let _ = tokio::time::timeout(LAST_REPLIES, serving).await;
             alarm.disarm();
         }
@@ -135,7 +135,7 @@ pub(super) async fn accept_until(
     }
 }
 
-/// Callboard's own services on the gateway's port.
+/// Builds Callboard's built-in gRPC services for the gateway port.
 pub(super) async fn routes(
     data: &DataHandle,
     control: &ControlHandle,

@@ -1,4 +1,5 @@
-//! The keys of the issuer of tokens: fetched at start, now and then, and when a token comes that was signed with another.
+//! Fetches the JWT issuer's public keys (JWKS) at startup, periodically, and when a token is signed with an unknown
+//! key.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -11,34 +12,34 @@ use crate::{
     web::{self, Web},
 };
 
-/// How often the keys are fetched anew.
+/// The interval between periodic fetches.
 const EVERY: Duration = Duration::from_mins(10);
-/// How long at least from one attempt to the next: strangers can send tokens with unknown keys as often as they like.
+/// The minimum time between fetches. Without it, anyone could trigger fetches by sending tokens with unknown keys.
 const PAUSE: Duration = Duration::from_secs(10);
-/// How long the issuer may take.
+/// The timeout of a request to the issuer.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Most bytes of an answer.
+/// The maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
-/// Redirects that one request follows.
+/// The maximum number of redirects per request.
 const REDIRECTS_MAX: usize = 5;
-/// Where an issuer says where its keys are.
+/// The path of the OpenID Connect discovery document.
 const DISCOVERY: &str = ".well-known/openid-configuration";
 
-/// An issuer whose tokens the node takes.
+/// An issuer whose tokens the node accepts.
 pub(super) struct Issuer {
     pub(super) tokens: Arc<Tokens>,
     name: String,
     keys: Source,
 }
 
-/// Where the keys are.
+/// The location of the issuer's keys.
 enum Source {
     File(PathBuf),
     Url(Web, String),
     Discovered(Web),
 }
 
-/// The issuer of the settings, if there is one.
+/// Returns the configured issuer, if there is one.
 pub(super) fn of(config: &AccessConfig) -> Result<Option<Issuer>, Error> {
     let name = config.jwt_issuer.clone();
     if name.is_empty() {
@@ -69,10 +70,10 @@ fn invalid(text: String) -> Error {
     settings(&crate::config::Error::Invalid(text))
 }
 
-/// Whoever can change keys on their way can sign tokens.
+/// Requires HTTPS, except on loopback. An attacker who could replace the keys in transit could forge tokens.
 fn check_private(url: &str) -> Result<(), Error> {
     let uri: http::Uri = url.parse().map_err(|error| {
-        invalid(format!("\"{}\" is no address of an issuer: {error}", url.escape_debug()))
+        invalid(format!("\"{}\" is not a valid issuer URL: {error}", url.escape_debug()))
     })?;
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let near =
@@ -80,11 +81,11 @@ fn check_private(url: &str) -> Result<(), Error> {
     if uri.scheme_str() == Some("https") || near {
         return Ok(());
     }
-    Err(invalid(format!("the keys of an issuer come over https:// only, and not from {url}")))
+    Err(invalid(format!("the issuer's keys must be fetched over https://, not from {url}")))
 }
 
 impl Issuer {
-    /// Keeps the keys fresh.
+    /// Refreshes the keys for as long as the node runs.
     pub(super) async fn follow(self) {
         loop {
             tokio::time::sleep(PAUSE).await;
@@ -93,17 +94,17 @@ impl Issuer {
         }
     }
 
-    /// Reads the keys anew. Those that are known stay if that fails.
+    /// Fetches the keys again. Keeps the current keys if that fails.
     pub(super) async fn refresh(&self) {
         let issuer = &self.name;
         match self.fetch().await {
-            Ok(0) => tracing::warn!(issuer, "the issuer of tokens has no key that can be used"),
-            Ok(keys) => tracing::debug!(issuer, keys, "the keys of the issuer are known"),
+            Ok(0) => tracing::warn!(issuer, "the JWT issuer has no usable key"),
+            Ok(keys) => tracing::debug!(issuer, keys, "fetched the JWT issuer's keys"),
             Err(error) => {
                 tracing::warn!(
                     issuer,
                     error,
-                    "the issuer's keys cannot be read; the known keys stay"
+                    "failed to fetch the JWT issuer's keys; keeping the current keys"
                 );
             }
         }
@@ -125,11 +126,12 @@ impl Issuer {
                     tracing::warn!(
                         configured = self.name,
                         discovered,
-                        "the issuer has another name than access.jwt_issuer; tokens that carry that name are refused"
+                        "the discovered issuer name differs from access.jwt_issuer; tokens with the \
+                             discovered name are rejected"
                     );
                 }
                 let keys =
-                    said["jwks_uri"].as_str().ok_or_else(|| format!("{at} names no jwks_uri"))?;
+                    said["jwks_uri"].as_str().ok_or_else(|| format!("{at} has no jwks_uri"))?;
                 check_private(keys).map_err(|error| error.to_string())?;
                 get(web, keys).await?
             }
@@ -140,7 +142,7 @@ impl Issuer {
 
 async fn get(web: &Web, url: &str) -> Result<String, String> {
     let fetched = tokio::time::timeout(PATIENCE, follow_redirects(web, url)).await;
-    let fetched = fetched.unwrap_or_else(|_| Err("no answer in time".into()));
+    let fetched = fetched.unwrap_or_else(|_| Err("the request timed out".into()));
     fetched.map_err(|error| format!("{url}: {}", web::with_causes(&*error)))
 }
 
@@ -154,7 +156,7 @@ async fn follow_redirects(
         let location = answer.headers().get(http::header::LOCATION);
         if let Some(location) = location.filter(|_| answer.status().is_redirection()) {
             let next = url.join(location.to_str()?)?;
-            // Plain HTTP is for an issuer on loopback, which may redirect only within itself.
+            // Plain HTTP is allowed only for a loopback issuer, and only within the same origin.
             if next.scheme() != "https" && next.origin() != url.origin() {
                 return Err(format!("it redirects to {next}, which is not https://").into());
             }

@@ -1,4 +1,4 @@
-//! The first start of a node that has a join token: it gets the cluster's secret from a member, and keeps it.
+//! On the first start of a node with a join token, obtains the cluster secret from a member and stores it.
 
 use std::{
     fs::{self, File},
@@ -13,12 +13,12 @@ use callboard_types::Tick;
 use super::{Error, membership::places};
 use crate::{Config, discovery::Discovery};
 
-/// Pause after a round in which no member answered.
+/// The pause after a round in which no member responded.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Pause between two lines of the log about that, in milliseconds.
+/// The minimum time between warnings about failed rounds, in milliseconds.
 const WARNING_PAUSE_MS: u64 = 60_000;
 
-/// Exchanges the token for the secret, which is on disk when this returns. Waits for as long as no member answers.
+/// Exchanges the token for the secret and writes the secret to disk. Retries until a member responds.
 pub(super) async fn redeem(
     config: &Config,
     identity: &PeerIdentity,
@@ -27,7 +27,7 @@ pub(super) async fn redeem(
     let secret = ask_members(&Discovery::new(places(config)?), identity, token).await?;
     let file = config.kept_secret_file().display().to_string();
     keep(config, &secret).map_err(|error| {
-        Error::Cluster(format!("the cluster's secret cannot be kept in {file}: {error}"))
+        Error::Cluster(format!("failed to save the cluster secret in {file}: {error}"))
     })?;
     tracing::info!(file, "the join token was exchanged for the cluster's secret");
     Ok(())
@@ -41,7 +41,8 @@ async fn ask_members(
     let mut next_warning = Tick::now();
     loop {
         let mut errors = Vec::new();
-        // One after the other, so that the secret travels once. A refusal may come from a stale address: all are asked.
+        // Ask one member at a time, so that the secret is sent only once. Continue after a rejection, which may come
+        // from a stale address.
         for address in discovery.look().await {
             match Box::pin(identity.redeem(token, &address)).await {
                 Ok(secret) => return Ok(secret),
@@ -54,13 +55,13 @@ async fn ask_members(
         }
         if Tick::now() >= next_warning {
             next_warning = Tick::now().plus_millis(WARNING_PAUSE_MS);
-            tracing::warn!(reasons, "no member has taken the join token yet; asking again");
+            tracing::warn!(reasons, "no member has accepted the join token yet; retrying");
         }
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Writes all of it or nothing, to a file that only this user may read.
+/// Writes the secret atomically to a file that only the current user can read.
 fn keep(config: &Config, secret: &[u8]) -> io::Result<()> {
     let folder = &config.node.data;
     fs::create_dir_all(folder)?;

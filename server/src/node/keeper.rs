@@ -1,4 +1,4 @@
-//! Readiness: what probes and load balancers are told.
+//! Monitors the node's readiness and reports it to probes and load balancers.
 
 use std::time::Duration;
 
@@ -11,28 +11,29 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 
 use crate::{admin::Readiness, telemetry};
 
-/// How often readiness is checked, and metrics are put in order.
+/// The interval between readiness checks and metrics upkeep.
 const KEEPER_INTERVAL: Duration = Duration::from_millis(500);
-/// Each node adds this to the pause between two questions to the leader, whose answer grows with the cluster.
+/// The extra pause per node between two fault tolerance queries to the leader, whose response grows with the cluster.
 const TOLERANCE_PAUSE_PER_NODE: Duration = Duration::from_millis(20);
-/// How many checks in a row must see a change of the tolerance before it is logged.
+/// The number of consecutive checks that must see a change in fault tolerance before it is logged.
 const CHECKS_BEFORE_LOGGING: u32 = 5;
 
-/// The node is ready while commits work, it knows who leads, and its lease holds. A lease is only extended once the node's
-/// view has caught up with what a majority agreed on, so the view is never older than that.
+/// The readiness monitor. The node is ready while commits succeed, the leader is known, and the node's lease is valid.
+/// A lease is extended only after the cluster view has caught up with the committed log, so a ready node's view is
+/// never older than its last renewal.
 pub(super) struct Keeper {
     pub(super) data: DataHandle,
     pub(super) control: ControlHandle,
     pub(super) health: HealthReporter,
     pub(super) ready: watch::Sender<Readiness>,
-    /// Cancelled when the node begins to stop; readiness is over then.
+    /// Cancelled when shutdown starts. The node then reports that it is not ready.
     pub(super) leaving: CancellationToken,
 }
 
 impl Keeper {
     pub(super) async fn run(self) {
         let tolerance = watch::Sender::new(Tolerance::default());
-        // Two loops, because the leader may be slow to answer, and readiness must not wait for it.
+        // Use two loops, because the leader may respond slowly and readiness checks must not wait for it.
         let asking = async {
             let mut logged = Logged::default();
             loop {
@@ -52,7 +53,8 @@ impl Keeper {
                 let _ = tokio::time::timeout(KEEPER_INTERVAL, changes.changed()).await;
                 let warning = warning(&changes.borrow());
                 self.check(warning).await;
-                // Histograms keep every sample until somebody puts them into buckets, whether or not anybody scrapes.
+                // Histograms retain every sample until upkeep moves it into a bucket, so run upkeep even if nothing
+                // scrapes.
                 telemetry::metrics().run_upkeep();
             }
         };
@@ -64,7 +66,7 @@ impl Keeper {
         self.tell(Readiness::default()).await;
     }
 
-    /// The first check, before the node reports that it has started.
+    /// Runs the first check, before the node reports that it has started.
     pub(super) async fn look(&self) {
         self.check(String::new()).await;
     }
@@ -77,7 +79,7 @@ impl Keeper {
         let obstacle = match self.data.store_failure() {
             Some(cause) => Some(format!("the state store cannot be written: {cause}")),
             None => {
-                (!self.has_majority()).then(|| "no majority of the cluster is heard".to_owned())
+                (!self.has_majority()).then(|| "cannot reach a majority of the cluster".to_owned())
             }
         };
         self.tell(Readiness { ready: obstacle.is_none(), obstacle, warning }).await;
@@ -97,22 +99,23 @@ fn warning(tolerance: &Tolerance) -> String {
     match tolerance.advice.as_str() {
         "" => String::new(),
         advice if tolerance.outlook == Outlook::NoMajority => {
-            format!("no leader with a majority answers. If that lasts, {advice}")
+            format!("no leader with a majority is responding. If this persists, {advice}")
         }
-        advice => format!("the next voter that is lost stops the cluster: {advice}"),
+        advice => format!("losing one more voter would stop the cluster: {advice}"),
     }
 }
 
-/// Keeps short changes of the tolerance out of the log: a busy or starting node misses a renewal now and then.
+/// Keeps brief changes in fault tolerance out of the log. A busy or starting node occasionally misses a renewal.
 #[derive(Default)]
 struct Logged {
     advice: String,
-    /// Consecutive checks whose advice differed from the logged one.
+    /// The number of consecutive checks whose advice differed from the logged advice.
     differed: u32,
 }
 
 impl Logged {
-    /// The loss of the majority is not logged here: every election looks like it for a moment.
+    /// Returns true if a lasting change should be logged. Loss of the majority is ignored, because every election
+    /// briefly looks like one.
     fn is_news(&mut self, now: &Tolerance) -> bool {
         let differs = now.outlook != Outlook::NoMajority && now.advice != self.advice;
         self.differed = if differs { self.differed + 1 } else { 0 };
@@ -126,7 +129,7 @@ impl Logged {
 
 fn log(now: &Tolerance) {
     if now.advice.is_empty() {
-        tracing::info!("the cluster can lose a voter and go on");
+        tracing::info!("the cluster can tolerate the loss of a voter");
     } else if now.outlook == Outlook::Recovering {
         tracing::info!("{}", warning(now));
     } else {

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 const KEY_ENCRYPTIONS: &str = "callboard_store_key_encryptions";
 
 const FILE: &str = "key-usage.json";
-/// How often the count is published and saved. A crash loses the encryptions of this long.
+/// How often the count is published and saved. A crash loses at most one interval's count.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Half of the limit. The shipped alert has the same threshold, for the sum over all nodes.
 const WARNING_COUNT: u64 = 1 << 31;
@@ -21,7 +21,7 @@ const WARNING_COUNT: u64 = 1 << 31;
 pub(super) struct KeyUsage {
     keys: Keys,
     path: PathBuf,
-    /// By key name. Earlier keys stay, because an operator can return to one.
+    /// The count for each key name. Counts of earlier keys are kept, because an operator can switch back to one.
     counts: BTreeMap<String, u64>,
     has_warned: bool,
     is_failing: bool,
@@ -34,7 +34,7 @@ impl KeyUsage {
         let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         let counts = read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(%error, ?path, "the count of encryptions cannot be read, and starts at zero");
+                tracing::warn!(%error, ?path, "failed to read the encryption count; starting at zero");
             }
             BTreeMap::new()
         });
@@ -43,7 +43,7 @@ impl KeyUsage {
         usage
     }
 
-    /// Updates the count until the token is cancelled, and once more then.
+    /// Updates the count periodically until `stop` is cancelled, and then one last time.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         loop {
             let is_last = stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_none();
@@ -73,7 +73,7 @@ impl KeyUsage {
         if new > 0 || self.is_failing {
             let saved = self.save();
             if let (Err(error), false) = (&saved, self.is_failing) {
-                tracing::warn!(%error, path = ?self.path, "the count of encryptions cannot be saved");
+                tracing::warn!(%error, path = ?self.path, "failed to save the encryption count");
             }
             self.is_failing = saved.is_err();
         }

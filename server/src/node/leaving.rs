@@ -1,4 +1,4 @@
-//! Decides when a stopping node gives up on its cluster.
+//! Detects that a stopping node is isolated from its cluster, so that it stops waiting for other nodes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use callboard_types::{Lease, Tick};
 /// How often the lease is checked.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Detects that a stopping node is isolated: its lease has expired, and a probe says that it will not be renewed.
+/// Detects that a stopping node is isolated: its lease has expired, and a probe shows that it will not be renewed.
 ///
 /// An expired lease alone does not show isolation. On slow machines an election can outlast the lease, and the cluster
 /// then takes over the shards and calls a moment later.

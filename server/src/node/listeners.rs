@@ -10,14 +10,14 @@ use crate::Config;
 /// The bound ports of a node.
 pub(super) struct Listeners {
     pub(super) gateway: (accept::Acceptor, Vec<accept::Incoming>),
-    /// The gateway's, if it speaks TLS.
+    /// The gateway's certificates, if it uses TLS.
     pub(super) certificates: Option<Certificates>,
     pub(super) peer: Option<(accept::Acceptor, accept::Incoming)>,
-    /// What this node proves to others, if it has any.
+    /// The credentials for authenticating to other nodes. `None` on a standalone node.
     pub(super) secrets: Option<Secrets>,
 }
 
-/// The real addresses of the ports.
+/// The addresses that the ports are bound to.
 #[derive(Clone, Copy)]
 pub(super) struct Addresses {
     pub(super) gateway: SocketAddr,
@@ -64,7 +64,7 @@ impl Listeners {
 }
 
 impl Addresses {
-    /// What others are told: the gateway's address, and the one for nodes.
+    /// Returns the advertised gateway address and peer address.
     pub(super) fn advertised(&self, config: &Config) -> (String, String) {
         let advertised = |given: &str, bound: SocketAddr| match given {
             "" => bound.to_string(),

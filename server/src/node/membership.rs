@@ -1,4 +1,5 @@
-//! How a node becomes part of its cluster: what the control plane is told, and whether the store is that cluster's.
+//! Connects a node to its cluster: opens the store, builds the control plane's options, and checks that the store
+//! belongs to the cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,19 +19,20 @@ use crate::{
     discovery::{Discovery, Place},
 };
 
-/// How long a database may take to be there when a node starts: machines that boot together are not ready in order.
+/// How long a starting node waits for its database. Machines that boot together become ready in any order.
 const STORE_PATIENCE: Duration = Duration::from_secs(30);
-/// Pause before it is tried again.
+/// The pause between attempts to reach the store.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
-/// How long the first node of a cluster may take to write its name into the store, after it let others in.
+/// How long to wait for the first node to write the cluster id to the store after it has admitted other nodes.
 const NAME_PATIENCE: Duration = Duration::from_secs(20);
 
-/// What the node encrypts with.
+/// Reads the node's encryption keys.
 pub(crate) fn encryption_keys(config: &Config) -> Result<Keys, Error> {
     config.store.read_encryption_keys().map_err(|error| settings(&error))
 }
 
-/// Opens the state store, if the node has the keys that it was written with. Waits for a database that is not there yet.
+/// Opens the state store and checks that the node has the keys that it was encrypted with. Waits if the database is not
+/// available yet.
 pub(crate) async fn open_store(config: &Config) -> Result<SqlStore, Error> {
     let keys = encryption_keys(config)?;
     let store = connect_store(config).await?;
@@ -56,26 +58,26 @@ async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
     Ok(patiently(|| SqlStore::open_shared(options.clone())).await?)
 }
 
-/// Repeats a step of the start while the database is away: it may fail over at any of them.
+/// Retries a startup step while the database is unavailable. A failover can happen during any step.
 pub(super) async fn patiently<T, Step: Future<Output = Result<T, callboard_statestore::Error>>>(
     step: impl Fn() -> Step,
 ) -> Result<T, callboard_statestore::Error> {
     let until = tokio::time::Instant::now() + STORE_PATIENCE;
     let mut told = String::new();
     loop {
-        // An attempt is not cut short: it may be migrating.
+        // An attempt has no timeout, because it may be running a migration.
         let why = match step().await {
             Err(callboard_statestore::Error::Unavailable(why)) => why,
             done => return done,
         };
         if tokio::time::Instant::now() >= until {
             return Err(callboard_statestore::Error::Refused(format!(
-                "{why}. That was tried for {} s; start or mend the database, or store.url",
+                "{why}. Gave up after {} s; start or repair the database, or correct store.url",
                 STORE_PATIENCE.as_secs()
             )));
         }
         if why != told {
-            tracing::warn!(%why, "the state store is not there yet; it is tried again");
+            tracing::warn!(%why, "the state store is not available yet; retrying");
             super::startup::report(&format!(
                 "opening the state store; the last attempt failed: {why}"
             ));
@@ -85,7 +87,7 @@ pub(super) async fn patiently<T, Step: Future<Output = Result<T, callboard_state
     }
 }
 
-/// What every control plane is told, whoever the node is.
+/// Builds the control plane options that do not depend on the node's identity.
 pub(crate) fn timings(config: &Config, address: String) -> Result<Options, Error> {
     let cluster = &config.cluster;
     let millis = Duration::from_millis;
@@ -105,7 +107,7 @@ pub(crate) fn timings(config: &Config, address: String) -> Result<Options, Error
     Ok(options)
 }
 
-/// What the control plane of this node is told. `identity` is set if it has, or is to have, a cluster.
+/// Builds the control plane options of this node. `identity` is set if the node is configured for a cluster.
 pub(super) async fn control_options(
     config: &Config,
     address: String,
@@ -122,30 +124,31 @@ pub(super) async fn control_options(
     Ok(options)
 }
 
-/// Where other nodes are looked for.
+/// Parses `cluster.peers`.
 pub(super) fn places(config: &Config) -> Result<Vec<Place>, Error> {
     config.cluster.peers.iter().map(|peer| peer.parse().map_err(Error::Failed)).collect()
 }
 
-/// What a node with an empty folder becomes. A store that has a cluster is never given another one.
+/// Decides whether a node with an empty data directory creates a cluster or joins one. It never creates a cluster on a
+/// store that already belongs to one.
 async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Error> {
     let taken = patiently(|| store.cluster_id()).await?;
-    // The control plane writes it when it is a member, and never before.
+    // The control plane writes this file only after the node has become a member.
     let is_new = !config.node.data.join("control/identity.json").exists();
     let places = places(config)?;
     if places.is_empty() {
         if let (Some(cluster), true) = (taken, is_new) {
             return Err(Error::Cluster(format!(
-                "the store belongs to cluster {cluster} already, and this node would begin another \
-                 one: name a node of that cluster with --join, rebuild it with `callboard cluster \
-                 recover` if every node's folder is lost, or use an empty database"
+                "the store already belongs to cluster {cluster}, so this node cannot create a new cluster on \
+                     it; join a node of that cluster with --join, rebuild it with `callboard cluster recover` if \
+                     every node's data directory is lost, or use an empty database"
             )));
         }
         return Ok(FirstStart::Bootstrap);
     }
     let discovery = Discovery::new(places);
     let (found, seen) = watch::channel(discovery.look().await);
-    // It ends with the control plane, which holds the other end.
+    // The task ends when the control plane drops the receiver.
     tokio::spawn(discovery.run(found));
     let seeds = Seeds::watched(seen);
     let count = config.cluster.bootstrap_expect;
@@ -155,37 +158,40 @@ async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Er
     if let (Some(cluster), true) = (&taken, is_new) {
         tracing::warn!(
             cluster,
-            "the store has a cluster already, so this node only joins; if every node's folder is \
-             lost, use `callboard cluster recover`"
+            "the store already belongs to a cluster, so this node will only join; if every node's data \
+                 directory is lost, use `callboard cluster recover`"
         );
         return Ok(FirstStart::Join { seeds });
     }
     Ok(FirstStart::Expect { count, seeds })
 }
 
-/// Makes sure that the store is the cluster's. The first node writes the cluster's name into it; who comes later must find
-/// it there, or it would keep its actors in a database of its own. Returns the store as the data plane uses it: encrypted if
-/// the node has keys.
+/// Checks that the store belongs to the cluster. The first node writes the cluster id to the store. Later nodes must
+/// find it there, or they would store their actors in a separate database.
+///
+/// Returns the store for the data plane, which encrypts data if the node has keys.
 pub(super) async fn bind_store(
     config: &Config,
     store: &Arc<SqlStore>,
     cluster: &str,
     control: &Handle,
 ) -> Result<Arc<dyn StateStore>, Error> {
-    /// The number of the node that began the cluster.
+    /// The id of the node that created the cluster.
     const FOUNDER: NodeId = NodeId(1);
 
-    // Hosts register at nodes that have come past this, so a cluster with types has named its store long ago.
+    // Hosts can register only at a node that has passed this check, so a cluster with types has already written its id.
     let has_served = !control.view().borrow().types.is_empty();
     let may_name = control.node() == FOUNDER && !has_served;
-    // Only answers count: a database that is away is not the wrong one.
+    // Count only the time between successful queries, so that an unavailable database is not mistaken for the wrong
+    // one.
     let mut waited = Duration::ZERO;
     while !may_name && patiently(|| store.cluster_id()).await?.is_none() {
         if has_served || waited >= NAME_PATIENCE {
             return Err(Error::Cluster(format!(
-                "this node belongs to cluster {cluster}, and its store does not have that cluster's name, so its \
-                 actors are not there: set store.url to the store that the cluster has used. `callboard backup --full` \
-                 and `callboard restore` move it to another one; an empty data folder begins a new cluster"
+                "this node belongs to cluster {cluster}, but its store does not have that cluster's id and \
+                     so does not contain its actors; set store.url to the cluster's store. To move to another \
+                     store, use `callboard backup --full` and `callboard restore`. To create a new cluster, use \
+                     an empty data directory"
             )));
         }
         tokio::time::sleep(STORE_PAUSE).await;

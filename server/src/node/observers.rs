@@ -1,4 +1,4 @@
-//! Who looks at a node from outside: probes and Prometheus at the admin port, and a collector of telemetry.
+//! Runs the node's monitoring outputs: the admin port for probes and Prometheus, and the OTLP exporter.
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -16,18 +16,18 @@ use crate::{
     telemetry::{otlp::Exporter, scrape::Scraper},
 };
 
-/// How long a node that stops waits for its last spans to leave.
+/// How long a stopping node waits for its last spans to be exported.
 const LAST_SPANS: Duration = Duration::from_secs(2);
 
 pub(super) struct Observers {
     /// The address of the admin port.
     pub(super) address: SocketAddr,
-    /// What `/readyz` answers.
+    /// The status that `/readyz` reports.
     pub(super) readiness: watch::Sender<Readiness>,
     scraper: Scraper,
-    /// With the share of calls that begin a trace, until it runs.
+    /// The exporter and its sampling rate, until the exporter is started.
     exporter: Option<(Exporter, f64)>,
-    /// The keys and the data folder, until counting starts.
+    /// The encryption keys and the data directory, until key usage counting starts.
     keys: Option<(Keys, PathBuf)>,
     counting: Option<AbortOnDropHandle<()>>,
     closing: CancellationToken,
@@ -42,7 +42,7 @@ impl std::fmt::Debug for Observers {
 }
 
 impl Observers {
-    /// Binds the admin port and serves health and metrics. The node is not ready until it says so on [`Self::readiness`].
+    /// Binds the admin port and serves health and metrics. The node is not ready until [`Self::readiness`] is updated.
     pub(super) fn listen(
         config: &Config,
         stop: &CancellationToken,
@@ -72,7 +72,7 @@ impl Observers {
         })
     }
 
-    /// The node has its parts: they are measured from here on.
+    /// Starts collecting metrics and traces from the node's components.
     pub(super) async fn open(
         &mut self,
         data: &DataHandle,
@@ -82,7 +82,7 @@ impl Observers {
         background: &mut Background,
     ) {
         self.scraper.open(data.clone(), control.lease(), Arc::clone(store));
-        // Only now is the data folder locked.
+        // Start counting only here, because the data directory is not locked earlier.
         self.counting = self.keys.take().map(|(keys, folder)| {
             AbortOnDropHandle::new(tokio::spawn(
                 KeyUsage::load(keys, &folder).run(self.closing.clone()),
@@ -90,7 +90,7 @@ impl Observers {
         });
         let Some((exporter, share)) = self.exporter.take() else { return };
         let turns = if exporter.sends_traces() { Some(data.sample(share).await) } else { None };
-        // Every cluster has a node 1, and their series must not mix.
+        // Include the cluster id, because every cluster has a node 1 and their series must stay separate.
         let instance = format!("{cluster}/{}", control.node().0);
         let running = exporter.run(instance, turns, self.scraper.clone(), self.closing.clone());
         let closed = self.closed.insert(CancellationToken::new()).clone();
@@ -100,7 +100,7 @@ impl Observers {
         });
     }
 
-    /// Saves the count of encryptions, and lets the last spans leave.
+    /// Saves the encryption count and waits for the last spans to be exported.
     pub(super) async fn close(self) {
         self.closing.cancel();
         if let Some(counting) = self.counting {

@@ -1,4 +1,4 @@
-//! The certificates between nodes, if the site has a CA: read at the start, and again whenever their files change.
+//! Loads the certificates for mutual TLS between nodes, and reloads them when their files change.
 
 use callboard_transport::{metrics::PEER_CERTIFICATE_EXPIRES, peer::PeerIdentity};
 use callboard_types::Millis;
@@ -6,7 +6,7 @@ use callboard_types::Millis;
 use super::{certificates::Expiry, files::Files};
 use crate::config::{ClusterConfig, Error, TlsFiles};
 
-/// An identity with certificates, and the files that they came from.
+/// A peer identity with certificates, and the files that they were read from.
 pub(super) struct PeerCertificates {
     cluster: ClusterConfig,
     identity: PeerIdentity,
@@ -17,7 +17,7 @@ pub(super) struct PeerCertificates {
 // === impl PeerCertificates ===
 
 impl PeerCertificates {
-    /// Reads the files, for a node with this secret. None if the settings name none.
+    /// Reads the files and builds the identity of a node with `secret`. Returns `None` if no certificate is configured.
     pub(super) fn load(cluster: &ClusterConfig, secret: &str) -> Result<Option<Self>, Error> {
         let Some(used) = TlsFiles::of_cluster(cluster)? else {
             return Ok(None);
@@ -35,7 +35,7 @@ impl PeerCertificates {
 }
 
 impl Files for PeerCertificates {
-    const WHAT: &'static str = "the certificate for other nodes";
+    const WHAT: &'static str = "the peer certificate";
 
     fn look(&mut self) -> Result<(), Error> {
         let now = Millis::now();

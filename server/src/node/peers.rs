@@ -1,5 +1,5 @@
-//! The port for other nodes. It opens before the node is a member, because nodes that begin a cluster together ask each
-//! other first; calls of other nodes are taken from the moment at which there is a data plane to run them.
+//! Serves the peer port, which other nodes connect to. It opens before the node is a member, because nodes that create
+//! a cluster together must contact each other first. Forwarded calls are accepted once the data plane has started.
 
 use std::{
     convert::Infallible,
@@ -23,17 +23,18 @@ use tokio_util::sync::CancellationToken;
 use tonic::{body::Body, server::NamedService, transport::Server};
 use tower::Service;
 
-/// Connections from other nodes: each has a few, and strangers must not take all of them.
+/// The maximum number of peer connections, in total and per IP address. Each node needs only a few, and one
+/// unauthenticated client must not use up all of them.
 pub(super) const LIMITS: (usize, usize) = (1_024, 256);
 
-/// Where the data plane's service goes once it is there. Cheap to clone.
+/// A placeholder for the forwarding service, which is set once the data plane has started. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LateForwarding(Arc<OnceLock<ForwardServiceServer<Forwarding>>>);
 
 // === impl LateForwarding ===
 
 impl LateForwarding {
-    /// From now on calls of other nodes are taken.
+    /// Starts accepting calls forwarded by other nodes.
     pub(super) fn open(&self, service: ForwardServiceServer<Forwarding>) {
         self.0.get_or_init(|| service);
     }
@@ -56,14 +57,14 @@ impl Service<Request<Body>> for LateForwarding {
         if let Some(service) = self.0.get() {
             return Box::pin(service.clone().call(request));
         }
-        let text = "this node takes no calls yet; the call was not run. Retry it";
+        let text = "this node is still starting; the call was not run. Retry it";
         let error = CallError::new(ErrorKind::ShuttingDown, text).retry_after(100);
         Box::pin(std::future::ready(Ok(to_status(&error).into_http())))
     }
 }
 
-/// Serves other nodes until the token is cancelled. On the runtime of the control plane: connections are cheap there, and
-/// a worker that is busy with actors must not hold up a heartbeat.
+/// Serves other nodes until `stop` is cancelled. Run it on the control plane's runtime, so that a worker that is busy
+/// with actors cannot delay a heartbeat.
 pub(super) fn serve(
     incoming: accept::Incoming,
     identity: &PeerIdentity,
@@ -80,7 +81,7 @@ pub(super) fn serve(
     async move {
         let serving = server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
         if let Err(error) = serving.await {
-            tracing::error!(%error, "the listener for nodes failed");
+            tracing::error!(%error, "the peer listener failed");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `callboard.control.v1.NodeService`: the process of the node that answers.
+//! Implements `callboard.control.v1.NodeService`, which manages this node's log filter and issues join tokens.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -16,28 +16,28 @@ use tonic::{Request, Response, Status};
 
 use crate::telemetry;
 
-/// What the node writes to its log, and until when.
+/// The current log filter.
 #[derive(Debug)]
 struct Filter {
     now: String,
-    /// Goes back to the settings.
+    /// The task that restores the configured filter when a temporary one expires.
     end: Option<AbortHandle>,
 }
 
-/// The node's process.
+/// The `NodeService` implementation.
 #[derive(Clone, Debug)]
 pub(super) struct Process {
     view: watch::Receiver<Arc<ClusterView>>,
     settings: Arc<str>,
     filter: Arc<Mutex<Filter>>,
-    /// None on a node that is alone.
+    /// `None` on a standalone node.
     identity: Option<PeerIdentity>,
 }
 
 // === impl Process ===
 
 impl Process {
-    /// A process whose settings have the given `log.filter`.
+    /// Creates the service. `filter` is the configured `log.filter`.
     pub(super) fn new(
         filter: &str,
         view: watch::Receiver<Arc<ClusterView>>,
@@ -47,18 +47,18 @@ impl Process {
         Self { view, settings: filter.into(), filter: Arc::new(Mutex::new(now)), identity }
     }
 
-    /// Checks that whoever makes the request may do that with the cluster, of which the node is a part.
+    /// Checks that the caller has the method's permission for the whole cluster.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let access = Arc::clone(&self.view.borrow().access);
         let admitted = Visitor::of(request).check(&access, &Target::CLUSTER);
         admitted.map_err(|error| to_status(&error))
     }
 
-    /// Writes by the filter from here on, and by the settings again after a time unless that is zero.
+    /// Applies a log filter. If `lasts` is not zero, restores the configured filter after that time.
     fn write_by(&self, filter: String, lasts: Duration) -> Result<(), String> {
         let mut known = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
         telemetry::filter_log(&filter)?;
-        tracing::info!(filter, was = known.now, ?lasts, "the log has another filter");
+        tracing::info!(filter, was = known.now, ?lasts, "log filter changed");
         if let Some(end) = known.end.take() {
             end.abort();
         }
@@ -66,7 +66,7 @@ impl Process {
             let process = self.clone();
             let back = async move {
                 tokio::time::sleep(lasts).await;
-                // The settings' own filter was read when the node started.
+                // This cannot fail, because the configured filter was validated at startup.
                 let _ = process.write_by(process.settings.to_string(), Duration::ZERO);
             };
             known.end = Some(tokio::spawn(back).abort_handle());
@@ -105,8 +105,8 @@ impl NodeService for Process {
     ) -> Result<Response<CreateJoinTokenResponse>, Status> {
         self.admit(&request)?;
         let Some(identity) = &self.identity else {
-            let text = "this node is alone, and no other can join it: a cluster begins with --bootstrap-expect, \
-                        cluster.secret and a store.url of a shared database";
+            let text = "this node is standalone, so other nodes cannot join it; to create a cluster, start it with \
+                 --bootstrap-expect, cluster.secret and a store.url for a shared database";
             return Err(to_status(&CallError::new(ErrorKind::InvalidArgument, text)));
         };
         let issued = identity.issue_join_token(request.get_ref().lasts_ms);

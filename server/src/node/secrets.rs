@@ -1,4 +1,4 @@
-//! The secret that nodes prove to each other that they know, and how it is changed while they run.
+//! Loads the secret with which nodes authenticate each other, and reloads it during a rotation.
 
 use callboard_transport::{
     door::secret::draw,
@@ -14,13 +14,13 @@ use super::{
 };
 use crate::{Config, config::Error};
 
-/// What a node proves with, and where that came from.
+/// A node's peer credentials and the settings that they came from.
 pub(crate) struct Secrets {
     config: Box<Config>,
     identity: PeerIdentity,
     /// The secret in use, and the previous one.
     used: (String, Option<String>),
-    /// What the secret is yet to be got for.
+    /// The join token that has yet to be exchanged for the secret.
     join_token: Option<JoinToken>,
     certificates: Option<PeerCertificates>,
 }
@@ -28,16 +28,16 @@ pub(crate) struct Secrets {
 // === impl Secrets ===
 
 impl Secrets {
-    /// What a node shows to others. None if it has none.
+    /// Loads the node's peer credentials. Returns `None` on a standalone node.
     ///
     /// # Errors
-    /// There is no secret, or it cannot be used.
+    /// Fails if the secret is missing or unusable.
     pub(crate) fn load(config: &Config) -> Result<Option<Self>, Error> {
         if !config.is_clustered() {
             return Ok(None);
         }
         let join_token = config.pending_join_token()?;
-        // Until its token is redeemed, a node has a secret that nobody shares.
+        // Until its token is redeemed, the node uses a random secret that no other node has.
         let used = if join_token.is_some() { (draw(), None) } else { config.read_secrets()? };
         let certificates = PeerCertificates::load(&config.cluster, &used.0)?;
         let identity = match &certificates {
@@ -54,7 +54,7 @@ impl Secrets {
         }))
     }
 
-    /// Gets the secret if the node has a join token in its place, and follows the files from then on.
+    /// Exchanges the join token for the secret if necessary, then starts reloading the files.
     pub(super) async fn start(mut self, background: &mut Background) -> Result<(), super::Error> {
         if let Some(certificates) = self.certificates.take() {
             background.spawn(follow(certificates));
@@ -116,7 +116,7 @@ mod tests {
         secrets.look().expect("good");
         assert_eq!(secrets.used, (SECOND.to_owned(), Some(FIRST.to_owned())));
         write(&secret, "short");
-        secrets.look().expect_err("it could be guessed");
+        secrets.look().expect_err("the secret is too short");
         write(&secret, SECOND);
         write(&previous, "");
         secrets.look().expect("good");

@@ -1,4 +1,4 @@
-//! Tells `/readyz` what a starting node is waiting for.
+//! Reports on `/readyz` which step a starting node is waiting for.
 //!
 //! The status is a task-local value because `restore` and `recover` run some of the same steps, and have no admin port.
 

@@ -1,4 +1,5 @@
-//! Keeps each log record on one line, and terminal escapes out of the log. Keys and error messages are users' text.
+//! Escapes line breaks and terminal control characters in log records, because actor keys and error messages contain
+//! user text.
 
 use std::{fmt, io};
 
@@ -11,7 +12,7 @@ use tracing_subscriber::{
     },
 };
 
-/// Formats the fields of a text record with those characters escaped.
+/// Formats the fields of a text record with unsafe characters escaped.
 pub(super) struct Fields;
 
 impl<'writer> FormatFields<'writer> for Fields {

@@ -1,4 +1,5 @@
-//! Sends spans and metrics to an OpenTelemetry collector. What it does not take is dropped and counted: nobody waits.
+//! Sends spans and metrics to an OpenTelemetry collector. Data that cannot be delivered is dropped and counted, so
+//! exporting never delays a call.
 
 mod metrics;
 mod response;
@@ -32,9 +33,10 @@ use crate::{
 use metrics::Exemplars;
 use sender::Sender;
 
-/// How long spans wait for others to go with.
+/// How long spans are collected into a batch.
 const GATHER: Duration = Duration::from_millis(250);
-/// Turns of one request: with stack traces they stay below the 4 MiB that collectors take.
+/// The maximum number of turns per request. Even with stack traces, a request stays below the 4 MiB that collectors
+/// accept.
 const BATCH_TURNS_MAX: usize = limits::SPANS_WAITING_MAX / 16;
 
 /// Exports the signals that have an endpoint.
@@ -45,7 +47,7 @@ pub(crate) struct Exporter {
     attributes: BTreeMap<String, String>,
 }
 
-/// What the exports of both signals share.
+/// The state shared by the trace and metric exports.
 struct Source {
     resource: Resource,
     scope: InstrumentationScope,
@@ -53,7 +55,7 @@ struct Source {
 }
 
 impl Exporter {
-    /// `None` if no signal is sent.
+    /// Creates the exporter. Returns `None` if no signal is exported.
     pub(crate) fn new(config: &OtlpConfig) -> Result<Option<Self>, Error> {
         let (traces, metrics) =
             (config.destination(Signal::Traces)?, config.destination(Signal::Metrics)?);

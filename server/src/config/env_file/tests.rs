@@ -7,7 +7,7 @@ fn loaded(env: &[(&str, &str)]) -> Result<Loaded, String> {
     load(None, env, &[]).map_err(|error| error.to_string())
 }
 
-/// The forms in which a value arrives from an env file.
+/// Returns the forms in which a value can arrive from an env file.
 fn forms(value: &str) -> [String; 6] {
     [
         format!("{value}\r"),

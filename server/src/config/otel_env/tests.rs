@@ -10,10 +10,10 @@ fn owned(env: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 fn loaded(env: &[(&str, &str)]) -> Loaded {
-    load(None, owned(env), &[]).expect("these variables never keep a node from starting")
+    load(None, owned(env), &[]).expect("these variables never prevent a node from starting")
 }
 
-/// The URL and the header `key` of traces and of metrics.
+/// Returns the URL and the value of the header `key`, for traces and for metrics.
 fn sent(env: &[(&str, &str)]) -> [String; 2] {
     let otlp = loaded(env).config.otlp;
     Signal::ALL.map(|signal| {

@@ -1,4 +1,4 @@
-//! Files that change under a running node. The names of settings and files stand in what people read.
+//! Tests of certificate reloading, and that errors name the setting and the file.
 
 use std::{
     fs,
@@ -44,7 +44,7 @@ fn pair() -> (String, String) {
 
 fn refused(listen: &ListenConfig) -> String {
     match Certificates::load(listen) {
-        Ok(_) => panic!("it was taken"),
+        Ok(_) => panic!("the certificate was accepted"),
         Err(error) => error.to_string(),
     }
 }
@@ -72,7 +72,7 @@ fn what_cannot_be_used_names_the_setting_the_file_and_the_reason() {
     folder.allow("key", 0o640);
     assert!(Certificates::load(&listen).expect("good").is_some());
     let without = ListenConfig { tls_cert: PathBuf::new(), ..listen };
-    assert!(refused(&without).contains("does nothing without listen.tls_cert"));
+    assert!(refused(&without).contains("has no effect without listen.tls_cert"));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn a_new_certificate_is_taken_once_it_is_whole_and_a_broken_one_never() {
     let mut certificates = Certificates::load(&folder.listen()).expect("good").expect("TLS");
     let before = TlsFiles::read(&folder.listen()).expect("readable").expect("TLS");
     let is_old = |certificates: &Certificates| certificates.used == before;
-    // One file is there before the other.
+    // The new certificate is written before its key.
     folder.write("cert", &new.0);
     certificates.look().expect_err("no pair");
     assert!(is_old(&certificates));
@@ -96,7 +96,7 @@ fn a_new_certificate_is_taken_once_it_is_whole_and_a_broken_one_never() {
     assert!(!is_old(&certificates));
     put((&old.0, "nonsense"));
     certificates.look().expect_err("no key");
-    assert!(!is_old(&certificates), "the node goes on with the last good one");
+    assert!(!is_old(&certificates), "the node keeps the last valid certificate");
 }
 
 #[test]

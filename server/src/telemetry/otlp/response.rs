@@ -13,7 +13,7 @@ use prost::Message as _;
 
 use crate::config::Signal;
 
-/// Characters of a collector's message that are logged.
+/// The maximum number of characters logged from a collector's message.
 const MESSAGE_CHARS_MAX: usize = 500;
 
 /// The result of one export request.
@@ -37,7 +37,7 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    /// `now` is the time since the Unix epoch.
+    /// Classifies a response. `now` is the time since the Unix epoch.
     pub(super) fn of(
         signal: Signal,
         status: StatusCode,
@@ -78,7 +78,7 @@ fn partial_success(signal: Signal, body: &[u8]) -> Option<(i64, String)> {
     }
 }
 
-/// Collectors send a `google.rpc.Status`. Proxies in front of them send text.
+/// Extracts the error message. Collectors send a `google.rpc.Status`, but proxies in front of them send text.
 fn error_message(headers: &HeaderMap, body: &[u8]) -> String {
     let is_protobuf = headers
         .get(CONTENT_TYPE)
@@ -89,7 +89,7 @@ fn error_message(headers: &HeaderMap, body: &[u8]) -> String {
     }
 }
 
-/// `Retry-After` is a number of seconds or a date (RFC 9110, section 10.2.3).
+/// Parses `Retry-After`, which is a number of seconds or a date (RFC 9110, section 10.2.3).
 fn retry_after(headers: &HeaderMap, now: Duration) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     text.parse().map(Duration::from_secs).ok().or_else(|| {
@@ -98,7 +98,7 @@ fn retry_after(headers: &HeaderMap, now: Duration) -> Option<Duration> {
     })
 }
 
-/// One short line, so that a collector's text cannot forge log lines.
+/// Reduces text to one short line, so that a collector's message cannot forge log lines.
 fn printable(text: &str) -> String {
     let letters = text.trim().chars().take(MESSAGE_CHARS_MAX);
     letters.map(|letter| if letter.is_control() { ' ' } else { letter }).collect()

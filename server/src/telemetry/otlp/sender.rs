@@ -1,4 +1,4 @@
-//! Delivers the export requests of one signal: retries, counts what is lost, and logs changes.
+//! Sends the export requests of one signal. Retries failures, counts dropped data, and logs when the outcome changes.
 
 use std::{
     mem::{Discriminant, discriminant},
@@ -24,16 +24,16 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 /// The longest pause that the node chooses itself.
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
-/// The longest `Retry-After` that is honoured. A wrong one must not stop telemetry for good.
+/// The longest `Retry-After` that is honoured, so that an excessive value cannot stop telemetry indefinitely.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(5);
-/// Bytes of a response that are read.
+/// The maximum number of bytes read from a response.
 const RESPONSE_BYTES_MAX: usize = 64 * 1_024;
 
 pub(super) struct Sender {
     signal: Signal,
     to: Destination,
     web: Web,
-    /// No request is sent before this. Throttling also applies to the exports after the one that met it.
+    /// The earliest time of the next request. A collector's throttling also delays later exports.
     not_before: Instant,
     /// The kind of the previous outcome. Only changes are logged.
     previous: Discriminant<Outcome>,
@@ -71,7 +71,7 @@ impl Sender {
 
     async fn deliver(&mut self, body: Bytes) -> Outcome {
         let deadline = Instant::now() + EXPORT_TIMEOUT;
-        let mut outcome = retryable("the collector has asked for a pause".to_owned());
+        let mut outcome = retryable("the collector requested a pause".to_owned());
         let mut backoff = BACKOFF_MIN;
         while self.not_before < deadline {
             sleep_until(self.not_before).await;
@@ -99,7 +99,7 @@ impl Sender {
             Ok(response) => response.into_parts(),
             Err(error) => {
                 return retryable(format!(
-                    "{error}; the collector must speak OTLP/HTTP, usually on port 4318"
+                    "{error}; the collector must support OTLP/HTTP, usually on port 4318"
                 ));
             }
         };

@@ -1,4 +1,4 @@
-//! A turn as spans: one for the whole of it, and under that its wait, its host and its commit.
+//! Converts a turn to spans: a parent span for the whole turn, with child spans for the wait, the host and the commit.
 
 use callboard_data_plane::insight::{Part, SampledTurn};
 use opentelemetry_proto::tonic::{
