@@ -1,7 +1,7 @@
-//! The in-memory life of an actor on the node that owns its shard.
+//! The in-memory state of an actor on the node that owns its shard.
 //!
-//! [`machine::Activation`] is pure: inputs and the time go in, effects come out. Its owner is a shard worker, which
-//! carries out the effects.
+//! [`machine::Activation`] is a pure state machine: it takes inputs and the current time, and produces effects. The
+//! shard worker that owns the activation executes the effects.
 
 pub mod chosen;
 pub mod inbox_record;

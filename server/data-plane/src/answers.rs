@@ -1,6 +1,7 @@
-//! Answers on their way out: gathered while their owner works through what has come, sent together at the end.
+//! A send buffer for replies and host frames. They are collected while a batch of input is processed, and sent together
+//! at the end.
 //!
-//! Owned by whoever answers calls: a shard worker, the custody of forwarded calls, the stream to a peer.
+//! Each component that replies to calls owns a buffer: a shard worker, the forwarding queue, and the stream to a peer.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::{
     session::SessionLink,
 };
 
-/// Answers and frames that were not sent yet. Nothing leaves before [`flush`](Self::flush).
+/// Replies and frames that have not been sent yet. Nothing is sent before [`flush`](Self::flush).
 #[derive(Debug, Default)]
 pub struct Answers {
     streams: HashMap<u64, (Arc<StreamSink>, Vec<StreamAnswer>)>,
@@ -25,7 +26,7 @@ pub struct Answers {
     sessions: HashMap<SessionId, (Arc<SessionLink>, Vec<NodeFrame>)>,
 }
 
-/// The end of a call that a turn made.
+/// The outcome of a call that a turn made.
 #[derive(Debug)]
 struct TurnAnswer {
     session: Arc<SessionLink>,
@@ -35,7 +36,7 @@ struct TurnAnswer {
 }
 
 impl Answers {
-    /// Tells a waiter.
+    /// Queues an outcome for a waiter.
     pub fn answer(&mut self, to: ReplyTo, outcome: Outcome) {
         match to {
             ReplyTo::Stream { sink, stream_id, extras } => {
@@ -47,12 +48,12 @@ impl Answers {
                 self.turns.push(TurnAnswer { session, turn_id, call_index, outcome });
             }
             ReplyTo::Delivery(waiter) => self.deliveries.push((waiter, outcome)),
-            // A walk hears of its deliveries from its worker, and asks again otherwise.
+            // A broadcast scan gets its results directly from its worker, and retries if it does not.
             ReplyTo::Walk(_) | ReplyTo::Nobody => {}
         }
     }
 
-    /// Tells a waiter that its call failed.
+    /// Queues an error for a waiter.
     pub fn refuse(&mut self, to: ReplyTo, error: CallError) {
         self.answer(to, Err(error));
     }
@@ -64,34 +65,37 @@ impl Answers {
         }
     }
 
-    /// Queues a frame for a session that is known. Without effect for others.
+    /// Queues a frame for a registered session. Does nothing if the session is not registered.
     pub fn frame_by_id(&mut self, session: SessionId, frame: NodeFrame) {
         if let Some((_, frames)) = self.sessions.get_mut(&session) {
             frames.push(frame);
         }
     }
 
-    /// Remembers a session's link until the session is over, so that frames can be addressed by its id. Returns the
-    /// frames that wait for it.
+    /// Registers a session's link until the session ends, so that frames can be addressed by session id. Returns the
+    /// frames queued for it.
     pub fn know(&mut self, link: &Arc<SessionLink>) -> &mut Vec<NodeFrame> {
         let entry = self.sessions.entry(link.id);
         &mut entry.or_insert_with(|| (Arc::clone(link), Vec::new())).1
     }
 
-    /// A session is over.
+    /// Removes a session that has ended.
     pub fn forget(&mut self, session: SessionId) {
         self.sessions.remove(&session);
     }
 
-    /// True if anybody is about to be told how a call ended.
+    /// Returns true if any call outcome is queued.
     #[must_use]
     pub fn has_outcomes(&self) -> bool {
         let waited_for = !self.streams.is_empty() || !self.unary.is_empty();
         waited_for || !self.turns.is_empty() || !self.deliveries.is_empty()
     }
 
-    /// Replaces every outcome that no commit covers and that says anything of an actor. Returns how many there were. A
-    /// reply that says `durable` is true for good, whoever owns the shard by now; so is that this node does not serve it.
+    /// Replaces every queued outcome that depends on this node's ownership with the error `by`, and returns how many
+    /// were replaced.
+    ///
+    /// Durable replies are kept, because they stay true regardless of who owns the shard. So are the errors that report
+    /// that this node does not serve the shard.
     pub fn withhold(&mut self, by: &CallError) -> usize {
         let mut count = 0;
         let mut replace = |outcome: &mut Outcome| {
@@ -116,10 +120,10 @@ impl Answers {
         count
     }
 
-    /// Sends everything.
+    /// Sends all queued replies and frames.
     pub fn flush(&mut self) {
         for (waiter, outcome) in self.unary.drain(..) {
-            // A caller that has gone has dropped its end.
+            // Sending fails only if the caller has dropped its receiver.
             drop(waiter.send(outcome));
         }
         for (waiter, outcome) in self.deliveries.drain(..) {
@@ -130,7 +134,7 @@ impl Answers {
             let session = Arc::clone(&turn.session);
             self.frame(&session, turn.into_frame());
         }
-        // Keeps its capacity for the next time.
+        // Reuse the vector's capacity.
         self.turns = turns;
         self.sessions.retain(|_, (link, frames)| {
             if !frames.is_empty() {

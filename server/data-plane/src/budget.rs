@@ -1,9 +1,10 @@
-//! How much memory the node's work fills, in bytes, and what gives way when that gets near `limits.memory`.
+//! Tracks the memory that the node's work uses, and decides when to shed load as it approaches `limits.memory`.
 //!
-//! Whatever comes from outside or from the store carries its weight with it: [`Budget::hold`] gives back the same bytes,
-//! and takes their weight off when the last copy is gone, wherever that is. So nobody keeps accounts, and a call weighs
-//! the same in a mailbox, in custody and on its way to a host. What is too small for that is counted by number, once per
-//! tick, by those who hold it ([`Budget::note`]). Nothing here locks, and a small call touches nothing of it.
+//! Data from clients and from the store is tracked by its buffer: [`Budget::hold`] returns the same bytes, and
+//! subtracts their size when the last copy is dropped. No component needs its own accounting, and a call counts the
+//! same in a mailbox, in the forwarding queue and on its way to a host. Items that are too small for this are estimated
+//! from their number, once per tick, by their holders ([`Budget::adjust`]). The budget takes no locks, and a small call
+//! does not touch it.
 
 use std::sync::{
     Arc,
@@ -15,27 +16,27 @@ use callboard_types::{CallError, ErrorKind, limits};
 
 use crate::metrics;
 
-/// What the memory is filled with.
+/// A category of tracked memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Arguments of calls: in mailboxes, at hosts, in custody.
+    /// Call arguments in mailboxes, at hosts and in the forwarding queue.
     Calls,
-    /// Replies on their way to callers.
+    /// Replies that are being sent to callers.
     Replies,
-    /// States of actors in memory, and on their way to the store.
+    /// Actor states in memory or being written to the store.
     States,
-    /// What commits write beside states.
+    /// Data other than states that commits write.
     Commits,
-    /// Messages of channels.
+    /// Channel messages.
     Messages,
-    /// What is known in memory of accepted calls that are in the store.
+    /// The in-memory index of accepted calls that wait in the store.
     Backlog,
-    /// What is counted by number beside that.
+    /// Other small items, estimated from their number.
     Small,
 }
 
 impl Part {
-    /// Every part.
+    /// All categories.
     pub const ALL: [Self; 7] = [
         Self::Calls,
         Self::Replies,
@@ -46,7 +47,7 @@ impl Part {
         Self::Small,
     ];
 
-    /// Its name in metrics.
+    /// Returns the category's label in metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -61,7 +62,7 @@ impl Part {
     }
 }
 
-/// The memory of one node. Cheap to clone.
+/// The memory budget of one node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Held>);
 
@@ -71,7 +72,7 @@ struct Held {
     parts: [AtomicI64; Part::ALL.len()],
 }
 
-/// Bytes that take their weight off when they go.
+/// Tracked bytes, which are subtracted from the budget when dropped.
 struct Weighed {
     data: Bytes,
     part: Part,
@@ -90,7 +91,7 @@ impl Drop for Weighed {
     }
 }
 
-/// So many bytes, counted until it is dropped.
+/// A guard that counts a number of bytes against the budget until it is dropped.
 #[derive(Debug)]
 pub struct Weight {
     bytes: i64,
@@ -115,13 +116,14 @@ impl Held {
 }
 
 impl Budget {
-    /// A budget of so many bytes.
+    /// Creates a budget with a limit in bytes.
     #[must_use]
     pub fn new(limit: u64) -> Self {
         Self(Arc::new(Held { limit, parts: Default::default() }))
     }
 
-    /// The same bytes, counted for as long as anybody has them.
+    /// Returns the same bytes, counted against the budget until their last copy is dropped. Small buffers are not
+    /// counted.
     #[must_use]
     pub fn hold(&self, part: Part, data: Bytes) -> Bytes {
         if data.len() < limits::MEMORY_WEIGHED_BYTES_MIN {
@@ -131,7 +133,7 @@ impl Budget {
         Bytes::from_owner(Weighed { data, part, of: Arc::clone(&self.0) })
     }
 
-    /// Counts bytes, however few, for as long as the result is kept.
+    /// Counts a number of bytes, however small, until the returned guard is dropped.
     #[must_use]
     pub fn weigh(&self, part: Part, bytes: usize) -> Weight {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -139,19 +141,19 @@ impl Budget {
         Weight { bytes, part, of: Arc::clone(&self.0) }
     }
 
-    /// What somebody holds has changed by so many bytes.
+    /// Adjusts a category's usage by `change` bytes.
     pub fn note(&self, part: Part, change: i64) {
         self.0.add(part, change);
     }
 
-    /// How many bytes a part has.
+    /// Returns a category's usage in bytes.
     #[must_use]
     pub fn of(&self, part: Part) -> u64 {
         u64::try_from(self.0.parts[part as usize].load(Ordering::Relaxed)).unwrap_or(0)
     }
 
-    /// How many bytes are held. A backlog counts up to its share only: one that is larger could not be worked off if it left
-    /// no room for the calls themselves.
+    /// Returns the total usage in bytes. The backlog counts only up to its share of the limit, because a larger backlog
+    /// would leave no memory for running its own calls.
     #[must_use]
     pub fn held(&self) -> u64 {
         let counted = |part| match part {
@@ -165,57 +167,58 @@ impl Budget {
         self.0.limit / 100 * limits::MEMORY_BACKLOG_PERCENT
     }
 
-    /// True if no more accepted calls may be left in the store.
+    /// Returns true if the backlog cannot take more accepted calls.
     #[must_use]
     pub fn backlog_is_full(&self) -> bool {
         self.of(Part::Backlog) >= self.backlog_limit()
     }
 
-    /// How many bytes may be held.
+    /// Returns the limit in bytes.
     #[must_use]
     pub fn limit(&self) -> u64 {
         self.0.limit
     }
 
-    /// True if so many hundredths of the limit are held.
+    /// Returns true if the usage is at least `percent` of the limit.
     #[must_use]
     pub fn is_at(&self, percent: u64) -> bool {
         self.held() >= self.0.limit / 100 * percent
     }
 
-    /// How many bytes more than so many hundredths of the limit are held.
+    /// Returns the number of bytes by which the usage exceeds `percent` of the limit.
     #[must_use]
     pub fn above(&self, percent: u64) -> u64 {
         self.held().saturating_sub(self.0.limit / 100 * percent)
     }
 
-    /// How many bytes there is room for below so many hundredths of the limit.
+    /// Returns the number of bytes that are available below `percent` of the limit.
     #[must_use]
     pub fn below(&self, percent: u64) -> u64 {
         (self.0.limit / 100 * percent).saturating_sub(self.held())
     }
 
-    /// Says whether there is room for new work from outside.
+    /// Checks that there is enough memory to admit new work from clients.
     ///
     /// # Errors
-    /// `MailboxFull` with the time to wait.
+    /// Returns `MailboxFull` with a retry delay.
     pub fn admit(&self) -> Result<(), CallError> {
         if self.is_at(limits::MEMORY_REFUSES_PERCENT) { Err(self.full()) } else { Ok(()) }
     }
 
-    /// Why work is refused.
+    /// Returns the error for work that is rejected because memory is full.
     #[must_use]
     pub fn full(&self) -> CallError {
         self.refusal(
-            "the node's memory is as full as limits.memory allows; nothing was done. Retry it later, or at another node",
+            "the node has reached limits.memory; nothing was done. Retry later, or at another node",
         )
     }
 
-    /// Why a call is not accepted that would wait in the store.
+    /// Returns the error for a call that is rejected because the backlog is full.
     #[must_use]
     pub fn full_backlog(&self) -> CallError {
         self.refusal(
-            "as many accepted calls wait at the node as limits.memory allows; this one was not accepted. Retry it later",
+            "the node's backlog of accepted calls has reached its share of limits.memory; the call was not \
+                 accepted. Retry later",
         )
     }
 
@@ -226,7 +229,7 @@ impl Budget {
             .retry_after(limits::MEMORY_RETRY_MS)
     }
 
-    /// Shows what is held.
+    /// Publishes the usage and the limit as metrics.
     pub fn report(&self) {
         for part in Part::ALL {
             metrics::memory(part.name(), self.of(part));
@@ -263,7 +266,7 @@ mod tests {
         assert_eq!(error.kind, ErrorKind::MailboxFull);
         assert!(error.retry_after_ms > 0 && error.message.contains("limits.memory"), "{error}");
         drop(held);
-        budget.admit().expect("there is room");
+        budget.admit().expect("memory is available again");
     }
 
     #[test]
@@ -273,6 +276,6 @@ mod tests {
         budget.note(Part::Backlog, 5_000_000);
         assert!(budget.backlog_is_full());
         assert!(budget.below(limits::MEMORY_STORES_PERCENT) > 0);
-        budget.admit().expect("other work goes on");
+        budget.admit().expect("other work is still admitted");
     }
 }

@@ -1,6 +1,7 @@
-//! A call inside a node: what is asked, and where the answer goes.
+//! The representation of a call inside a node: the request, and the destination of its reply.
 //!
-//! Made by a gateway, an in-turn call or the inbox; owned by the activation it waits for until it is answered, once.
+//! A call is created by a gateway, by a turn, or from an inbox row. Its activation owns it until it is replied to,
+//! which happens once.
 
 mod concealed;
 mod delivery;
@@ -33,19 +34,19 @@ use crate::{
     session::SessionLink,
 };
 
-/// Bytes together with what is needed to read them. No content type means "no value".
+/// An encoded value with its type information. An empty content type means "no value".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Payload {
     /// The media type of `data`; empty for no value.
     pub content_type: String,
-    /// Full name of the protobuf message in `data`; empty for others.
+    /// The full name of the protobuf message in `data`; empty for other encodings.
     pub type_url: String,
     /// The encoded value.
     pub data: Bytes,
 }
 
 impl Payload {
-    /// True if both have the same bytes, or are equal JSON.
+    /// Returns true if both payloads have the same type, and the same bytes or equal JSON values.
     #[must_use]
     pub fn is_equal_to(&self, other: &Self) -> bool {
         (&self.content_type, &self.type_url) == (&other.content_type, &other.type_url)
@@ -53,16 +54,17 @@ impl Payload {
     }
 }
 
-/// What the caller attached: trace context and its own entries.
+/// The key-value pairs that the caller attached: the trace context and its own entries.
 pub type Metadata = HashMap<String, String>;
 
-/// The bytes of all names and values.
+/// Returns the total size of all names and values in bytes.
 #[must_use]
 pub fn size_of_metadata(metadata: &Metadata) -> usize {
     metadata.iter().map(|(name, value)| name.len() + value.len()).sum()
 }
 
-/// Puts the name of whoever makes a call in the place of what the caller may have written there; no name is no entry.
+/// Sets the principal entry of the metadata, overwriting any value that the caller supplied. An empty principal removes
+/// the entry.
 pub fn sign(metadata: &mut Metadata, principal: &str) {
     if principal.is_empty() {
         if !metadata.is_empty() {
@@ -73,12 +75,12 @@ pub fn sign(metadata: &mut Metadata, principal: &str) {
     }
 }
 
-/// The same for what a turn sets going: it is done for whoever made the turn's own call.
+/// Copies the principal from a turn's metadata to one of its side effects, which runs on behalf of the same principal.
 pub fn sign_for(metadata: &mut Metadata, parent: &Metadata) {
     sign(metadata, parent.get(PRINCIPAL_ENTRY).map_or("", String::as_str));
 }
 
-/// Where a call comes from, if not from outside.
+/// The origin of a call that an actor made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     /// The calling actor.
@@ -87,7 +89,7 @@ pub struct Lineage {
     pub chain: Vec<ActorId>,
 }
 
-/// A station of a chain of pipes and forwards.
+/// One step in a chain of pipes and forwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hop {
     /// The actor that passed the call on.
@@ -101,48 +103,49 @@ pub struct Hop {
 pub struct Call {
     /// The action's name.
     pub action: String,
-    /// Its argument.
+    /// The action's argument.
     pub argument: Payload,
-    /// Names the logical call within its actor.
+    /// The id of the logical call, unique per actor.
     pub request_id: String,
-    /// When the logical call was first made, by its caller's clock; 0 if the caller did not say.
+    /// When the logical call was first made, by the caller's clock, or 0 if the caller did not specify it.
     pub created_at: Millis,
-    /// When nobody waits any longer; [`Tick::NEVER`] for accepted calls.
+    /// When the caller stops waiting, or [`Tick::NEVER`] for an accepted call.
     pub deadline: Tick,
     /// The caller's metadata.
     pub metadata: Metadata,
-    /// Where it comes from; `None` for outside.
+    /// The calling actor and call chain, or `None` for a call from a client.
     pub lineage: Option<Box<Lineage>>,
     /// True if the caller waits for acceptance only.
     pub asynchronous: bool,
-    /// True if the call only brings its actor into memory; it has no action then.
+    /// True if the call only activates its actor. Such a call has no action.
     pub activates_only: bool,
-    /// True if the gateway converted the argument from JSON by the descriptors of the call's type. An owner with other
-    /// descriptors refuses the call then.
+    /// True if the gateway converted the argument from JSON using the type's descriptors. An owner with different
+    /// descriptors then rejects the call.
     pub from_json: bool,
-    /// True if a host, here or at another node, may have begun it before; then only its request id keeps it from being
-    /// applied twice, and nobody may say that it was not run.
+    /// True if a host on any node may already have started the call. Only the request id then prevents it from being
+    /// applied twice, and no error may claim that it was not run.
     pub begun: bool,
-    /// How often its action failed before, as the sender of a delivery counts it.
+    /// The number of earlier failures of the action, as counted by the sender of a delivery.
     pub tries: u32,
-    /// True if a row of the sender stands for the call (an effect, a firing, a broadcast): it has no deadline, it is not
-    /// refused for the age of the row, and its outcome is kept until the sender says that the row is gone.
+    /// True if the call is a delivery, which is backed by a row at the sender: an effect, a schedule firing or a
+    /// broadcast. A delivery has no deadline and is not rejected for the age of its row. Its outcome is kept until the
+    /// sender confirms that the row is deleted.
     pub delivery: bool,
-    /// Where it came through by pipe or forward, oldest first; `None` for most.
+    /// The pipes and forwards that led to the call, oldest first. Usually `None`.
     pub hops: Option<Box<Vec<Hop>>>,
-    /// Its place at an instance of a pool; `None` for calls to other actors.
+    /// The permit for a pool instance, or `None` if the target is not a pool.
     pub seat: Option<Seat>,
-    /// Its place in the quota of its system; `None` without one, and for calls that do not come from outside.
+    /// The permit from the system's quota. `None` if there is no quota or the call does not come from a client.
     pub permit: Option<quotas::Permit>,
     /// The hash of the request id of a call that the actor must have accepted before this one; 0 for none.
     pub after: u64,
-    /// Who is told.
+    /// The destination of the reply.
     pub reply_to: ReplyTo,
 }
 
 impl Call {
-    /// A call of an action, of which nothing else is known: nobody waits for it, however long it takes. Every other call is
-    /// made from it.
+    /// Creates a call to an action with default values: no waiter and no deadline. All other calls are built from this
+    /// one.
     #[must_use]
     pub fn of(action: impl Into<String>) -> Self {
         Self {
@@ -167,45 +170,46 @@ impl Call {
         }
     }
 
-    /// A call that only brings its actor into memory.
+    /// Creates a call that only activates its actor.
     #[must_use]
     pub fn activation(reply_to: ReplyTo, now: Tick) -> Self {
         let deadline = now.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
         Self { activates_only: true, deadline, reply_to, ..Self::of("") }
     }
 
-    /// What it asks of the instances of a pool.
+    /// Returns the call's criteria for choosing a pool instance.
     #[must_use]
     pub fn wish(&self, node: NodeId) -> Wish<'_> {
         let chain = self.lineage.as_ref().map_or(&[][..], |lineage| &lineage.chain);
         Wish { node, asynchronous: self.asynchronous, chain }
     }
 
-    /// What the caller hears if the call cannot be taken up for this reason: that it was not run, if that is true.
+    /// Returns the error to report when the call is rejected with `error`. If the call may already have started, this
+    /// is `OutcomeUnknown`, because a rejection would claim that it was not run.
     #[must_use]
     pub fn refused_for(&self, error: CallError) -> CallError {
         if !self.begun {
             return error;
         }
         let text = format!(
-            "the call was begun before and had to be given up, and cannot be taken up again now ({}). It may have been \
-             applied. Retry it with the same request id",
+            "an earlier attempt of the call was started and interrupted, and it cannot be resumed now ({}). \
+                 It may have been applied. Retry it with the same request id",
             error.reason()
         );
         CallError::new(ErrorKind::OutcomeUnknown, text).retry_after(error.retry_after_ms)
     }
 }
 
-/// Who waits for the outcome of a call.
+/// The destination of a call's outcome.
 #[derive(Debug)]
 pub enum ReplyTo {
-    /// A call of an `InvokeStream` or of another node, or one whose caller reads messages.
+    /// A stream: an `InvokeStream`, another node's forwarding stream, or a caller that reads streamed messages.
     Stream {
         /// The stream.
         sink: Arc<StreamSink>,
-        /// The caller's number for the call.
+        /// The caller's id for the call within the stream.
         stream_id: u64,
-        /// What the reply needs beside the outcome; most need nothing.
+        /// Extra data for building the reply. Usually `None`.
         extras: Option<Box<StreamExtras>>,
     },
     /// A unary call.
@@ -219,52 +223,54 @@ pub enum ReplyTo {
         /// The call's number within the turn.
         call_index: u32,
     },
-    /// The sender of a delivery, for the row that stands for the call.
+    /// The sender of a delivery, which holds the row that backs the call.
     Delivery(DeliveryWaiter),
-    /// The walk of a message over its subscribers, at the worker that runs the call; `None` if it was said to active actors
-    /// and its end is of no interest.
+    /// The broadcast scan on the worker that runs the call. `None` if the message was pushed to active actors only, so
+    /// the outcome is not needed.
     Walk(Option<Box<WalkTicket>>),
-    /// Nobody: an accepted call that is replayed, or an initialisation.
+    /// No waiter, as for a replayed accepted call or an initialisation.
     Nobody,
 }
 
-/// Names one delivery of a shard's walk.
+/// Identifies one delivery of a shard's broadcast scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop {
-    /// Which of the walks of this epoch.
+    /// The number of the scan within this epoch.
     pub walk: u64,
-    /// Which of its actors.
+    /// The position of the actor within the scan.
     pub actor: u64,
-    /// Which of the actions that listen.
+    /// The index of the subscribed action.
     pub action: u8,
 }
 
-/// Names the delivery of a message of a channel to one actor.
+/// Identifies the delivery of a channel message to one actor within a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WalkTicket {
-    /// The walker of its shard, by the worker's number for it.
+    /// The worker's number for the shard's scanner.
     pub walker: u64,
-    /// The walker's own name for it.
+    /// The scanner's id for the delivery.
     pub stop: Stop,
 }
 
 impl ReplyTo {
-    /// True if another node waits, with the call in its custody. A worker that cannot serve such a call answers
-    /// `NotOwner`, or `LeaseLost` if the call may have been applied here, and the other node finds the owner; calls of this
-    /// node's own callers go to the
-    /// [`ForwardQueue`](crate::forward::ForwardQueue) instead. So no call travels in circles.
+    /// Returns true if the waiter is another node, which holds the call in its forwarding queue.
+    ///
+    /// A worker that cannot serve such a call replies `NotOwner`, or `LeaseLost` if the call may have been applied
+    /// here, and the other node finds the owner. Only calls from this node's own callers go to the
+    /// [`ForwardQueue`](crate::forward::ForwardQueue), so a call is never forwarded in a loop.
     #[must_use]
     pub fn is_peer(&self) -> bool {
         matches!(self, Self::Stream { sink, .. } if sink.peer)
     }
 
-    /// True if it is a call of a stream that is named among these, as (sink, stream id).
+    /// Returns true if this is a stream call whose (sink id, stream id) is in `calls`.
     #[must_use]
     pub fn is_named_in(&self, calls: &HashSet<(u64, u64)>) -> bool {
         matches!(self, Self::Stream { sink, stream_id, .. } if calls.contains(&(sink.id, *stream_id)))
     }
 
-    /// True if nobody waits any longer. `cancelled` names calls of streams as (sink, stream id).
+    /// Returns true if the waiter has disconnected or cancelled. `cancelled` lists stream calls as (sink id, stream
+    /// id).
     #[must_use]
     pub fn is_gone(&self, cancelled: &HashSet<(u64, u64)>) -> bool {
         match self {
@@ -280,24 +286,25 @@ impl ReplyTo {
     }
 }
 
-/// Where the replies of one `InvokeStream`, or of one peer's stream, go. Shared by the stream's task and the workers.
+/// The destination for the replies of one `InvokeStream` or one peer's stream. Shared by the stream's task and the
+/// workers.
 #[derive(Debug)]
 pub struct StreamSink {
-    /// Unique in the process.
+    /// An id that is unique within the process.
     pub id: u64,
-    /// True if the stream is another node's.
+    /// True if the stream comes from another node.
     pub peer: bool,
-    /// Where replies weigh until the caller reads them.
+    /// The budget that replies count against until the caller reads them.
     pub memory: Budget,
-    /// Takes batches of answers. Its capacity is the stream's in-flight limit and every batch ends
-    /// at least one call in flight, so there is always room.
+    /// The channel for batches of replies. It is never full, because its capacity is the stream's in-flight limit and
+    /// every batch completes at least one call.
     pub batches: mpsc::Sender<Vec<StreamAnswer>>,
 }
 
 impl StreamSink {
-    /// Hands answers to the stream. Without effect if the caller has gone.
+    /// Sends replies to the stream. Does nothing if the caller has disconnected.
     pub fn send(&self, mut answers: Vec<StreamAnswer>) {
-        // Peers always read, and weigh replies for their own callers.
+        // Peers always read their replies, and apply the memory limit for their own callers.
         if !self.peer {
             answers.iter_mut().for_each(|answer| leave_out(&mut answer.outcome, &self.memory));
         }
@@ -305,64 +312,65 @@ impl StreamSink {
     }
 }
 
-/// Leaves out a large reply that the memory has no room for: calls that were small when they were let in may fill it with
-/// replies, which callers read slowly or never.
+/// Replaces a large reply with an error if memory is full. Small calls may produce large replies, which would fill the
+/// memory if their callers read slowly or not at all.
 pub fn leave_out(outcome: &mut Outcome, memory: &Budget) {
     let large = |reply: &Reply| reply.payload.data.len() >= limits::MEMORY_WEIGHED_BYTES_MIN;
     if outcome.as_ref().is_ok_and(large) && memory.is_at(100) {
-        let text = "the call ended, but replies that nobody has read yet fill limits.memory, so that its own was dropped. \
-                    Read them, and retry the call with the same request id";
+        let text = "the call completed, but its reply was dropped because unread replies have filled limits.memory. \
+             Read them, and retry the call with the same request id";
         let error = CallError::new(ErrorKind::OutcomeUnknown, text);
         *outcome = Err(error.with("limit", memory.limit()).retry_after(limits::MEMORY_RETRY_MS));
     }
 }
 
-/// The end of a call of an `InvokeStream`.
+/// The outcome of one call on a stream.
 #[derive(Debug)]
 pub struct StreamAnswer {
-    /// The caller's number for the call.
+    /// The caller's id for the call within the stream.
     pub stream_id: u64,
-    /// What came of it.
+    /// The call's outcome.
     pub outcome: Outcome,
-    /// What the reply needs beside the outcome.
+    /// Extra data for building the reply.
     pub extras: Option<Box<StreamExtras>>,
 }
 
-/// A reply is to be JSON, for a caller without the actor's protos.
+/// A request to convert a reply to JSON, for a caller that does not have the actor's protos.
 #[derive(Clone, Debug)]
 pub struct JsonFor {
-    /// The type whose reply it is.
+    /// The actor type that produces the reply.
     pub actor_type: Arc<TypeRuntime>,
     /// True for JSON text, false for a `google.protobuf.Value`.
     pub text: bool,
 }
 
 impl JsonFor {
-    /// As a `google.protobuf.Value`.
+    /// Requests the reply as a `google.protobuf.Value`.
     #[must_use]
     pub fn value(actor_type: &Arc<TypeRuntime>) -> Self {
         Self { actor_type: Arc::clone(actor_type), text: false }
     }
 
-    /// As text.
+    /// Requests the reply as JSON text.
     #[must_use]
     pub fn text(actor_type: &Arc<TypeRuntime>) -> Self {
         Self { actor_type: Arc::clone(actor_type), text: true }
     }
 }
 
-/// What a reply on a stream needs beside the outcome.
+/// Extra data for building a reply on a stream.
 #[derive(Debug, Default)]
 pub struct StreamExtras {
-    /// Set if the reply is to be JSON.
+    /// Set if the reply must be converted to JSON.
     pub json_for: Option<JsonFor>,
-    /// The request id, if the gateway made it up.
+    /// The request id, if the gateway generated it.
     pub made_id: String,
     /// Set if the caller may not read the text of an exception.
     pub concealed: Option<Concealed>,
-    /// The schedule that makes the call later; empty if it was made now.
+    /// The schedule that makes the call later, or empty for an immediate call.
     pub schedule: String,
-    /// Of another node's call: its type and shard, for the answer that the shard is not here.
+    /// The type and shard of a call that another node forwarded. They are needed to reply that the shard is not on this
+    /// node.
     pub forwarded: Option<(Arc<TypeRuntime>, u32)>,
     /// Set if the caller reads the messages of a streaming action.
     pub outlet: Option<Box<Outlet>>,

@@ -1,4 +1,4 @@
-//! The view as the data plane uses it: types with what routing and conversion need at hand.
+//! The data plane's form of the cluster view: actor types with the derived data that routing and conversion need.
 
 mod key_fields;
 mod seats;
@@ -32,35 +32,35 @@ pub type Place = (u32, u32);
 /// Descriptors that are decoded once for all types that share them.
 type LazyPool = Arc<OnceLock<Result<DescriptorPool, String>>>;
 
-/// A registered type with what is derived from it once.
+/// A registered actor type with its cached derived data.
 #[derive(Debug)]
 pub struct TypeRuntime {
-    /// What the cluster agreed on.
+    /// The type's entry in the cluster view.
     pub view: Arc<TypeView>,
-    /// The definition alone, shared with sessions that offer exactly it.
+    /// The type's definition, shared with the sessions that register exactly this definition.
     pub definition: Arc<TypeDefinition>,
-    /// Its schemas and its rollout.
+    /// The type's schema history and rollout.
     pub evolution: Arc<Evolution>,
     descriptors: LazyPool,
     key_fields: OnceLock<KeyFields>,
-    /// Activations on this node; every version of the type shares the count.
+    /// The number of activations on this node, shared by all versions of the type.
     active: Arc<AtomicU64>,
     /// The type's instances, if it is a pool.
     seats: Option<Arc<Pool>>,
-    /// What the type's system uses; its other types share it.
+    /// The resource usage of the type's system, shared with the system's other types.
     usage: Arc<Usage>,
 }
 
 impl TypeRuntime {
-    /// The key of an actor that is named without one.
+    /// Returns the key of the type's only actor, for a call that specifies no key.
     ///
     /// # Errors
-    /// `InvalidActorKey` if the type has an actor per key.
+    /// Returns `InvalidActorKey` if the type has one actor per key.
     pub fn only_key(&self) -> Result<Arc<str>, CallError> {
         if self.definition.kind != Kind::Unnamed {
             return Ok(Arc::clone(&self.view.name));
         }
-        let text = format!("type {} has an actor per key; the call names none", self.view.name);
+        let text = format!("type {} has an actor per key, but the call specifies no key", self.view.name);
         Err(CallError::new(ErrorKind::InvalidActorKey, text))
     }
 
@@ -89,8 +89,8 @@ impl TypeRuntime {
         })
     }
 
-    /// The request message of an action, also of one that only other versions of the type have; `None` if it takes JSON, or
-    /// no version has it.
+    /// Returns the name of an action's request message, including for actions that only other versions of the type
+    /// have. Returns `None` if the action takes JSON or no version has it.
     #[must_use]
     pub fn input_type(&self, action: &str) -> Option<&str> {
         let input = match self.definition.actions.get(action) {
@@ -100,44 +100,44 @@ impl TypeRuntime {
         (!input.is_empty()).then_some(input.as_str())
     }
 
-    /// The fields of its requests that hold the actor's key.
+    /// Returns the request fields that hold the actor's key.
     #[must_use]
     pub fn key_fields(&self) -> &KeyFields {
         self.key_fields.get_or_init(|| KeyFields::of(self))
     }
 
-    /// The type's instances; `None` if it is no pool.
+    /// Returns the type's instances, or `None` if it is not a pool.
     #[must_use]
     pub fn pool(&self) -> Option<&Arc<Pool>> {
         self.seats.as_ref()
     }
 
-    /// What the type's system uses.
+    /// Returns the resource usage of the type's system.
     #[must_use]
     pub fn usage(&self) -> &Arc<Usage> {
         &self.usage
     }
 
-    /// Activations on this node.
+    /// Returns the number of activations on this node.
     #[must_use]
     pub fn active(&self) -> u64 {
         self.active.load(Ordering::Relaxed)
     }
 
-    /// An actor came into memory.
+    /// Counts an activation.
     pub fn activated(&self) {
         self.active.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// An actor left memory.
+    /// Counts a deactivation.
     pub fn deactivated(&self) {
         self.active.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// The type's descriptors, decoded at first use.
+    /// Returns the type's descriptors, which are decoded on first use.
     ///
     /// # Errors
-    /// `InvalidArgument` if the registered set cannot be read.
+    /// Returns `InvalidArgument` if the registered descriptor set cannot be decoded.
     pub fn descriptors(&self) -> Result<&DescriptorPool, CallError> {
         let decode =
             || DescriptorPool::decode(self.view.descriptor_set.as_ref()).map_err(|e| e.to_string());
@@ -155,7 +155,7 @@ impl TypeRuntime {
 /// One version of the catalog.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    /// The view that it is made from.
+    /// The cluster view that the catalog was built from.
     pub view: Arc<ClusterView>,
     /// The types in the view's order.
     types: Vec<Arc<TypeRuntime>>,
@@ -163,20 +163,20 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Makes the next version; types that did not change are shared with `previous`.
+    /// Builds the next version of the catalog. Unchanged types are shared with `previous`.
     #[must_use]
     pub fn next(previous: &Self, view: &Arc<ClusterView>) -> Self {
         let systems = Systems::next(&previous.systems, view);
         let (unset, mut pools) = (Arc::<Evolution>::default(), None);
         let types = view.types.iter().enumerate().map(|(at, next)| {
             let evolution = view.evolutions.get(&next.id).unwrap_or(&unset);
-            // Most types stand where they stood, and there may be very many.
+            // Fast path: most types keep their position, and there may be very many.
             if let Some(same) = previous.types.get(at).filter(|of| Arc::ptr_eq(&of.view, next))
                 && same.evolution == *evolution
             {
                 return Arc::clone(same);
             }
-            // One that was removed and made anew is another type.
+            // A type that was removed and recreated has a new id and shares nothing.
             let known = previous.type_of(&next.system, &next.name);
             let known = known.filter(|known| known.view.id == next.id);
             match known {
@@ -198,7 +198,7 @@ impl Catalog {
         Self { types: types.collect(), view: Arc::clone(view), systems }
     }
 
-    /// By the address of their bytes, which views share.
+    /// Returns the descriptor pools, keyed by the address of their encoded bytes, which views share.
     fn pools(&self) -> HashMap<*const u8, LazyPool> {
         let types = self.types.iter();
         types.map(|of| (of.view.descriptor_set.as_ptr(), Arc::clone(&of.descriptors))).collect()
@@ -210,10 +210,10 @@ impl Catalog {
         self.view.position_of(system, actor_type).map(|at| &self.types[at])
     }
 
-    /// Finds a type, or says which part of its name is unknown.
+    /// Finds a type, or reports which part of its name is unknown.
     ///
     /// # Errors
-    /// `UnknownSystem` or `UnknownType`; `InvalidActorKey` for what can be no name.
+    /// Returns `UnknownSystem` or `UnknownType`, or `InvalidActorKey` if a name is malformed.
     pub fn require(&self, system: &str, actor_type: &str) -> Result<&Arc<TypeRuntime>, CallError> {
         if let Some(found) = self.type_of(system, actor_type) {
             return Ok(found);
@@ -245,13 +245,13 @@ impl Catalog {
         ))
     }
 
-    /// What each system uses.
+    /// Returns the resource usage of all systems.
     #[must_use]
     pub fn systems(&self) -> &Systems {
         &self.systems
     }
 
-    /// All types.
+    /// Returns all types.
     #[must_use]
     pub fn types(&self) -> &[Arc<TypeRuntime>] {
         &self.types
@@ -266,31 +266,31 @@ pub struct CatalogReader {
 }
 
 impl CatalogReader {
-    /// Reads what is published there, and is told the versions of its view.
+    /// Creates a reader of the catalog in `current`. `versions` announces the version of each new cluster view.
     #[must_use]
     pub fn new(current: Arc<ArcSwap<Catalog>>, versions: watch::Receiver<u64>) -> Self {
         Self { current, versions }
     }
 
-    /// The newest catalog.
+    /// Returns the newest catalog, for short-term use.
     #[must_use]
     pub fn load(&self) -> arc_swap::Guard<Arc<Catalog>> {
         self.current.load()
     }
 
-    /// The newest catalog, to be kept for longer.
+    /// Returns the newest catalog as an `Arc` that can be held for longer.
     #[must_use]
     pub fn load_full(&self) -> Arc<Catalog> {
         self.current.load_full()
     }
 
-    /// Waits until the catalog contains a version of the view.
+    /// Waits until the catalog has reached this version of the cluster view.
     pub async fn wait_for(&mut self, version: u64) {
-        // The sender lives as long as the node; after that nothing is waited for.
+        // The sender is dropped only when the node stops, and then there is nothing to wait for.
         let _ = self.versions.wait_for(|now| *now >= version).await;
     }
 
-    /// Waits until the catalog is another one than when this was called last. Never returns once the node stops.
+    /// Waits until the catalog has changed since the previous call. Never returns once the node has stopped.
     pub async fn changed(&mut self) {
         if self.versions.changed().await.is_err() {
             std::future::pending::<()>().await;

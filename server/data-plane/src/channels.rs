@@ -1,8 +1,9 @@
-//! Channels: what actors and callers say to everybody who listens. [`crate::fanout`] carries it there.
+//! Channels: publish and subscribe for actors and clients. [`crate::fanout`] distributes the messages.
 //!
-//! A message goes to the shards of the types that subscribed to its channel, one copy per node, and to a ring at each node
-//! for those who listen from outside. A shard records it and then walks its actors with a durable cursor, or passes it on to
-//! those that are in memory; see [`machine_walk`] and `worker/walks.rs`. The `machine_*` modules are pure.
+//! A message goes to the shards of the types that subscribe to its channel, with one copy per node. It also goes to a
+//! ring buffer on each node, which serves subscribed clients. A shard either records the message and scans its actors
+//! with a durable cursor, or pushes it to its active actors only. See [`machine_scan`] and the worker's broadcast
+//! scans. The `machine_*` modules are pure.
 
 pub mod machine_plan;
 pub mod machine_ring;

@@ -1,4 +1,4 @@
-//! Between protocol messages and this plane's own words, for everybody who sends or takes them.
+//! Conversions between protocol messages and the data plane's types, and validation of request fields.
 
 use std::collections::HashMap;
 
@@ -10,34 +10,34 @@ use callboard_types::{ActorId, CallError, ErrorKind, Target, limits};
 
 use crate::call::{Metadata, Payload, size_of_metadata};
 
-/// The system that an empty name stands for.
+/// The system that is used when the name is empty.
 pub const DEFAULT_SYSTEM: &str = "default";
 
-/// Refuses the names of Callboard's own actions.
+/// Rejects the names of Callboard's internal actions.
 ///
 /// # Errors
-/// `InvalidArgument`.
+/// Returns `InvalidArgument` if the name begins with `$`.
 pub fn check_not_internal(action: &str) -> Result<(), CallError> {
     if action.starts_with('$') {
-        let text = "actions whose names begin with `$` are Callboard's own; the call was not run";
+        let text = "action names that begin with `$` are reserved for Callboard; the call was not run";
         return Err(CallError::new(ErrorKind::InvalidArgument, text));
     }
     Ok(())
 }
 
-/// `name`, or the default system if it is empty.
+/// Returns `name`, or the default system if it is empty.
 #[must_use]
 pub fn system_or_default(name: &str) -> &str {
     if name.is_empty() { DEFAULT_SYSTEM } else { name }
 }
 
-/// An actor that a request names, as rules know it.
+/// Converts the actor in a request into a target for access rules.
 #[must_use]
 pub fn target_of(actor: &pb::ActorId) -> Target<'_> {
     Target::actor(system_or_default(&actor.system), &actor.r#type, &actor.key)
 }
 
-/// A payload for the wire; `None` if there is no value.
+/// Converts a payload to its protocol form, or to `None` if it has no value.
 #[must_use]
 pub fn payload_to_proto(payload: Payload) -> Option<pb::Payload> {
     (!payload.content_type.is_empty()).then_some(pb::Payload {
@@ -47,7 +47,7 @@ pub fn payload_to_proto(payload: Payload) -> Option<pb::Payload> {
     })
 }
 
-/// A payload from the wire.
+/// Converts a payload from its protocol form.
 #[must_use]
 pub fn payload_from_proto(payload: Option<pb::Payload>) -> Payload {
     payload.map_or_else(Payload::default, |payload| Payload {
@@ -57,7 +57,7 @@ pub fn payload_from_proto(payload: Option<pb::Payload>) -> Payload {
     })
 }
 
-/// A state for the wire.
+/// Converts a state to its protocol form.
 #[must_use]
 pub fn state_to_proto(state: &StateBlob) -> pb::Payload {
     pb::Payload {
@@ -67,7 +67,7 @@ pub fn state_to_proto(state: &StateBlob) -> pb::Payload {
     }
 }
 
-/// An actor's name for the wire.
+/// Converts an actor id to its protocol form.
 #[must_use]
 pub fn actor_id_to_proto(id: &ActorId) -> pb::ActorId {
     pb::ActorId {
@@ -77,13 +77,13 @@ pub fn actor_id_to_proto(id: &ActorId) -> pb::ActorId {
     }
 }
 
-/// An error for the wire.
+/// Converts an error to its protocol form.
 #[must_use]
 pub fn error_to_proto(error: &CallError) -> pb::CallError {
     status::to_proto(error)
 }
 
-/// Tags as rows hold them.
+/// Decodes the tags stored in a row.
 #[must_use]
 pub fn tags_to_proto(tags: &Bytes) -> HashMap<String, String> {
     if tags.is_empty() {
@@ -93,7 +93,7 @@ pub fn tags_to_proto(tags: &Bytes) -> HashMap<String, String> {
     pairs.into_iter().collect()
 }
 
-/// True if the tags of a row hold all that are wanted.
+/// Returns true if a row's tags include all of the wanted tags.
 #[must_use]
 pub(crate) fn has_tags(tags: &Bytes, wanted: &HashMap<String, String>) -> bool {
     wanted.is_empty() || {
@@ -118,15 +118,15 @@ pub fn check_size(bytes: usize) -> Result<(), CallError> {
         .with("limit", limits::PAYLOAD_BYTES_MAX))
 }
 
-/// Checks an id that a caller chose for its call.
+/// Validates a request id that a caller chose.
 ///
 /// # Errors
-/// `InvalidArgument`.
+/// Returns `InvalidArgument` if the id is empty, is too long or contains a NUL.
 pub fn check_request_id(id: &str) -> Result<(), CallError> {
     if (1..=limits::REQUEST_ID_BYTES_MAX).contains(&id.len()) && !id.contains('\0') {
         return Ok(());
     }
-    let message = "a request id has 1 to 128 bytes and no NUL; the call was not run";
+    let message = "a request id must have 1 to 128 bytes and no NUL; the call was not run";
     Err(CallError::new(ErrorKind::InvalidArgument, message)
         .with("limit", limits::REQUEST_ID_BYTES_MAX))
 }

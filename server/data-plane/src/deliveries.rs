@@ -1,8 +1,8 @@
-//! What committed turns set going: from the row that stands for it to the end that the row may go with.
+//! Delivers the side effects of committed turns, from writing the outbox row until the row can be deleted.
 //!
-//! [`machine::Deliveries`] is pure: each worker has one, and carries out its effects. An [`Item`] is a call or a message for
-//! a channel; its row names nothing that the store knows already. Orders hold per source and target, as
-//! `server/ARCHITECTURE.md` says.
+//! [`machine::Deliveries`] is a pure state machine. Each worker has one and executes its effects. An [`Item`] is a call
+//! or a channel message, and omits the data that its row already has. Deliveries are ordered per source and target, as
+//! `server/ARCHITECTURE.md` describes.
 
 pub mod broadcast;
 pub mod confirm;
@@ -18,10 +18,11 @@ use callboard_types::Tick;
 
 use crate::call::{Call, ReplyTo};
 
-/// The internal action that waits for the outcome of the call whose request id is its own.
+/// The internal action that waits for the outcome of the call with the same request id.
 pub const OUTCOME_ACTION: &str = "$outcome";
 
-/// The call that asks for the outcome of another one, which has been passed on: nobody may say that it was not run.
+/// Builds the call that requests the outcome of a call that was passed on. It is marked as begun, so that no error
+/// claims that the call was not run.
 pub(crate) fn outcome_call(reply_to: ReplyTo, deadline: Tick, request_id: String) -> Call {
     Call { request_id, deadline, begun: true, reply_to, ..Call::of(OUTCOME_ACTION) }
 }

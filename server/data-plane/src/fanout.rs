@@ -1,8 +1,8 @@
-//! Hands messages to every shard that listens, wherever it is, and to every node for those who listen from outside there.
+//! Distributes channel messages to every subscribed shard in the cluster, and to every node for its subscribed clients.
 //!
-//! One task beside the first worker. A message is done once each shard whose actors all get it has recorded it; what a node
-//! did not take is handed over again by the newest view. In the first round every node is tried before the message counts as
-//! said, so that messages of one source keep their order while nothing fails.
+//! The fan-out is one task on the first worker's thread. A message is done once every shard that delivers to all of its
+//! actors has recorded it. Failed sends are retried using the newest cluster view. The first round tries every node
+//! before the message counts as published, so messages from one source keep their order as long as nothing fails.
 
 mod listeners;
 mod local;
@@ -36,49 +36,49 @@ use crate::{
     forward::Peers,
 };
 
-/// Messages that are handed over side by side.
+/// The maximum number of messages that are distributed concurrently.
 const SIDE_BY_SIDE_MAX: usize = 256;
-/// How long one attempt with a node may take that has shards which listen.
+/// The timeout for sending a message to a node that has subscribed shards.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an attempt may take with a node at which others may listen, and no shards.
+/// The timeout for sending a message to a node that has no subscribed shards but may have subscribed clients.
 const EAR_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long one attempt at the message of a row takes at most, in milliseconds; then its owner looks whether it still owns
-/// the row.
+/// The time limit for distributing the message of an outbox row, in milliseconds. The row's owner then retries if it
+/// still owns the row.
 const ROW_ATTEMPT_MS: u64 = 30_000;
-/// How long nodes without shards that listen are tried beside what comes next, in milliseconds.
+/// How long nodes without subscribed shards are retried in the background, in milliseconds.
 const EARS_MS: u64 = 5_000;
-/// First and longest pause before the next round.
+/// The initial and maximum delay between rounds.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 
-/// A message to be handed over.
+/// A message to distribute.
 #[derive(Debug)]
 pub struct Job {
     /// The message.
     pub said: Arc<Said>,
-    /// When nobody waits any longer.
+    /// The deadline for distributing the message.
     pub until: Tick,
-    /// Who is told.
+    /// The recipient of the result.
     pub done: Done,
 }
 
-/// Who waits until a message was said.
+/// The waiter for the result of a publish.
 #[derive(Debug)]
 pub enum Done {
-    /// Its publisher: told how many types listen, or why the message was not said to all of them. If it is dropped, the
-    /// message is given up.
+    /// A client, which receives the number of subscribed types or an error. If it drops its receiver, the message is
+    /// abandoned.
     Publisher(oneshot::Sender<Result<u32, CallError>>),
-    /// The row that stands for it.
+    /// The outbox row that backs the message.
     Row(DeliveryWaiter),
 }
 
-/// Takes messages for the fan-out. Cheap to clone; never waits.
+/// Queues messages for the fan-out. It is cheap to clone and never blocks.
 #[derive(Clone, Debug)]
 pub struct FanOutQueue {
     jobs: mpsc::Sender<Job>,
     catalog: CatalogReader,
 }
 
-/// The task.
+/// The task that distributes messages.
 pub struct FanOut {
     node: NodeId,
     jobs: mpsc::Receiver<Job>,
@@ -88,12 +88,12 @@ pub struct FanOut {
     under_way: AtomicUsize,
 }
 
-// === impl Done ===
+// === impl PublishWaiter ===
 
 impl Done {
     fn tell(self, end: Result<u32, CallError>) {
         match self {
-            // Whoever does not wait any longer has let go of its end.
+            // Sending fails only if the publisher has stopped waiting.
             Self::Publisher(publisher) => drop(publisher.send(end)),
             Self::Row(row) => row.answer(end.map(|_| Reply { durable: true, ..Reply::default() })),
         }
@@ -102,7 +102,7 @@ impl Done {
     fn is_closed(&self) -> bool {
         match self {
             Self::Publisher(publisher) => publisher.is_closed(),
-            // A row that nobody owns any longer is handed over by its next owner; this attempt ends in time.
+            // If the row's shard moves, the next owner distributes the message, and this attempt ends at its deadline.
             Self::Row(_) => false,
         }
     }
@@ -130,22 +130,23 @@ impl BroadcastQueue for FanOutQueue {
 }
 
 impl FanOutQueue {
-    /// Takes a message.
+    /// Queues a message.
     ///
     /// # Errors
-    /// With the job: `MailboxFull` if too many wait, `QuotaExceeded` if too many shards listen.
+    /// Returns the job with `MailboxFull` if the queue is full, or with `QuotaExceeded` if too many shards subscribe to
+    /// the channel.
     pub fn hand(&self, job: Job) -> Result<(), (Job, CallError)> {
         let said = &job.said;
         let (_, shards) = audience(&self.catalog.load().view, &said.system, &said.channel);
         if is_too_wide(shards) {
-            let text = "more shards listen to the channel than one message may go to; it was not said. Let fewer \
-                        types listen, or give them fewer shards";
+            let text = "the channel has more subscribed shards than one message may reach; the message was not \
+                 published. Subscribe fewer types, or give them fewer shards";
             let error = CallError::new(ErrorKind::QuotaExceeded, text);
             return Err((job, error.with("limit", limits::BROADCAST_SHARDS_MAX)));
         }
         self.jobs.try_send(job).map_err(|refused| {
-            let text = "the node hands out as many messages of channels as it may; this one was not said. Retry \
-                        it later with the same request id";
+            let text = "the node has too many pending channel messages; this message was not published. Retry it later \
+                 with the same request id";
             let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(100);
             (refused.into_inner(), error.with("limit", limits::BROADCASTS_PENDING_MAX))
         })
@@ -155,7 +156,7 @@ impl FanOutQueue {
 // === impl FanOut ===
 
 impl FanOut {
-    /// The task and the queue that leads to it.
+    /// Creates the task and its queue.
     pub(crate) fn new(
         node: NodeId,
         catalog: CatalogReader,
@@ -168,7 +169,7 @@ impl FanOut {
         (Self { node, jobs, catalog, peers, local, under_way: AtomicUsize::new(0) }, queue)
     }
 
-    /// Runs until every queue is gone.
+    /// Runs until all queue handles are dropped and the remaining messages are done.
     pub async fn run(mut self) {
         let (_, none) = mpsc::channel(1);
         let mut jobs = std::mem::replace(&mut self.jobs, none);
@@ -226,7 +227,7 @@ impl FanOut {
         }
     }
 
-    /// Hands the message to everybody who is still to get it. True if a shard has no room for it.
+    /// Sends the message to all remaining recipients. Returns true if a shard is too full to record it.
     async fn round(&self, said: &Arc<Said>, plan: &mut Plan, catalog: &Catalog) -> bool {
         let parcels = plan.round(&catalog.view, &said.system, &said.channel);
         let nodes = parcels.into_iter().map(|(node, parcel)| async move {
@@ -249,7 +250,7 @@ impl FanOut {
         full
     }
 
-    /// Hands the message to one node. `None` if the node cannot be reached now.
+    /// Sends the message to one node. Returns `None` if the node is unreachable.
     async fn hand_over(
         &self,
         said: &Arc<Said>,
@@ -273,33 +274,33 @@ impl FanOut {
                 Some(Taken { recorded, full })
             }
             Err(status) => {
-                tracing::debug!(%node, %status, "a message of a channel was not taken");
+                tracing::debug!(%node, %status, "failed to send a channel message to a node");
                 None
             }
         }
     }
 }
 
-/// Shards for the wire.
+/// Converts shard lists to their protocol form.
 pub(crate) fn to_proto(shards: Shards) -> Vec<BroadcastShards> {
     let shards = shards.into_iter();
     shards.map(|(name, shards)| BroadcastShards { r#type: name.to_string(), shards }).collect()
 }
 
-/// Shards from the wire.
+/// Converts shard lists from their protocol form.
 pub(crate) fn from_proto(shards: Vec<BroadcastShards>) -> Shards {
     shards.into_iter().map(|of| (of.r#type.into(), of.shards)).collect()
 }
 
 fn too_many_waiting() -> CallError {
-    let text = "shards that listen have as many messages to deliver as they may: are hosts of their types connected? \
-                Some of their actors may get the message. Retry it later with the same request id";
+    let text = "subscribed shards have too many undelivered messages; check that hosts of their types are connected. \
+         Some of their actors may receive this message. Retry it later with the same request id";
     let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(1_000);
     error.with("limit", limits::BROADCASTS_PER_SHARD_MAX)
 }
 
 fn too_late(missing: usize) -> CallError {
-    let text = "the deadline passed before every shard that listens had recorded the message; some of their actors may \
-                get it. Retry it with the same request id";
+    let text = "the deadline passed before every subscribed shard had recorded the message; some of their actors may \
+         receive it. Retry it with the same request id";
     CallError::new(ErrorKind::DeadlineExceeded, text).with("missing_shards", missing)
 }

@@ -1,9 +1,11 @@
-//! Calls whose actors live on other nodes, and calls that no node serves at the moment.
+//! Forwards calls to actors on other nodes, and queues calls whose shard has no owner.
 //!
-//! A call stays in the custody of the node that took it until it is answered. [`ForwardQueue`] takes it over from a
-//! gateway, or from a worker that turns out not to own the actor's shard; [`Custody`] finds the owner by the newest view,
-//! keeps the call while there is none, and refuses it when its deadline passes. A call of another node never comes here:
-//! it is answered `NotOwner`, and the node that has it in custody looks again. So no call travels in circles.
+//! A call stays in the forwarding queue of the node that received it until it has a reply. [`ForwardQueue`] takes calls
+//! from a gateway, or from a worker that does not own the actor's shard. [`Forwarder`] finds the owner in the newest
+//! cluster view, holds the call while there is none, and fails it at its deadline.
+//!
+//! A call that another node forwarded is never queued here. It is rejected with `NotOwner`, and that node looks up the
+//! owner again, so calls cannot be forwarded in a loop.
 
 mod custody;
 mod peer;
@@ -32,87 +34,88 @@ use crate::{
     workers::{RoutedCall, Workers},
 };
 
-/// How long a call that came back waits before it goes to the same owner again, in milliseconds: first, second, later.
-/// A change of the view ends the wait.
+/// The delays before a rejected call is sent to the same owner again, in milliseconds: for the first, second and later
+/// retries. A change of the cluster view ends the delay.
 const PAUSE_MS: [u64; 3] = [50, 250, 1_000];
 
-/// How long a delivery waits in custody for an owner of its shard, in milliseconds. Room here is for callers first.
+/// How long a delivery waits in the queue for its shard to have an owner, in milliseconds. It is short because calls
+/// with waiting callers have priority.
 const DELIVERY_PATIENCE_MS: u64 = 5_000;
 
-/// Calls of callers that have gone, as (sink, stream id).
+/// Cancelled stream calls, as (sink id, stream id).
 pub(crate) type Cancelled = Arc<HashSet<(u64, u64)>>;
 
-/// Takes calls into custody. Cheap to clone; never waits.
+/// A handle that adds calls to the forwarding queue. It is cheap to clone and never blocks.
 #[derive(Clone, Debug)]
 pub struct ForwardQueue {
     inbox: mpsc::Sender<News>,
-    /// Calls in custody.
+    /// The number of queued calls.
     held: Arc<Held>,
 }
 
-/// Counts the calls in custody.
+/// Counts the calls in the forwarding queue.
 #[derive(Debug, Default)]
 struct Held {
     count: AtomicUsize,
-    /// Told when the last one has left.
+    /// Notified when the count drops to zero.
     idle: Notify,
 }
 
-/// What reaches the custody.
+/// An input to the forwarder.
 #[derive(Debug)]
 pub(crate) enum News {
-    /// Calls to look after.
+    /// New calls to forward.
     Calls(Vec<Parcel>),
-    /// Callers have gone: of these calls, and of others whose sinks are closed.
+    /// The listed calls were cancelled, and other callers may have disconnected.
     CallersGone(Cancelled),
-    /// Calls that a peer's task has no use for.
+    /// Calls that a peer's task has returned for rerouting.
     Returned(Vec<Parcel>),
 }
 
-/// A call in custody.
+/// A call in the forwarding queue.
 #[derive(Debug)]
 pub(crate) struct Parcel {
-    /// The call; its type names whom the call went to last, if it went anywhere.
+    /// The call. Its version of the actor type records the owner that it was last sent to, if any.
     pub(crate) routed: RoutedCall,
-    /// How often it came back.
+    /// The number of times that an owner has rejected the call.
     pub(crate) returns: u32,
-    /// If it came back: not to the same owner before this tick.
+    /// After a rejection, the earliest time to send the call to the same owner again.
     pub(crate) not_before: Tick,
-    /// True if another node may have run it.
+    /// True if another node may have run the call.
     pub(crate) sent: bool,
-    /// True if an owner refused it for its descriptors once.
+    /// True if an owner has already rejected the call once because its descriptors changed.
     pub(crate) refreshed: bool,
-    /// Deliveries, which have no deadline: until when it waits for an owner. Its sender makes it again.
+    /// When a delivery, which has no deadline, stops waiting for an owner. Its sender retries it afterwards.
     pub(crate) patience: Tick,
-    /// Its place; `None` if there was none left.
+    /// The call's slot in the queue, or `None` if the queue was full.
     ticket: Option<Ticket>,
 }
 
 impl Parcel {
-    /// True if its owner would run it once more if it got it twice: the call changes an actor whose outcomes are not stored.
+    /// Returns true if sending the call twice could run it twice, because it changes an actor whose outcomes are not
+    /// stored.
     pub(crate) fn is_unguarded(&self) -> bool {
         let (definition, call) = (&self.routed.actor_type.definition, &self.routed.call);
         let action = definition.actions.get(&call.action).filter(|_| !call.activates_only);
         definition.durability != Durability::Durable && action.is_some_and(|found| !found.read_only)
     }
 
-    /// True if its waiter wants the end of a chain, not only its first link.
+    /// Returns true if the waiter needs the result at the end of a chain, not only the first link.
     pub(crate) fn follows(&self) -> bool {
         !matches!(self.routed.call.reply_to, ReplyTo::Delivery(_) | ReplyTo::Nobody)
     }
 
-    /// The call was passed on: from now on the parcel asks the actor of the link for the outcome, for the same waiter and
-    /// until the same deadline.
+    /// Turns a call that was passed on into an outcome request to the linked actor, with the same waiter and deadline.
     ///
     /// # Errors
-    /// The actor's type is not known here, or not yet. A retry finds the link again.
+    /// Fails if the linked actor's type is not in this node's catalog. A retry finds the link again.
     pub(crate) fn follow(&mut self, catalog: &Catalog, link: Link) -> Result<(), CallError> {
         let Link { actor, request_id } = link;
         let found = catalog.require(&actor.system, &actor.actor_type);
         let actor_type = Arc::clone(found.map_err(|unknown| {
             let text = format!(
-                "the call was applied and passed on to {actor}, which this node does not know ({}). Retry it with the same \
-                 request id",
+                "the call was applied and passed on to {actor}, which is unknown to this node ({}). Retry it \
+                     with the same request id",
                 unknown.reason()
             );
             CallError::new(ErrorKind::OutcomeUnknown, text).retry_after(100)
@@ -127,14 +130,14 @@ impl Parcel {
         Ok(())
     }
 
-    /// The call was refused by whom it went to. It goes nowhere else, or there again after a pause.
+    /// Records that the owner rejected the call, and delays the next attempt at the same owner.
     pub(crate) fn come_back(&mut self, now: Tick) {
         let pause = PAUSE_MS[(self.returns as usize).min(PAUSE_MS.len() - 1)];
         self.returns += 1;
         self.not_before = now.plus_millis(pause);
     }
 
-    /// Tells the caller that the call is over. Whoever holds the call drops it then.
+    /// Fails the call. Its holder must drop it afterwards.
     pub(crate) fn refuse(&mut self, answers: &mut Answers, why: fn(&Self) -> CallError) {
         let error = why(self);
         let to = std::mem::replace(&mut self.routed.call.reply_to, ReplyTo::Nobody);
@@ -142,7 +145,7 @@ impl Parcel {
     }
 }
 
-/// The place of a call in custody; free again when it is dropped.
+/// A slot in the forwarding queue, which is released on drop.
 #[derive(Debug)]
 struct Ticket(Arc<Held>);
 
@@ -162,7 +165,7 @@ impl Drop for Ticket {
 }
 
 impl ForwardQueue {
-    /// A queue and what looks after its calls. Somebody has to run the latter.
+    /// Creates the queue and its forwarder. The caller must run the forwarder.
     #[must_use]
     pub(crate) fn new(
         node: NodeId,
@@ -175,7 +178,7 @@ impl ForwardQueue {
         (Self { inbox, held: Arc::default() }, custody)
     }
 
-    /// Waits until no call is in custody.
+    /// Waits until the queue is empty.
     pub async fn idle(&self) {
         loop {
             let idle = self.held.idle.notified();
@@ -186,15 +189,15 @@ impl ForwardQueue {
         }
     }
 
-    /// A queue whose calls a test looks at.
+    /// Creates a queue whose events a test can receive.
     #[cfg(test)]
     pub(crate) fn observed() -> (Self, mpsc::Receiver<News>) {
         let (inbox, news) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
         (Self { inbox, held: Arc::default() }, news)
     }
 
-    /// Takes calls whose shard is not here, or about to leave. Each is answered in time: by its owner, or with a
-    /// refusal. Refused at once are calls of other nodes, and all when too many are in custody already.
+    /// Queues calls whose shard is not on this node or is about to move. Each call gets its owner's reply or an error
+    /// by its deadline. Calls from other nodes are rejected immediately, as are all calls while the queue is full.
     pub fn send(&self, calls: Vec<RoutedCall>) {
         let mut answers = Answers::default();
         let mut parcels = Vec::with_capacity(calls.len());
@@ -229,22 +232,22 @@ impl ForwardQueue {
         answers.flush();
     }
 
-    /// Callers have gone: of the calls that are named, and of those whose sinks are closed.
+    /// Cancels the listed calls, and all calls whose callers have disconnected.
     pub fn callers_gone(&self, cancelled: &HashSet<(u64, u64)>) {
         if self.held.count.load(Ordering::Acquire) > 0 {
-            // A full inbox means that calls wait; they are looked at again before they are sent.
+            // If the inbox is full, the notice is dropped. The waiting calls are checked again before they are sent.
             let _ = self.inbox.try_send(News::CallersGone(Arc::new(cancelled.clone())));
         }
     }
 }
 
-/// The deadline of a call in custody has passed.
+/// Returns the error for a queued call whose deadline has passed.
 fn too_late(parcel: &Parcel) -> CallError {
     if parcel.sent {
         return CallError::new(
             ErrorKind::DeadlineExceeded,
-            "the deadline passed before the actor's node answered; the turn may still commit. Retry it \
-             with the same request id",
+            "the deadline passed before the actor's node replied; the turn may still commit. Retry it with \
+                 the same request id",
         );
     }
     CallError::new(
@@ -260,30 +263,31 @@ fn not_owner() -> CallError {
     )
 }
 
-/// The owner may have run a call of which it keeps no outcome: sent again, it might be run twice.
+/// Returns the error for a call that the owner may have run without storing an outcome, so that resending it could run
+/// it twice.
 fn maybe_run(_: &Parcel) -> CallError {
     CallError::new(
         ErrorKind::OutcomeUnknown,
-        "the actor's node may have run the call before its answer was lost, and keeps no outcomes for actors of this \
-         type; so the call was not sent again. A retry is applied once more if it was: retry it with the same request id \
-         if that does no harm, or read the actor's state first",
+        "the reply from the actor's node was lost, and the call may have run. It was not resent, because \
+             actors of this type store no outcomes and a retry could apply it twice. Retry it with the same \
+             request id if that is harmless, or read the actor's state first",
     )
 }
 
 fn cancelled(_: &Parcel) -> CallError {
     CallError::new(
         ErrorKind::Cancelled,
-        "the caller gave up; if the call was running already it may still be applied",
+        "the caller cancelled the call; if it was already running, it may still be applied",
     )
 }
 
 fn full(parcel: &Parcel) -> CallError {
     let (kind, text) = if parcel.sent {
-        let text = "as many calls wait for other nodes as one node may hold, and this one may have been applied before \
-                    it had to wait. Retry it later with the same request id";
+        let text = "this node's forwarding queue is full, and an earlier attempt of the call may have been applied. \
+             Retry it later with the same request id";
         (ErrorKind::OutcomeUnknown, text)
     } else {
-        let text = "as many calls wait for other nodes as one node may hold; this one was not run. Retry it later";
+        let text = "this node's forwarding queue is full; the call was not run. Retry it later";
         (ErrorKind::MailboxFull, text)
     };
     CallError::new(kind, text).with("limit", limits::FORWARDS_HELD_MAX).retry_after(100)

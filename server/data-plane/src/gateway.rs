@@ -1,8 +1,8 @@
-//! How callers reach actors, whatever protocol they speak: an adapter turns its request into an `InvokeRequest`, and hands
-//! it in with the [`Visitor`] who made it.
+//! The protocol-independent entry point for calls. An adapter converts its request into an `InvokeRequest` and passes
+//! it here with the caller's [`AuthContext`].
 //!
-//! The request path of a call, in order: shape → name → argument → limits → worker. Everything that depends on the actor
-//! itself is decided by the worker that owns it.
+//! The gateway checks a call's shape, name, argument and limits, in that order, and sends it to a worker. The worker
+//! that owns the actor makes every decision that depends on the actor itself.
 
 mod channels;
 mod identity;
@@ -47,10 +47,10 @@ use crate::{
 pub use channels::Channels;
 use identity::identity;
 
-/// What a caller gets one by one. An error is the last of them.
+/// A stream of items for a caller. An error ends the stream.
 pub type Items<T> = BoxStream<'static, Result<T, CallError>>;
 
-/// How long before the deadline of its protocol a call is answered at the latest.
+/// The maximum margin by which a call's deadline precedes that of its transport.
 const ANSWER_AHEAD: Duration = Duration::from_millis(15);
 
 /// The gateway of one node. Cheap to clone.
@@ -61,11 +61,11 @@ pub struct Gateway {
     looker: Looker,
     schedules: Arc<dyn Schedules>,
     channels: Channels,
-    /// Numbers the streams of this process.
+    /// The counter that generates the ids of this process's streams.
     pub(crate) sinks: Arc<AtomicU64>,
-    /// True once streams take no more calls.
+    /// True once streams reject new calls.
     pub(crate) refuses: Arc<AtomicBool>,
-    /// Cancelled a moment later, so that they end.
+    /// Cancelled just after `refuses` is set, to end the streams.
     pub(crate) closing: CancellationToken,
 }
 
@@ -76,8 +76,8 @@ impl std::fmt::Debug for Gateway {
 }
 
 impl Gateway {
-    /// A gateway over the router. What is in the store is read there, whoever owns it; `looker` reads the rest. Calls that
-    /// are to be made later become `schedules`. `sinks` numbers streams, uniquely in the process.
+    /// Creates a gateway. Stored state is read from `store` regardless of its owner, and in-memory state through the
+    /// inspector. Delayed calls become `schedules`. `sinks` generates stream ids that are unique within the process.
     #[must_use]
     pub fn new(
         router: Router,
@@ -99,20 +99,20 @@ impl Gateway {
         }
     }
 
-    /// The node is about to stop: streams refuse calls from now on, and end when those that they took have been answered.
-    /// Whoever serves the gateway sees to it that connections take no other requests either.
+    /// Starts the shutdown: streams reject new calls, and end once their pending calls have replies. The server must
+    /// also stop its connections from accepting other requests.
     pub fn close(&self) {
         self.refuses.store(true, Ordering::Release);
         self.closing.cancel();
     }
 
-    /// Where its calls go.
+    /// Returns the router.
     #[must_use]
     pub fn router(&self) -> &Router {
         &self.router
     }
 
-    /// Where things are said and heard.
+    /// Returns the node's channels.
     #[must_use]
     pub fn channels(&self) -> &Channels {
         &self.channels
@@ -126,7 +126,7 @@ impl Gateway {
         (tick, wall): (Tick, Millis),
     ) -> Result<Checked, CallError> {
         let Some(actor) = request.actor else {
-            return Err(CallError::new(ErrorKind::InvalidArgument, "the call names no actor"));
+            return Err(CallError::new(ErrorKind::InvalidArgument, "the call does not specify an actor"));
         };
         let target = convert::target_of(&actor).action(&request.action);
         let is_delayed = request.delay_ms > 0 || request.due_at_ms != 0;
@@ -217,16 +217,16 @@ impl Gateway {
         Ok(visitor.may(Permission::View, access, target))
     }
 
-    /// The time, and the cluster's.
+    /// Returns the current monotonic time and cluster time.
     pub(crate) fn now(&self) -> (Tick, Millis) {
         let tick = Tick::now();
         (tick, self.router.clock().at(tick))
     }
 
-    /// Makes one call.
+    /// Makes one call and waits for its reply.
     ///
     /// # Errors
-    /// Why it was refused, or how it failed.
+    /// Returns the reason why the call was rejected or failed.
     pub async fn call(
         &self,
         visitor: &Visitor,
@@ -256,22 +256,22 @@ impl Gateway {
     }
 }
 
-/// A call that may be run, and where it goes.
+/// A validated and authorised call, with its destination.
 pub(crate) struct Checked {
     /// See [`Router::send`].
     pub(crate) queue: usize,
-    /// The worker that has the call while this node owns the shard.
+    /// The worker that serves the call while this node owns the shard.
     worker: usize,
     pub(crate) routed: RoutedCall,
-    /// Set if the reply is to be JSON.
+    /// Set if the reply must be converted to JSON.
     pub(crate) json_for: Option<JsonFor>,
-    /// Set if the call is to be made later.
+    /// Set if the call is delayed.
     pub(crate) due: Option<later::Due>,
     /// Set if the caller may not read the text of an exception.
     pub(crate) concealed: Option<Concealed>,
 }
 
-/// Tells the worker when a unary caller goes away before it is answered.
+/// Notifies the worker if a unary caller disconnects before its reply.
 struct CallGuard<'a> {
     router: &'a Router,
     worker: usize,
@@ -292,8 +292,8 @@ impl Drop for CallGuard<'_> {
     }
 }
 
-/// The shorter one of a request's timeout, where 0 means none, and that of its protocol. The transport ends a call at the
-/// latter without a word; ours must come before.
+/// Returns the shorter of a request's timeout, where 0 means none, and its transport's timeout. The latter is reduced
+/// slightly, because the transport ends a call without an explanation and our error must arrive first.
 #[must_use]
 pub fn shorter(asked: u32, header: Option<Duration>) -> u32 {
     let Some(header) = header else { return asked };
@@ -337,7 +337,6 @@ pub(crate) fn respond(
 fn stopped() -> CallError {
     CallError::new(
         ErrorKind::OutcomeUnknown,
-        "the node stopped before it answered; the call may have been applied. Retry it with the same \
-         request id",
+        "the node stopped before it replied; the call may have been applied. Retry it with the same request id",
     )
 }

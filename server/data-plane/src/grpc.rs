@@ -1,4 +1,4 @@
-//! The gRPC services of this plane: decode, hand over, encode.
+//! The data plane's gRPC services, which decode requests, pass them on and encode the responses.
 
 pub mod control;
 pub mod convert;

@@ -1,6 +1,6 @@
-//! The words of those who look on: histograms of turns, live traces, and spans for OpenTelemetry.
+//! Observability types: turn histograms, live traces, and OpenTelemetry spans.
 //!
-//! Workers keep their own numbers and are asked for them by message, so that looking takes no lock.
+//! Each worker keeps its own statistics and is queried by message, so reading them takes no lock.
 
 mod spans;
 mod timing;
@@ -16,10 +16,10 @@ pub use watch::{Watch, Watched, check_trace};
 
 use crate::session::SessionLink;
 
-/// Stands for the actions, or reasons, that there is no room to count apart.
+/// The label for actions or reasons beyond the limit on separate counters.
 pub const OTHER: &str = "(other)";
 
-/// Names the host of a session.
+/// Builds the reference to a session's host.
 #[must_use]
 pub fn host_ref(link: &SessionLink) -> HostRef {
     HostRef {
@@ -31,13 +31,13 @@ pub fn host_ref(link: &SessionLink) -> HostRef {
     }
 }
 
-/// The beginning of a text, in so many bytes at most.
+/// Truncates a text to at most `bytes_max` bytes, at a character boundary.
 #[must_use]
 pub fn beginning(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
-/// What puts an actor in its place in a list before its key does: the least comes first.
+/// Returns an actor's primary sort key in a list, in ascending order. Ties are ordered by the actor's key.
 #[must_use]
 pub fn rank(order: ActorOrder, mailbox_depth: u64, state_bytes: u64) -> Reverse<u64> {
     Reverse(match order {
@@ -47,13 +47,13 @@ pub fn rank(order: ActorOrder, mailbox_depth: u64, state_bytes: u64) -> Reverse<
     })
 }
 
-/// The key of an actor in a list.
+/// Returns the key of a listed actor.
 #[must_use]
 pub fn key_of(actor: &Actor) -> &str {
     actor.actor.as_ref().map_or("", |id| &id.key)
 }
 
-/// Puts actors in order, each once, and keeps the first ones.
+/// Sorts and deduplicates actors, and keeps the first `limit`.
 pub fn keep_first(actors: &mut Vec<Actor>, order: ActorOrder, limit: usize) {
     let rank = |actor: &Actor| rank(order, actor.mailbox_depth.into(), actor.state_bytes);
     let by_key = |a: &Actor, b: &Actor| -> Ordering { key_of(a).cmp(key_of(b)) };

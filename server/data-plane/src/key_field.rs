@@ -18,8 +18,8 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// `None` if there is no such field, or the argument is another message. JSON comes only from other actors, and their
-    /// hosts decide about JSON that does not fit.
+    /// Returns `None` if the action has no key field, or the argument is not its request message. JSON arguments come
+    /// only from other actors, and the host handles JSON that does not match the message.
     fn of(actor_type: &'a TypeRuntime, action: &str, argument: &Payload) -> Option<Self> {
         let (name, field) = actor_type.key_fields().get(action)?;
         let Payload { content_type, type_url, data } = argument;
@@ -33,10 +33,10 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Checks that the argument does not name another actor than the one that is called.
+/// Checks that the argument's key field does not name a different actor than the one that is called.
 ///
 /// # Errors
-/// `InvalidArgument`, with both values.
+/// Returns `InvalidArgument` if the keys differ or the argument is malformed.
 pub fn check(
     actor_type: &TypeRuntime,
     action: &str,
@@ -46,7 +46,7 @@ pub fn check(
     let Some(Request { name, field, data }) = Request::of(actor_type, action, argument) else {
         return Ok(());
     };
-    // A host's parser may skip a malformed record, and read another key behind it.
+    // Reject a malformed message, because a host's parser might skip the bad record and read another key after it.
     let Some(other) = field.value(&data) else {
         let text = format!("the argument is not a valid {name}; the call was not run");
         return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", &field.name));
@@ -63,7 +63,7 @@ pub fn check(
     Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", &field.name))
 }
 
-/// The argument for the host, with the key in an empty key field.
+/// Returns the argument for the host, with the actor's key filled into an empty key field.
 #[must_use]
 pub fn fill(actor_type: &TypeRuntime, action: &str, argument: &Payload, key: &str) -> Payload {
     let filled = Request::of(actor_type, action, argument).and_then(|request| {

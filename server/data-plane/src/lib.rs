@@ -1,15 +1,15 @@
-//! The data plane: what happens per call.
+//! The data plane, which processes calls.
 //!
-//! A gateway takes a call, the router finds the worker that serves its actor's shard, the actor's activation orders it,
-//! a host session runs it, the commit writer makes it durable, and only then the reply leaves. See
-//! `server/ARCHITECTURE.md` for one call with file names.
+//! A gateway receives a call, and the router finds the worker that serves the actor's shard. The actor's activation
+//! orders the call, a host session runs it, and the commit writer makes it durable. Only then is the reply sent.
+//! `server/ARCHITECTURE.md` follows one call through the files.
 //!
-//! The control plane is seen only through [`ports`] and the view that [`catalog`] follows.
+//! The data plane reaches the control plane only through [`ports`] and the cluster view that [`catalog`] follows.
 //!
-//! The modules are built in floors, listed here from the ground up: each uses only those of floors below its own, and of its
-//! own floor without going in a circle. The tests of the house style hold it.
+//! The modules form layers, listed here from the bottom up. A module may use those of lower layers, and those of its
+//! own layer as long as there is no cycle. The tidy tests enforce this.
 
-// What everybody talks about.
+// Shared types.
 pub mod budget;
 pub mod call;
 pub mod catalog;
@@ -23,12 +23,12 @@ pub mod quotas;
 pub mod session;
 pub mod transcode;
 
-// Pure machines.
+// Pure state machines.
 pub mod activation;
 pub mod channels;
 pub mod deliveries;
 
-// What runs them.
+// Async shells that run the state machines.
 pub mod answers;
 pub mod fanout;
 pub mod forward;
@@ -36,12 +36,12 @@ pub mod store;
 pub mod worker;
 pub mod workers;
 
-// The door: who may, and where to.
+// Authorisation and routing.
 pub mod gateway;
 pub mod look;
 pub mod router;
 
-// Who comes to it: the clock, and everybody over gRPC.
+// Sources of calls: gRPC services and the scheduler.
 pub mod grpc;
 pub mod scheduler;
 

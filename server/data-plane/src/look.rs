@@ -1,4 +1,4 @@
-//! Reading what only an actor's owner knows: whether it is in memory, and the state of actors that live nowhere else.
+//! Reads data that only an actor's owner has: whether the actor is active, and the state of volatile actors.
 
 mod usage;
 mod watch;
@@ -25,9 +25,9 @@ use crate::{
 
 pub(crate) use usage::told as told_usage;
 
-/// How long a read looks for an owner that answers, in milliseconds.
+/// How long a read tries to reach the owner, in milliseconds.
 const LOOK_TIMEOUT_MS: u64 = 5_000;
-/// How long it waits before it asks again, unless the view changes first.
+/// The delay before a retry, unless the cluster view changes first.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Reads actors at their owners. Cheap to clone.
@@ -49,10 +49,10 @@ impl Looker {
         Self { router, store, peers }
     }
 
-    /// What an actor's owner knows of it, wherever that is.
+    /// Reads an actor's state and status from its owner, on any node.
     ///
     /// # Errors
-    /// `NotOwner` if no owner answers in time; `StoreUnavailable` if the owner cannot read the actor's row.
+    /// Returns `NotOwner` if no owner responds in time, or `StoreUnavailable` if the owner cannot read the actor's row.
     pub async fn look(&self, route: &Route) -> Result<ActorState, CallError> {
         let until = Tick::now().plus_millis(LOOK_TIMEOUT_MS);
         let mut catalog = self.router.catalog_reader();
@@ -70,12 +70,12 @@ impl Looker {
                 let actor = Some(convert::actor_id_to_proto(&route.actor_id()));
                 let request = ReadStateRequest { actor, view_version: newest.view.version };
                 let asked = tokio::time::timeout(left, client.read_state(request)).await;
-                // Whatever else comes of it: the owner moved, or cannot be reached, and reads may be repeated.
+                // Any other result means that the owner has moved or is unreachable. Reads are safe to retry.
                 if let Ok(Ok(response)) = asked {
                     match response.into_inner().outcome {
                         Some(Outcome::State(state)) => return Ok(state),
                         Some(Outcome::Error(error)) => match status::from_proto(error) {
-                            // Its view is older than ours.
+                            // The peer's cluster view is older than ours.
                             error if error.kind == ErrorKind::NotOwner => {}
                             error => return Err(error),
                         },
@@ -86,7 +86,7 @@ impl Looker {
             if Tick::now() >= until {
                 return Err(CallError::new(
                     ErrorKind::NotOwner,
-                    "no node that owns the actor's shard answered in time. Retry the read",
+                    "no owner of the actor's shard responded in time. Retry the read",
                 ));
             }
             tokio::select! {
@@ -96,11 +96,11 @@ impl Looker {
         }
     }
 
-    /// What this node knows of an actor of a shard that it owns.
+    /// Reads the state and status of an actor in a shard that this node owns.
     ///
     /// # Errors
-    /// `StoreUnavailable` if the actor's row cannot be read; `LeaseLost` if the actor is in memory only and this node may
-    /// have been replaced.
+    /// Returns `StoreUnavailable` if the actor's row cannot be read, or `LeaseLost` if the actor is volatile and this
+    /// node may have been replaced.
     pub(crate) async fn look_here(&self, route: &Route) -> Result<ActorState, CallError> {
         let volatile = route.actor_type.definition.durability == Durability::Volatile;
         let record = if volatile {
@@ -116,7 +116,7 @@ impl Looker {
         self.router.workers().send(route.worker, question).await;
         let stats = match stats.await {
             Ok(stats) => stats,
-            // What a volatile actor holds is nowhere else.
+            // A volatile actor has no stored state to fall back on.
             Err(_) if volatile => return Err(lease_lost()),
             Err(_) => ActorStats::default(),
         };

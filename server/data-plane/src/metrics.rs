@@ -1,74 +1,74 @@
-//! What this plane counts. Names have base units; labels are few and never hold an actor's key.
+//! The data plane's metrics. Names use base units. Labels have few values and never contain an actor's key.
 
 use callboard_types::{ActorId, CallError, ErrorKind};
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
-/// Calls that were answered, by outcome: `ok`, `actor_error`, or the reason of a refusal.
+/// Completed calls, by outcome: `ok`, `actor_error`, or the reason for a rejection.
 pub const CALLS_TOTAL: &str = "callboard_calls_total";
-/// Turns that were handed to hosts.
+/// Turns sent to hosts.
 pub const TURNS_TOTAL: &str = "callboard_turns_total";
-/// How long a call waited in its mailbox before a host got it.
+/// The time that a call waited in its mailbox before it was sent to a host.
 pub const MAILBOX_WAIT_SECONDS: &str = "callboard_mailbox_wait_seconds";
-/// How long a host took for a turn, the way there and back included.
+/// The time that a host took for a turn, including the network round trip.
 pub const HOST_SECONDS: &str = "callboard_host_seconds";
-/// How long one commit transaction took.
+/// The duration of a commit transaction.
 pub const COMMIT_SECONDS: &str = "callboard_commit_seconds";
-/// How many actors one commit transaction wrote.
+/// The number of actors that a commit transaction wrote.
 pub const COMMIT_ACTORS: &str = "callboard_commit_actors";
-/// Commit transactions that failed and were repeated.
+/// Commit transactions that failed and were retried.
 pub const COMMIT_FAILURES_TOTAL: &str = "callboard_commit_failures_total";
 /// Actors in memory.
 pub const ACTORS_ACTIVE: &str = "callboard_actors_active";
-/// Calls that wait, run or wait for their commit.
+/// Calls that are queued, running or waiting for their commit.
 pub const CALLS_HELD: &str = "callboard_calls_held";
-/// Answers of hosts that were dropped because the turn was no longer theirs.
+/// Turn results that were dropped because the turn was not assigned to their host any more.
 pub const STALE_RESULTS_TOTAL: &str = "callboard_stale_results_total";
-/// Calls that activations gave back unanswered, because their shard moved or its epoch was over.
+/// Calls that activations handed back for rerouting, because their shard moved or its epoch ended.
 pub const CALLS_HANDED_BACK_TOTAL: &str = "callboard_calls_handed_back_total";
-/// Shards that this node let go for another one.
+/// Shards that this node released to another node.
 pub const SHARDS_RELEASED_TOTAL: &str = "callboard_shards_released_total";
-/// Answers that were withheld because the node's lease had lapsed.
+/// Replies that were withheld because the node's lease had lapsed.
 pub const ANSWERS_WITHHELD_TOTAL: &str = "callboard_answers_withheld_total";
-/// Calls that were sent to the nodes that own their actors.
+/// Calls forwarded to the nodes that own their actors.
 pub const FORWARDED_TOTAL: &str = "callboard_forwarded_calls_total";
-/// Calls that came back because their actors were elsewhere by then.
+/// Forwarded calls that were rejected because their actor had moved.
 pub const REDIRECTED_TOTAL: &str = "callboard_redirected_calls_total";
-/// Calls that were sent again because their connection broke.
+/// Forwarded calls that were resent because their connection broke.
 pub const RESENT_TOTAL: &str = "callboard_resent_calls_total";
-/// How long after its due time an occurrence of a schedule was handed to its actor, at each attempt.
+/// The delay from a schedule occurrence's due time until it was sent to its actor, for each attempt.
 pub const SCHEDULE_LATENESS_SECONDS: &str = "callboard_schedule_lateness_seconds";
-/// Attempts at occurrences of schedules, by outcome: `ok`, `error`, or `again` if it is tried again.
+/// Attempts to fire schedule occurrences, by outcome: `ok`, `error`, or `again` for a retry.
 pub const SCHEDULE_ATTEMPTS_TOTAL: &str = "callboard_schedule_attempts_total";
-/// How long the oldest occurrence that this node has taken has been due and has not ended.
+/// The time since the oldest incomplete occurrence on this node became due.
 pub const SCHEDULE_OLDEST_SECONDS: &str = "callboard_schedule_oldest_seconds";
-/// Outbox rows and outputs in memory that have ended, by end: `delivered` or `dead`.
+/// Completed deliveries of outbox rows and in-memory outputs, by `end`: `delivered` or `dead`.
 pub const DELIVERIES_TOTAL: &str = "callboard_deliveries_total";
-/// Accepted calls that were given up and became dead letters.
+/// Accepted calls that were abandoned and became dead letters.
 pub const CALLS_GIVEN_UP_TOTAL: &str = "callboard_calls_given_up_total";
-/// Deliveries of messages of channels to actors, by how they ended: `done`, or `again` for those that are made again.
+/// Deliveries of channel messages to actors, by result: `done`, or `again` for a retry.
 pub const WALKED_TOTAL: &str = "callboard_channel_deliveries_total";
 /// Turns that produced a state of at least three quarters of the size limit, by `system` and `type`.
 pub const LARGE_STATES_TOTAL: &str = "callboard_large_states_total";
 /// Host sessions.
 pub const HOST_SESSIONS: &str = "callboard_host_sessions";
 
-/// Accepted calls that wait in the store for room in memory.
+/// Accepted calls that wait in the store until memory is available.
 pub const CALLS_STORED: &str = "callboard_calls_stored";
-/// Actors that left memory before their idle timeout, to make room.
+/// Actors that were evicted before their idle timeout to free memory.
 pub const ACTORS_LEFT_EARLY_TOTAL: &str = "callboard_actors_left_early_total";
-/// What the node's work fills, in bytes, by `part`: `calls`, `replies`, `states`, `commits`, `messages`, `backlog` for
-/// what is known of calls in the store, and `small` for what is counted by number.
+/// Tracked memory in bytes, by `part`: `calls`, `replies`, `states`, `commits`, `messages`, `backlog` for the index of
+/// calls in the store, and `small` for items that are estimated from their number.
 pub const MEMORY_BYTES: &str = "callboard_memory_bytes";
-/// What it may fill: `limits.memory`.
+/// The memory limit, `limits.memory`.
 pub const MEMORY_LIMIT_BYTES: &str = "callboard_memory_limit_bytes";
-/// Requests that were refused because the memory was full.
+/// Requests that were rejected because memory was full.
 pub const MEMORY_REFUSED_TOTAL: &str = "callboard_memory_refused_total";
 
 /// Sampled turns (`signal` `traces`) and sets of metrics (`metrics`) that did not reach the OTLP collector, and spans or
 /// data points that it rejected.
 pub const OTLP_DROPPED_TOTAL: &str = "callboard_otlp_dropped_total";
 
-/// Counters that a worker adds up by itself and passes on once per tick.
+/// A worker's metrics. The frequent counters are accumulated locally and flushed once per tick.
 #[derive(Debug)]
 pub struct WorkerMetrics {
     ok: u64,
@@ -88,7 +88,7 @@ pub struct WorkerMetrics {
 }
 
 impl WorkerMetrics {
-    /// The metrics of a worker.
+    /// Creates the metrics of a worker.
     #[must_use]
     pub fn new(worker: usize) -> Self {
         let worker = worker.to_string();
@@ -110,7 +110,7 @@ impl WorkerMetrics {
         }
     }
 
-    /// A call was answered.
+    /// Counts a completed call by its outcome.
     pub fn answered<T>(&mut self, outcome: &Result<T, CallError>) {
         match outcome {
             Ok(_) => self.ok += 1,
@@ -119,33 +119,33 @@ impl WorkerMetrics {
         }
     }
 
-    /// A call was refused.
+    /// Counts a rejected call.
     pub fn refused(&self, kind: ErrorKind) {
         counter!(CALLS_TOTAL, "outcome" => kind.reason()).increment(1);
     }
 
-    /// A run was handed to a host.
+    /// Records that a run was sent to a host.
     pub fn dispatched(&mut self, turns: usize, waited_micros: u64) {
         self.turns += turns as u64;
         self.mailbox_wait.record(waited_micros as f64 / 1e6);
     }
 
-    /// A host answered a turn.
+    /// Records the time that a host took for a turn.
     pub fn host_answered(&self, micros: u64) {
         self.host_time.record(micros as f64 / 1e6);
     }
 
-    /// An answer came too late.
+    /// Counts a turn result that arrived too late.
     pub fn stale_result(&self) {
         counter!(STALE_RESULTS_TOTAL).increment(1);
     }
 
-    /// An activation gave a call back.
+    /// Counts a call that an activation handed back.
     pub fn handed_back(&self) {
         counter!(CALLS_HANDED_BACK_TOTAL).increment(1);
     }
 
-    /// A delivery has ended.
+    /// Counts a completed delivery.
     pub fn delivery_ended(&mut self, dead: bool) {
         if dead {
             counter!(DELIVERIES_TOTAL, "end" => "dead").increment(1);
@@ -154,43 +154,43 @@ impl WorkerMetrics {
         }
     }
 
-    /// An accepted call was given up.
+    /// Counts an accepted call that was abandoned.
     pub fn call_given_up(&self) {
         counter!(CALLS_GIVEN_UP_TOTAL).increment(1);
     }
 
-    /// A turn produced a state that is close to the size limit.
+    /// Counts a turn whose state is close to the size limit.
     pub fn large_state(&self, actor: &ActorId) {
         let (system, name) = (actor.system.to_string(), actor.actor_type.to_string());
         counter!(LARGE_STATES_TOTAL, "system" => system, "type" => name).increment(1);
     }
 
-    /// A shard was let go.
+    /// Counts a released shard.
     pub fn released(&self) {
         counter!(SHARDS_RELEASED_TOTAL).increment(1);
     }
 
-    /// An actor came into memory.
+    /// Counts an activation.
     pub fn activated(&mut self) {
         self.active += 1;
     }
 
-    /// An actor left memory.
+    /// Counts a deactivation.
     pub fn deactivated(&mut self) {
         self.active -= 1;
     }
 
-    /// So many accepted calls are in the store only.
+    /// Sets the number of accepted calls that are only in the store.
     pub fn backlog(&self, calls: usize) {
         self.calls_stored.set(calls as f64);
     }
 
-    /// An actor left memory before its idle timeout.
+    /// Counts an actor that was evicted before its idle timeout.
     pub fn left_early(&self) {
         counter!(ACTORS_LEFT_EARLY_TOTAL).increment(1);
     }
 
-    /// Passes everything on.
+    /// Publishes the accumulated counters and the gauges.
     pub fn flush(&mut self, held: usize) {
         self.calls_ok.increment(std::mem::take(&mut self.ok));
         self.calls_actor_error.increment(std::mem::take(&mut self.actor_errors));
@@ -201,77 +201,77 @@ impl WorkerMetrics {
     }
 }
 
-/// What a part of the memory holds.
+/// Sets the memory usage of a category.
 pub fn memory(part: &'static str, bytes: u64) {
     gauge!(MEMORY_BYTES, "part" => part).set(bytes as f64);
 }
 
-/// What it may hold as a whole.
+/// Sets the memory limit.
 pub fn memory_limit(bytes: u64) {
     gauge!(MEMORY_LIMIT_BYTES).set(bytes as f64);
 }
 
-/// A request was refused because the memory was full.
+/// Counts a request that was rejected because memory was full.
 pub fn memory_refused() {
     counter!(MEMORY_REFUSED_TOTAL).increment(1);
 }
 
-/// A commit transaction ended well.
+/// Records a successful commit transaction.
 pub fn commit(micros: u64, actors: usize) {
     histogram!(COMMIT_SECONDS).record(micros as f64 / 1e6);
     histogram!(COMMIT_ACTORS).record(actors as f64);
 }
 
-/// A commit transaction failed and is repeated.
+/// Counts a commit transaction that failed and will be retried.
 pub fn commit_failed() {
     counter!(COMMIT_FAILURES_TOTAL).increment(1);
 }
 
-/// The lease had lapsed when answers were about to leave.
+/// Counts replies that were withheld because the lease had lapsed.
 pub fn answers_withheld(count: usize) {
     counter!(ANSWERS_WITHHELD_TOTAL).increment(count as u64);
 }
 
-/// A host session began or ended.
+/// Adjusts the number of host sessions.
 pub fn host_sessions(change: f64) {
     gauge!(HOST_SESSIONS).increment(change);
 }
 
-/// Calls went to another node.
+/// Counts calls that were forwarded to another node.
 pub fn forwarded(calls: usize) {
     if calls > 0 {
         counter!(FORWARDED_TOTAL).increment(calls as u64);
     }
 }
 
-/// A call came back.
+/// Counts a forwarded call that the peer rejected for rerouting.
 pub fn redirected() {
     counter!(REDIRECTED_TOTAL).increment(1);
 }
 
-/// Calls were lost with their connection and are sent again.
+/// Counts calls that are resent because their connection broke.
 pub fn resent(calls: usize) {
     if calls > 0 {
         counter!(RESENT_TOTAL).increment(calls as u64);
     }
 }
 
-/// An occurrence was handed to its actor so many milliseconds after it was due.
+/// Records how many milliseconds after its due time an occurrence was sent to its actor.
 pub fn schedule_fired(late_ms: i64) {
     histogram!(SCHEDULE_LATENESS_SECONDS).record(late_ms as f64 / 1e3);
 }
 
-/// An attempt at an occurrence ended.
+/// Counts a completed attempt to fire an occurrence.
 pub fn schedule_answered(outcome: &'static str) {
     counter!(SCHEDULE_ATTEMPTS_TOTAL, "outcome" => outcome).increment(1);
 }
 
-/// The age of the oldest occurrence without an end.
+/// Sets the age of the oldest incomplete occurrence.
 pub fn schedule_oldest(millis: i64) {
     gauge!(SCHEDULE_OLDEST_SECONDS).set(millis as f64 / 1e3);
 }
 
-/// Something did not reach the collector.
+/// Counts telemetry items that did not reach the OTLP collector.
 pub fn otlp_dropped(signal: &'static str, count: usize) {
     counter!(OTLP_DROPPED_TOTAL, "signal" => signal).increment(count as u64);
 }

@@ -1,4 +1,4 @@
-//! Puts the data plane of one node together.
+//! Assembles the data plane of one node.
 
 use std::{
     collections::HashMap,
@@ -38,29 +38,29 @@ use crate::{
 /// Settings of the data plane.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Shard workers, 1 to 256. Each has a thread of its own that also serves connections.
+    /// The number of shard workers, from 1 to 256. Each has its own thread, which also serves connections.
     pub workers: usize,
-    /// How often a host is asked for a sign of life; it is cut off after two that stay unanswered.
+    /// The interval between pings to a host. A host that misses two pings is disconnected.
     pub host_ping: Duration,
-    /// What the node calls itself to hosts.
+    /// The server version that is reported to hosts.
     pub version: &'static str,
-    /// How many bytes the node's work may fill.
+    /// The memory limit for the node's work, in bytes.
     pub memory: u64,
-    /// Connects to other nodes; `None` on a node that is alone.
+    /// The dialer for other nodes, or `None` on a standalone node.
     pub peers: Option<PeerDialer>,
 }
 
-/// The parts of a data plane that somebody has to run.
+/// The parts of a data plane, which the node must run.
 pub struct DataPlane {
-    /// Run each on a thread of its own, together with the connections of that thread.
+    /// The shard workers. Run each on its own thread, together with that thread's connections.
     pub workers: Vec<Worker>,
-    /// Commit writer, readers, the custody of forwarded calls with its streams to peers, and the firing of schedules. They
-    /// only group and hand over; beside the first worker they save a thread switch on the way to the store, or to a peer,
-    /// and back.
+    /// The commit writer, the store readers, the forwarder with its peer streams, the fan-out and the scheduler. They
+    /// only batch and pass on work. Run them on the first worker's thread, which saves a thread switch to and from the
+    /// store or a peer.
     pub store_tasks: Vec<futures::future::BoxFuture<'static, ()>>,
-    /// Follows the view, and tells hosts of nodes that come and go. Run it on any runtime.
+    /// The task that follows the cluster view and sends topology changes to hosts. Run it on any runtime.
     pub catalog: futures::future::BoxFuture<'static, ()>,
-    /// The services and the way to stop.
+    /// The handle for the services and for shutdown.
     pub handle: Handle,
 }
 
@@ -73,9 +73,9 @@ impl std::fmt::Debug for DataPlane {
 /// The services of a running data plane. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    /// `callboard.gateway.v1`.
+    /// The `callboard.gateway.v1` service.
     pub gateway: Gateway,
-    /// `callboard.host.v1`.
+    /// The `callboard.host.v1` service.
     pub hosts: Hosts,
     /// `ActorsService` and `HostsService` of `callboard.control.v1`.
     pub actors: Actors,
@@ -93,7 +93,7 @@ pub struct Handle {
 }
 
 impl DataPlane {
-    /// Builds the plane over a store and what the cluster agreed on.
+    /// Builds the data plane on a state store and the cluster metadata.
     #[must_use]
     pub fn new(
         options: &Options,
@@ -190,14 +190,14 @@ impl DataPlane {
 /// Batches of jobs, each with the number of its worker.
 type ReadJobs = mpsc::Receiver<(usize, Vec<ReadJob>)>;
 
-/// The way to the readers, and the jobs of each: loads, and chores.
+/// Creates the queue to the store readers and its two receivers: one for loads and one for background jobs.
 fn read_queues() -> (ReadQueue, [ReadJobs; 2]) {
     let (reads, read_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
     let (chores, chore_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
     (ReadQueue::new(reads, chores), [read_jobs, chore_jobs])
 }
 
-/// The way to so many workers, and the inbox of each.
+/// Creates an inbox for each worker, and the handle that sends to them.
 fn inboxes(count: usize) -> (Workers, Vec<mpsc::Receiver<Message>>) {
     let inbox = |_| mpsc::channel(limits::WORKER_INBOX_BATCHES);
     let (senders, inboxes): (Vec<_>, _) = (0..count.clamp(1, 256)).map(inbox).unzip();
@@ -205,8 +205,8 @@ fn inboxes(count: usize) -> (Workers, Vec<mpsc::Receiver<Message>>) {
 }
 
 impl Handle {
-    /// Takes the calls of other nodes. For the listener for nodes, behind
-    /// [`PeerGuard`](callboard_transport::peer::PeerGuard); serve it on the workers' threads, so that a forwarded call
+    /// Returns the service that receives calls from other nodes. Serve it on the peer listener behind
+    /// [`PeerGuard`](callboard_transport::peer::PeerGuard), and on the workers' threads, so that a forwarded call
     /// crosses no more threads than a local one.
     #[must_use]
     pub fn forward_service(&self) -> ForwardServiceServer<Forwarding> {
@@ -214,52 +214,54 @@ impl Handle {
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
     }
 
-    /// The turns of sampled traces from now on. A share, from 0 to 1, of the calls that are in no trace begin one.
+    /// Starts trace sampling and returns the turns of sampled traces. A fraction `share`, from 0 to 1, of the calls
+    /// without a trace start one.
     pub async fn sample(&self, share: f64) -> mpsc::Receiver<SampledTurn> {
         let (to, turns) = mpsc::channel(limits::SPANS_WAITING_MAX);
         self.router.workers().send_all(|| Message::Sample(Sampler::new(share, to.clone()))).await;
         turns
     }
 
-    /// Waits until the state store has failed for good, and says why.
+    /// Waits until the state store has failed permanently, and returns the reason.
     pub async fn fatal(&mut self) -> String {
         match self.fatal.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
-            // The writer has ended: the node is stopping.
+            // The writer has ended because the node is stopping.
             Err(_) => futures::future::pending().await,
         }
     }
 
-    /// From now on the node is about to stop; see [`drain`](Self::drain).
+    /// Starts the shutdown by ending channel subscriptions. See [`drain`](Self::drain).
     pub fn start_draining(&self) {
         self.channels.end();
     }
 
-    /// Why commits fail at the moment, if they do.
+    /// Returns the reason why commits are currently failing, if they are.
     #[must_use]
     pub fn store_failure(&self) -> Option<Arc<String>> {
         self.writes.is_down().then(|| self.writes.cause())
     }
 
-    /// How many sessions offer a type on this node.
+    /// Returns the number of sessions that host a type on this node.
     #[must_use]
     pub fn hosts_of(&self, system: &str, actor_type: &str) -> u32 {
         self.sessions.hosts_of(system, actor_type)
     }
 
-    /// Activations of a type on this node.
+    /// Returns the number of activations of a type on this node.
     #[must_use]
     pub fn active_of(&self, system: &str, actor_type: &str) -> u64 {
         self.router.catalog().type_of(system, actor_type).map_or(0, |found| found.active())
     }
 
-    /// What systems with a quota use of the whole cluster, as far as that is known, without their schedules.
+    /// Returns the cluster-wide usage of the systems that have a quota, as far as it is known. Schedules are not
+    /// included.
     pub async fn usage(&self) -> HashMap<Arc<str>, Amounts> {
         self.forwarding.looker().usage().await
     }
 
-    /// Takes no new calls, tells hosts, and waits until what is there has ended and is saved, or `patience` is over;
-    /// then ends the host sessions. True if it all ended in time.
+    /// Rejects new calls, notifies the hosts, and waits until pending calls have completed and states are saved or
+    /// `timeout` expires. Then ends the host sessions. Returns true if everything completed in time.
     pub async fn drain(&self, patience: Duration) -> bool {
         self.gateway.close();
         self.sessions.announce_draining(patience);
@@ -274,11 +276,12 @@ impl Handle {
             for drained in done {
                 let _ = drained.await;
             }
-            // Calls of this node's callers that other nodes run.
+            // Also wait for the calls that this node has forwarded to other nodes.
             self.forwards.idle().await;
         };
         let all = async {
-            // A stream may go on for as long as its deadline, at the pace of its reader.
+            // Streaming calls may run until their deadline at their reader's pace, so they are cut off after a grace
+            // period.
             let grace = Duration::from_millis(limits::STREAMING_DRAIN_MS).min(patience / 2);
             let mut all = std::pin::pin!(all);
             if tokio::time::timeout(grace, &mut all).await.is_err() {

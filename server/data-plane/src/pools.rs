@@ -1,9 +1,11 @@
-//! Pools: which instance runs a call that names none.
+//! Chooses the pool instance that runs a call.
 //!
-//! Each instance is a hidden volatile actor with a shard of its own and its number as key, so a pool runs as many turns at
-//! a time in the whole cluster as it has instances. The node that takes a call chooses: an idle instance of its own before
-//! an idle one elsewhere, the lowest first, so that those above the pool's minimum fall asleep when they are not needed.
-//! What a node counts is what it sent and what others sent to its own instances; nobody asks anybody on the way.
+//! Each instance is a hidden volatile actor with its own shard and its number as the key. A pool therefore runs as many
+//! concurrent turns in the cluster as it has instances.
+//!
+//! The node that receives a call chooses the instance. It prefers idle instances, then local ones, then low numbers, so
+//! that instances above the pool's minimum are deactivated when they are not needed. A node counts only the calls that
+//! it sent and the calls to its own instances, so choosing needs no communication.
 
 use std::sync::{
     Arc,
@@ -12,32 +14,32 @@ use std::sync::{
 
 use callboard_types::{ActorId, NodeId, ShardOwner};
 
-/// The instances of one pool, as this node counts them. Shared by every version of the type.
+/// This node's call counts for the instances of one pool. Shared by all versions of the type.
 #[derive(Debug)]
 pub struct Pool {
     /// Calls per instance.
     calls: Box<[AtomicU32]>,
-    /// Where calls that only want to be accepted go on: their seat may be free again before they have run.
+    /// The round-robin position for asynchronous calls, whose permits may be released before they have run.
     turn: AtomicU32,
 }
 
-/// A call's place at an instance; free again when it is dropped.
+/// A permit that counts a call against a pool instance until it is dropped.
 #[derive(Debug)]
 pub struct Seat {
     pool: Arc<Pool>,
     number: u32,
-    /// True if another instance refused the call before.
+    /// True if another instance has already rejected the call.
     pub(crate) moved: bool,
 }
 
-/// How an instance is chosen.
+/// The criteria for choosing an instance.
 #[derive(Clone, Copy, Debug)]
 pub struct Wish<'a> {
     /// The node that chooses.
     pub node: NodeId,
-    /// True if the call only wants to be accepted.
+    /// True if the caller waits only for acceptance.
     pub asynchronous: bool,
-    /// Actors that wait for the call: none of them can run it.
+    /// The actors that are waiting for the call, and therefore cannot run it.
     pub chain: &'a [ActorId],
 }
 
@@ -47,7 +49,7 @@ impl Pool {
         Arc::new(Self { calls, turn: AtomicU32::new(0) })
     }
 
-    /// Takes a seat at an instance.
+    /// Acquires a permit for an instance.
     pub(crate) fn take(self: &Arc<Self>, number: u32) -> Seat {
         if let Some(calls) = self.calls.get(number as usize) {
             calls.fetch_add(1, Ordering::Relaxed);
@@ -55,8 +57,8 @@ impl Pool {
         Seat { pool: Arc::clone(self), number, moved: false }
     }
 
-    /// The best instance among the first of `owners`: served before unserved, few calls before many, here before elsewhere,
-    /// low before high.
+    /// Chooses the best instance that is not barred. It prefers, in order, instances that have an owner, that have
+    /// fewer calls, that are local, and that have a lower number.
     pub(crate) fn choose(
         &self,
         owners: &[ShardOwner],
@@ -76,7 +78,8 @@ impl Pool {
             let owner = owners[number as usize];
             let unserved = owner.node == NodeId::ZERO || owner.is_moving();
             let calls = self.calls[number as usize].load(Ordering::Relaxed);
-            // A call that is only accepted goes round: what it leaves behind is not counted everywhere.
+            // Asynchronous calls are spread round-robin regardless of the node, because not every node counts them
+            // while they are queued.
             let far = !wish.asynchronous && owner.node != wish.node;
             let rank = (unserved, calls, far);
             if best.is_none_or(|(least, _)| rank < least) {
@@ -99,13 +102,13 @@ impl Drop for Seat {
 }
 
 impl Seat {
-    /// The instance's number, which is its shard.
+    /// Returns the instance's number, which is also its shard.
     #[must_use]
     pub fn number(&self) -> u32 {
         self.number
     }
 
-    /// The instance's key.
+    /// Returns the instance's key.
     #[must_use]
     pub fn key(&self) -> String {
         self.number.to_string()
@@ -128,7 +131,7 @@ mod tests {
         Wish { node: HERE, asynchronous, chain: &[] }
     }
 
-    /// Takes seats one after the other and keeps them.
+    /// Acquires and holds `count` permits, one at a time.
     fn fill(pool: &Arc<Pool>, owners: &[ShardOwner], count: usize) -> (Vec<u32>, Vec<Seat>) {
         let mut seats = Vec::new();
         for _ in 0..count {
@@ -145,7 +148,7 @@ mod tests {
         let (numbers, mut seats) = fill(&pool, &owners, 5);
         assert_eq!(numbers, [1, 3, 0, 2, 1]);
         seats.remove(2);
-        assert_eq!(fill(&pool, &owners, 1).0, [0], "a seat is free again when its call has ended");
+        assert_eq!(fill(&pool, &owners, 1).0, [0], "a permit is released when its call completes");
     }
 
     #[test]

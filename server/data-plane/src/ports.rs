@@ -1,4 +1,4 @@
-//! What this plane needs from outside. The node's adapters implement it over the control plane.
+//! The interfaces that the data plane needs from the control plane. The node's adapters implement them.
 
 use std::sync::Arc;
 
@@ -10,29 +10,29 @@ use callboard_types::{
 };
 use tokio::sync::watch;
 
-/// What the cluster agreed on, and how to change it.
+/// Reads and changes the cluster metadata.
 #[async_trait]
 pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
-    /// The newest view, and a way to wait for the next.
+    /// Returns a receiver for the newest cluster view.
     fn view(&self) -> watch::Receiver<Arc<ClusterView>>;
 
-    /// The node's right to answer for the shards that it owns. Looked at immediately before replies that no commit covers
-    /// are sent.
+    /// Returns the node's lease, which entitles it to reply for its shards. The lease is checked immediately before
+    /// sending replies that no commit covers.
     fn lease(&self) -> Lease;
 
-    /// This node has let go of shards that were to move: nothing of these epochs runs here, and nothing of them will ever
-    /// be committed. Never waits; what a leader did not hear is said again.
+    /// Reports that this node has released shards that are moving: no turn of these epochs is running or will ever be
+    /// committed. Never blocks. The report is resent until a leader receives it.
     fn released(&self, shards: Vec<(ShardId, Epoch)>);
 
-    /// The store holds these epochs, higher than the ones in which this node was given the shards. The cluster raises
-    /// above them. Never waits.
+    /// Reports that the store has higher epochs for these shards than this node was assigned, so that the cluster
+    /// raises them further. Never blocks.
     fn epoch_too_low(&self, stored: Vec<(ShardId, Epoch)>);
 
-    /// Registers types for a system, all or none, and returns the version of a view that contains them.
+    /// Registers types for a system atomically, and returns the version of a cluster view that contains them.
     ///
     /// # Errors
-    /// `IncompatibleType` if a definition contradicts what is registered; `InvalidArgument` if one is malformed; a
-    /// retryable error if the control plane has no leader.
+    /// Returns `IncompatibleType` if a definition conflicts with a registered one, `InvalidArgument` if one is
+    /// malformed, or a retryable error if the control plane has no leader.
     async fn register_types(
         &self,
         system: &str,
@@ -40,51 +40,55 @@ pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
         descriptor_set: Bytes,
     ) -> Result<u64, CallError>;
 
-    /// The same with the history of each type's schemas. Asked only if the view says that it
-    /// [keeps them](ClusterView::keeps_schemas).
+    /// Registers types together with their schema histories. Called only if the cluster view [supports
+    /// them](ClusterView::keeps_schemas).
     ///
     /// # Errors
-    /// As above; `DescriptorChanged` if a history was made from a view that is no longer the newest.
+    /// Fails like [`register_types`](Self::register_types). Also returns `DescriptorChanged` if a history was built
+    /// from an outdated cluster view.
     async fn evolve_types(&self, _system: &str, _groups: Vec<TypeGroup>) -> Result<u64, CallError> {
-        Err(CallError::new(callboard_types::ErrorKind::Internal, "this node keeps no schemas"))
+        Err(CallError::new(callboard_types::ErrorKind::Internal, "this node does not support schema histories"))
     }
 
-    /// Says what hosts this node has for the types, given as (system, type).
+    /// Reports whether this node has hosts for the types, which are given as (system, type).
     async fn set_hosted(&self, types: Vec<(String, String)>, hosting: Hosting);
 
-    /// The schedules that the cluster agreed on.
+    /// Returns the cluster's schedules.
     fn schedules(&self) -> Arc<dyn Schedules> {
         Arc::new(NoSchedules)
     }
 }
 
-/// The schedules that the cluster agreed on, as this node's copy of it has them.
+/// This node's replica of the cluster's schedules.
 #[async_trait]
 pub trait Schedules: std::fmt::Debug + Send + Sync + 'static {
-    /// Changes whenever anything about a schedule did.
+    /// Returns a receiver whose value changes whenever any schedule changes.
     fn changed(&self) -> watch::Receiver<u64>;
 
-    /// Occurrences that are due at `until` or before, in order of [`Occurrence::at`], from above `after`, at most `limit`:
-    /// of all schedules, whoever owns their targets. An occurrence stays due until its end is agreed.
+    /// Returns up to `limit` occurrences after the cursor `after` that are due at or before `until`, ordered by
+    /// [`Occurrence::at`]. It covers all schedules, regardless of which node owns their targets. An occurrence stays
+    /// due until its result is committed.
     fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence>;
 
-    /// When the first occurrence is due that is due later than `after`.
+    /// Returns the earliest due time that is later than `after`.
     fn next_due(&self, after: Millis) -> Option<Millis>;
 
-    /// Says how firings ended, and returns once that is agreed. An end that is known already, or of another generation,
-    /// changes nothing and is no error.
+    /// Reports the results of firings, and returns once they are committed. A duplicate result, or one for another
+    /// generation, is ignored.
     ///
     /// # Errors
-    /// A retryable one while the control plane has no leader.
+    /// Returns a retryable error while the control plane has no leader.
     async fn ended(&self, ends: Vec<OccurrenceEnd>) -> Result<(), CallError>;
 
-    /// Makes a call later, once: a one-shot schedule whose name is made from the call's request id, so that a repetition
-    /// makes no second one. Returns the name. It is forgotten when it has fired. `delay_ms` is what the caller asked for, 0
-    /// if it named the time: a delay is not longer for a clock that is put right meanwhile.
+    /// Creates a one-shot schedule for a delayed call and returns its name. The name is derived from the request id, so
+    /// a retry does not create a second schedule. The schedule is deleted once it has fired.
+    ///
+    /// `delay_ms` is the delay that the caller requested, or 0 if it specified a time. It keeps a clock correction from
+    /// lengthening the delay.
     ///
     /// # Errors
-    /// `QuotaExceeded`; `RequestIdReused` if the request id stands for another call; a retryable one while the control
-    /// plane has no leader.
+    /// Returns `QuotaExceeded`, `RequestIdReused` if the request id belongs to another call, or a retryable error while
+    /// the control plane has no leader.
     async fn once(
         &self,
         request_id: String,
@@ -93,7 +97,7 @@ pub trait Schedules: std::fmt::Debug + Send + Sync + 'static {
     ) -> Result<String, CallError>;
 }
 
-/// What a plane without a clock of its own has: no schedules, and no way to make one.
+/// The implementation for a data plane without a scheduler. It has no schedules and cannot create any.
 #[derive(Clone, Copy, Debug)]
 pub struct NoSchedules;
 
@@ -116,18 +120,19 @@ impl Schedules for NoSchedules {
     }
 
     async fn once(&self, _: String, _: Occurrence, _: u64) -> Result<String, CallError> {
-        let text = "this node keeps no schedules; the call was not accepted";
+        let text = "this node does not support schedules; the call was not accepted";
         Err(CallError::new(callboard_types::ErrorKind::QuotaExceeded, text))
     }
 }
 
-/// What hosts a node has for a type.
+/// Whether a node has hosts for a type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hosting {
-    /// At least one.
+    /// The node has at least one host.
     Some,
-    /// None any more. Hosts restart, so the node stays eligible for a while.
+    /// The last host has disconnected. It may be restarting, so the node stays eligible for a while.
     None,
-    /// None any more, and the last one said that no successor is to be expected: others may take the shards at once.
+    /// The last host has disconnected and announced that it will not be replaced, so other nodes may take the shards
+    /// immediately.
     NoneForGood,
 }

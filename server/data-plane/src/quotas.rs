@@ -1,12 +1,12 @@
-//! What systems use of this node, against its part of their quotas.
+//! Tracks each system's usage of this node and enforces the node's share of its quota.
 //!
-//! A system has one [`Usage`], which all its types share, so that a call finds it where it finds its type. A call reads and
-//! changes a few numbers there and takes no lock; of a system without a quota nothing is counted. New work from outside is
-//! refused with the time to wait. What was accepted before comes first: it may take from the next second, and what does not
-//! fit comes again.
+//! All types of a system share one [`Usage`], so a call finds it through its type. A call updates a few atomic counters
+//! and takes no lock. Nothing is counted for a system without a quota. New work from clients that exceeds the quota is
+//! rejected with a retry delay. Work that was accepted earlier has priority: it may borrow from the next second, and is
+//! retried if it still does not fit.
 //!
-//! Nodes tell each other once a second what they use. Each lets in what the others leave of a quota, and an equal part of it
-//! in any case.
+//! Nodes exchange their usage once a second. Each node admits as much as the others leave unused, and at least an equal
+//! share of the quota.
 
 mod pace;
 
@@ -26,76 +26,77 @@ use metrics::counter;
 
 use pace::{Pace, SECOND};
 
-/// Requests and deliveries that did not fit a quota, by its `limit`.
+/// Requests and deliveries that exceeded a quota, by `limit`.
 pub const REFUSALS_TOTAL: &str = "callboard_quota_refusals_total";
 
-/// What one system uses of this node.
+/// One system's usage of this node.
 #[derive(Debug)]
 pub struct Usage {
     system: Arc<str>,
-    /// `None` for a system without a quota.
+    /// This node's share of the quota, or `None` if the system has no quota.
     part: ArcSwapOption<Part>,
-    /// Up to when calls that came fill the time, as [`Pace`] counts it.
+    /// The rate limiter's state: the time up to which admitted calls have used the rate. See [`RateLimit`].
     filled: AtomicU64,
-    /// When the caller that was refused last is to come again.
+    /// The retry time that was given to the last rejected caller.
     turn: AtomicU64,
-    /// Calls that came since the quota was set.
+    /// The number of calls admitted since the quota was set.
     came: AtomicU64,
-    /// The same when it was looked at last, and how many came in the second before.
+    /// The call count at the last sample, and the number of calls in the second before it.
     seen: AtomicU64,
     per_second: AtomicU64,
     running: AtomicU64,
     streams: AtomicU64,
-    /// False until the store was asked.
+    /// False until the stored actors have been counted.
     counted: AtomicBool,
-    /// What it said then.
+    /// The number of actors and their bytes at the last count of the store.
     actors: AtomicU64,
     stored_bytes: AtomicU64,
-    /// Actors that calls made here, and how many of them it may not have known: those since the count before it began.
+    /// The number of actors that calls have created on this node, and how many of them the last count is sure to
+    /// include: those created before the previous count started.
     created: AtomicU64,
     known: AtomicU64,
-    /// How many there were when the last count began.
+    /// The value of `created` when the last count started.
     marked: AtomicU64,
 }
 
-/// This node's part of a quota.
+/// This node's share of a quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Part {
     /// The whole quota.
     limits: Amounts,
-    /// Nodes that share it.
+    /// The number of nodes that share the quota.
     nodes: u64,
-    /// What the other nodes use of it, if they said so.
+    /// The usage on the other nodes, if they have reported it.
     others: Option<Amounts>,
     pace: Pace,
 }
 
-/// What a [`Permit`] counts as.
+/// The kind of resource that a [`Permit`] counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Counted {
     Call,
     Stream,
 }
 
-/// A place that a call or a stream takes in the quota of its system; free again when it is dropped.
+/// A permit that counts a call or a stream against its system's quota until it is dropped.
 #[derive(Debug)]
 pub struct Permit {
     of: Arc<Usage>,
     counted: Counted,
 }
 
-/// The places of one stream: it counts in each system that it calls.
+/// The permits of one stream, which counts against every system that it calls.
 #[derive(Debug, Default)]
 pub struct StreamPermits(Vec<Permit>);
 
-/// What other nodes use of quotas, by system. Those that are not in it use nothing.
+/// The quota usage on other nodes, by system. A missing system has no usage.
 pub type Elsewhere = HashMap<String, Amounts>;
 
 /// The usage of every system.
 #[derive(Clone, Debug, Default)]
 pub struct Systems {
     by_name: Arc<HashMap<Arc<str>, Arc<Usage>>>,
-    /// What they go by.
+    /// The quotas that apply.
     quotas: Arc<Quotas>,
     nodes: u64,
 }
@@ -123,7 +124,7 @@ impl Usage {
         }
     }
 
-    /// Goes by this quota from now on, which so many nodes share.
+    /// Sets the quota and the number of nodes that share it.
     fn agree(&self, limits: Option<&Amounts>, nodes: u64) {
         let known = self.part.load();
         let others = known.as_deref().and_then(|part| part.others);
@@ -137,17 +138,17 @@ impl Usage {
         self.part.store(part.map(Arc::new));
     }
 
-    /// The other nodes use so much, or nobody knows how much.
+    /// Sets the usage on the other nodes, or `None` if it is unknown.
     pub(crate) fn set_others(&self, others: Option<Amounts>) {
         self.part.rcu(|part| {
             part.as_deref().map(|part| Arc::new(Part::of(part.limits, part.nodes, others)))
         });
     }
 
-    /// Takes a place for a new call from outside.
+    /// Admits a new call from a client. Returns a permit if the system has a quota.
     ///
     /// # Errors
-    /// `SystemOverQuota` with the time to wait.
+    /// Returns `SystemOverQuota` with a retry delay.
     pub fn let_in(self: &Arc<Self>, now: Tick) -> Result<Option<Permit>, CallError> {
         let part = self.part.load();
         let Some(part) = part.as_deref() else { return Ok(None) };
@@ -156,16 +157,17 @@ impl Usage {
         Ok(Some(permit))
     }
 
-    /// Counts a call that was accepted before it came here: an effect, a firing, a message on its way to a subscriber.
+    /// Admits a call that was accepted earlier: an effect, a schedule firing or a channel message.
     ///
     /// # Errors
-    /// `SystemOverQuota`: it has to come again.
+    /// Returns `SystemOverQuota`, after which the call must be retried.
     pub fn take_up(&self, now: Tick) -> Result<(), CallError> {
         let part = self.part.load();
         part.as_deref().map_or(Ok(()), |part| self.take(part, now, 2 * SECOND))
     }
 
-    /// Counts a call that a turn waits for. It is never refused, since the turn has begun; others wait for it.
+    /// Counts a call that a turn waits for. It is never rejected because the turn has already started, but it delays
+    /// other calls.
     pub fn charge(&self, now: Tick) {
         if let Some(part) = self.part.load().as_deref() {
             self.came.fetch_add(1, Relaxed);
@@ -203,7 +205,7 @@ impl Usage {
                 (part.limits.streams, others, "streams")
             }
         };
-        // Frees itself again if it is one too many.
+        // If the limit is exceeded, dropping the permit undoes the increment.
         let permit = Permit { of: Arc::clone(self), counted };
         let before = permit.count().fetch_add(1, Relaxed);
         match limit {
@@ -217,7 +219,7 @@ impl Usage {
     /// Counts a new actor.
     ///
     /// # Errors
-    /// `SystemOverQuota` if the system has as many as it may, or their states take as much.
+    /// Returns `SystemOverQuota` if the system has reached its quota of actors or stored bytes.
     pub fn create_actor(&self) -> Result<(), CallError> {
         let part = self.part.load();
         let Some(part) = part.as_deref() else { return Ok(()) };
@@ -236,7 +238,7 @@ impl Usage {
         Ok(())
     }
 
-    /// Stored actors, with those that the last count may have missed.
+    /// Returns the number of stored actors, including those that the last count may have missed.
     fn actors(&self) -> u64 {
         let since = self.created.load(Relaxed).saturating_sub(self.known.load(Relaxed));
         self.actors.load(Relaxed) + since
@@ -246,22 +248,23 @@ impl Usage {
         counter!(REFUSALS_TOTAL, "limit" => quota).increment(1);
         let system = self.system.escape_debug();
         let text = format!(
-            "system {system} uses as much as its quota of {limit} {} allows; nothing was done. Retry it later, or raise the \
-             quota with `callboard quotas set`",
+            "system {system} has reached its quota of {limit} {}; nothing was done. Retry later, or raise \
+                 the quota with `callboard quotas set`",
             quota.replace('_', " ")
         );
         let error = CallError::new(ErrorKind::SystemOverQuota, text).with("system", system);
         error.with("quota", quota).with("limit", limit).retry_after(wait_ms)
     }
 
-    /// True if the store is to be asked what the system has there.
+    /// Returns true if the quota limits actors or stored bytes, so the store must be counted.
     pub(crate) fn limits_stored(&self) -> bool {
         let part = self.part.load();
         let limits = part.as_deref().map(|part| part.limits);
         limits.is_some_and(|limits| limits.actors.is_some() || limits.stored_bytes.is_some())
     }
 
-    /// The store is about to be asked. Returns what [`set_stored`](Self::set_stored) is to be told with the answer.
+    /// Marks the start of a count of the store. Pass the returned value to [`set_stored`](Self::set_stored) with the
+    /// result.
     pub(crate) fn begin_count(&self) -> u64 {
         self.marked.swap(self.created.load(Relaxed), Relaxed)
     }
@@ -273,14 +276,14 @@ impl Usage {
         self.counted.store(true, Relaxed);
     }
 
-    /// A second has passed.
+    /// Updates the calls-per-second figure. Call it once a second.
     pub(crate) fn look(&self) {
         let came = self.came.load(Relaxed);
         let before = self.seen.swap(came, Relaxed);
         self.per_second.store(came.saturating_sub(before), Relaxed);
     }
 
-    /// What the system uses of this node, and what it has in the store if that is limited.
+    /// Returns the system's usage of this node, and its stored usage if that is limited.
     #[must_use]
     pub fn shown(&self) -> Amounts {
         let is_counted = self.limits_stored() && self.counted.load(Relaxed);
@@ -295,12 +298,12 @@ impl Usage {
     }
 }
 
-/// The clock that [`Pace`] goes by.
+/// Converts a tick to the nanoseconds that [`RateLimit`] uses.
 fn nanos(now: Tick) -> u64 {
     now.0.saturating_mul(1_000)
 }
 
-// === impl Part ===
+// === impl NodeShare ===
 
 impl Part {
     fn of(limits: Amounts, nodes: u64, others: Option<Amounts>) -> Self {
@@ -310,7 +313,7 @@ impl Part {
         Self { limits, nodes, others, pace }
     }
 
-    /// How many of `limit` this node may have.
+    /// Returns this node's share of `limit`.
     fn share(&self, limit: u64, others: Option<u64>) -> u64 {
         let left = others.map_or(0, |others| limit.saturating_sub(others));
         left.max(limit.div_ceil(self.nodes))
@@ -337,10 +340,10 @@ impl Drop for Permit {
 // === impl StreamPermits ===
 
 impl StreamPermits {
-    /// Takes a place in a system's quota, unless the stream has one there.
+    /// Acquires a permit from a system's quota, unless the stream already has one.
     ///
     /// # Errors
-    /// `SystemOverQuota` if the system has as many streams open as it may.
+    /// Returns `SystemOverQuota` if the system has reached its quota of streams.
     pub fn enter(&mut self, usage: &Arc<Usage>) -> Result<(), CallError> {
         let part = usage.part.load();
         let Some(part) = part.as_deref() else { return Ok(()) };
@@ -354,11 +357,11 @@ impl StreamPermits {
 // === impl Systems ===
 
 impl Systems {
-    /// The systems of a view. Those that were there before go on counting.
+    /// Builds the usage map for a new cluster view. Existing systems keep their counters.
     #[must_use]
     pub fn next(previous: &Self, view: &ClusterView) -> Self {
         let nodes = view.nodes.iter().filter(|node| node.state == NodeState::Up).count() as u64;
-        // Systems only come, and most versions of the view change something else.
+        // Fast path: systems are never removed, and most view changes affect something else.
         let has_all = previous.by_name.len() == view.systems.len();
         if has_all && previous.nodes == nodes && Arc::ptr_eq(&previous.quotas, &view.quotas) {
             return previous.clone();
@@ -373,26 +376,26 @@ impl Systems {
         Self { by_name, quotas: Arc::clone(&view.quotas), nodes }
     }
 
-    /// The usage of the system of a type. Every system of a type is in the view.
+    /// Returns the usage of a type's system, which is always in the cluster view.
     pub(crate) fn require(&self, system: &Arc<str>) -> Arc<Usage> {
         self.of(system).cloned().unwrap_or_else(|| Arc::new(Usage::new(system)))
     }
 
-    /// Takes a place for new work from outside that names no type.
+    /// Admits new work from a client that does not target a type.
     ///
     /// # Errors
-    /// As [`Usage::let_in`].
+    /// Fails like [`Usage::admit`].
     pub fn let_in(&self, system: &str, now: Tick) -> Result<Option<Permit>, CallError> {
         self.of(system).map_or(Ok(None), |usage| usage.let_in(now))
     }
 
-    /// The usage of a system.
+    /// Returns the usage of a system.
     #[must_use]
     pub fn of(&self, system: &str) -> Option<&Arc<Usage>> {
         self.by_name.get(system)
     }
 
-    /// The systems that have a quota.
+    /// Iterates over the systems that have a quota.
     pub fn limited(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Usage>)> {
         self.by_name.iter().filter(|(_, usage)| usage.part.load().is_some())
     }

@@ -1,4 +1,4 @@
-//! From the name of an actor to the worker that serves it, or into the custody of calls for other nodes.
+//! Routes a call to the worker that serves its actor, or to the forwarding queue if another node owns the actor.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -32,12 +32,12 @@ pub struct Router {
     readers_cut_off: CancellationToken,
 }
 
-/// Where the calls of an actor go.
+/// The destination of an actor's calls.
 #[derive(Debug)]
 pub struct Route {
     /// The worker that serves the shard, if this node owns it.
     pub worker: usize,
-    /// True if this node owns the shard and keeps it. Otherwise its calls go into custody.
+    /// True if this node owns the shard and the shard is not moving. Otherwise its calls go to the forwarding queue.
     pub here: bool,
     /// The actor's type.
     pub actor_type: Arc<TypeRuntime>,
@@ -47,24 +47,24 @@ pub struct Route {
     pub key_hash: u64,
     /// The number of the shard.
     pub shard: u32,
-    /// The call's place, if the actor is an instance of a pool.
+    /// The call's permit, if the actor is an instance of a pool.
     pub seat: Option<Seat>,
 }
 
-/// Who names the actor of a call.
+/// The party that specifies the actor of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asks {
-    /// A caller: it may not choose among the instances of a pool.
+    /// A client, which may not choose a pool instance.
     Caller {
-        /// True if it only waits for acceptance.
+        /// True if the client waits only for acceptance.
         asynchronous: bool,
     },
-    /// Another node, which has chosen.
+    /// Another node or an operator, which has already chosen the pool instance.
     Node,
 }
 
 impl Router {
-    /// A router over the workers of a node, and the custody of calls for others.
+    /// Creates a router over a node's workers and its forwarding queue.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -85,52 +85,52 @@ impl Router {
         }
     }
 
-    /// The same router over the node's memory.
+    /// Sets the node's memory budget.
     #[must_use]
     pub fn over(self, budget: Budget) -> Self {
         Self { budget, ..self }
     }
 
-    /// The node's memory.
+    /// Returns the node's memory budget.
     #[must_use]
     pub fn budget(&self) -> &Budget {
         &self.budget
     }
 
-    /// This node.
+    /// Returns this node's id.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The time of the cluster.
+    /// Returns the cluster clock.
     #[must_use]
     pub fn clock(&self) -> &ClusterClock {
         self.lease.clock()
     }
 
-    /// The newest catalog.
+    /// Returns the newest catalog.
     #[must_use]
     pub fn catalog(&self) -> arc_swap::Guard<Arc<Catalog>> {
         self.catalog.load()
     }
 
-    /// A reader of the catalog, to wait with.
+    /// Returns a catalog reader, which can wait for changes.
     #[must_use]
     pub fn catalog_reader(&self) -> CatalogReader {
         self.catalog.clone()
     }
 
-    /// The workers.
+    /// Returns the workers.
     #[must_use]
     pub fn workers(&self) -> &Workers {
         &self.workers
     }
 
-    /// Checks that whoever made a request may do what it came for with this target, by the newest rules.
+    /// Checks against the newest access rules that the caller has the request's permission for this target.
     ///
     /// # Errors
-    /// `PermissionDenied` or `Unauthenticated`; `LeaseLost` if the rules may be out of date.
+    /// Returns `PermissionDenied` or `Unauthenticated`, or `LeaseLost` if the rules may be out of date.
     pub fn admit(&self, visitor: &Visitor, target: &Target<'_>) -> Result<(), CallError> {
         match visitor.caller {
             Caller::Trusted => Ok(()),
@@ -142,10 +142,10 @@ impl Router {
         }
     }
 
-    /// Checks that the rules of this catalog are recent enough to decide about a caller.
+    /// Checks that the access rules in this catalog are recent enough to authorise a caller.
     ///
     /// # Errors
-    /// `LeaseLost`.
+    /// Returns `LeaseLost` if the node's lease does not cover them.
     pub fn check_rules_current(
         &self,
         visitor: &Visitor,
@@ -159,33 +159,33 @@ impl Router {
         Ok(())
     }
 
-    /// Like [`admit`](Self::admit), for a target that the caller needs for as long as its stream is open.
+    /// Like [`admit`](Self::admit), for a target that the caller must have access to for as long as its stream is open.
     ///
     /// # Errors
-    /// `PermissionDenied` or `Unauthenticated`.
+    /// Returns `PermissionDenied` or `Unauthenticated`.
     pub fn admit_for_good(&self, visitor: &Visitor, target: &Target<'_>) -> Result<(), CallError> {
         visitor.hold(&self.catalog().view.access, target)
     }
 
-    /// Waits for news about the catalog.
+    /// Waits until the catalog has reached this version of the cluster view.
     pub async fn wait_for_view(&mut self, version: u64) {
         self.catalog.wait_for(version).await;
     }
 
-    /// Finds out where the calls of an actor go. An empty system is the default one; an empty key stands for the actor
-    /// of a NAMED type.
+    /// Finds the destination of an actor's calls. An empty system means the default system. An empty key means the only
+    /// actor of a NAMED type.
     ///
     /// # Errors
-    /// The part of the name that is unknown or breaks a rule. A node without a lease may be behind what the cluster
-    /// agreed on, or have just joined: it does not say that a type does not exist, because nobody asks again then.
+    /// Fails if a part of the name is unknown or invalid. A node without a lease may have an outdated cluster view, so
+    /// it returns a retryable error instead of reporting an unknown type, which clients would not retry.
     pub fn route(&self, catalog: &Catalog, actor: pb::ActorId) -> Result<Route, CallError> {
         self.route_for(Asks::Caller { asynchronous: false }, catalog, actor)
     }
 
-    /// Like [`route`](Self::route), for whoever names the actor.
+    /// Like [`route`](Self::route), but `requester` determines whether the key may name a pool instance.
     ///
     /// # Errors
-    /// As there.
+    /// Fails like [`route`](Self::route).
     pub fn route_for(
         &self,
         asks: Asks,
@@ -210,7 +210,7 @@ impl Router {
             return Err(CallError::new(
                 ErrorKind::InvalidActorKey,
                 format!(
-                    "type {} has exactly one actor, whose key is the type's name; leave the key out",
+                    "type {} has exactly one actor, whose key is the type's name; omit the key",
                     actor_type.view.name
                 ),
             ));
@@ -223,9 +223,9 @@ impl Router {
             let name = &pool.view.name;
             let text = match key {
                 "" => format!(
-                    "{name} is a pool: name an instance, as `actors list {name} --busy` shows them"
+                    "{name} is a pool: specify an instance, as listed by `actors list {name} --busy`"
                 ),
-                _ => format!("the pool {name} has no instance of that number"),
+                _ => format!("the pool {name} has no instance with that number"),
             };
             CallError::new(ErrorKind::InvalidActorKey, text)
         };
@@ -240,7 +240,7 @@ impl Router {
         pool.seat(key, wish)?.ok_or_else(none)
     }
 
-    /// The route to an actor whose key is known to be sound.
+    /// Builds the route to an actor whose key has been validated.
     fn to(&self, actor_type: &Arc<TypeRuntime>, key: String, seat: Option<Seat>) -> Route {
         let hash = key_hash(&key);
         let number = seat.as_ref().map(Seat::number);
@@ -257,10 +257,10 @@ impl Router {
         }
     }
 
-    /// Checks that there is a system. Nobody has to create the default one.
+    /// Checks that a system exists. The default system always does.
     ///
     /// # Errors
-    /// `UnknownSystem`; `LeaseLost` if this node may be behind what the cluster agreed on.
+    /// Returns `UnknownSystem`, or `LeaseLost` if this node's cluster view may be outdated.
     pub fn require_system(&self, catalog: &Catalog, system: &str) -> Result<(), CallError> {
         if system == convert::DEFAULT_SYSTEM || catalog.view.has_system(system) {
             return Ok(());
@@ -268,25 +268,26 @@ impl Router {
         catalog.require(system, "").map(|_| ()).map_err(|unknown| self.unless_behind(unknown))
     }
 
-    /// That something does not exist, if this node can know it; otherwise, to ask again.
+    /// Returns the not-found error `unknown` if this node holds a lease. Otherwise returns a retryable error, because
+    /// its cluster view may be outdated.
     #[must_use]
     pub fn unless_behind(&self, unknown: CallError) -> CallError {
         if self.lease.holds_at(Tick::now()) { unknown } else { behind() }
     }
 
-    /// How many queues calls go to: one per worker, and one into custody.
+    /// Returns the number of call queues: one per worker, plus the forwarding queue.
     #[must_use]
     pub fn queues(&self) -> usize {
         self.workers.count() + 1
     }
 
-    /// The queue that a route leads to.
+    /// Returns the queue for a route.
     #[must_use]
     pub fn queue_of(&self, route: &Route) -> usize {
         if route.here { route.worker } else { self.workers.count() }
     }
 
-    /// The queue for a call of this node's own.
+    /// Returns the queue for a call that this node makes itself.
     #[must_use]
     pub fn queue_for(&self, routed: &RoutedCall) -> usize {
         let view = &routed.actor_type.view;
@@ -299,7 +300,7 @@ impl Router {
         }
     }
 
-    /// Hands calls to a queue: to a worker when it has room, or into custody.
+    /// Sends calls to a queue. Waits if it is a worker's queue and the worker's inbox is full.
     pub async fn send(&self, queue: usize, calls: Vec<RoutedCall>) {
         if queue < self.workers.count() {
             self.workers.send(queue, Message::Calls(calls)).await;
@@ -308,25 +309,26 @@ impl Router {
         }
     }
 
-    /// Tells a worker and the custody that callers have gone. A worker whose inbox is full finds out when it next looks.
+    /// Notifies a worker and the forwarding queue that callers have disconnected. A worker whose inbox is full notices
+    /// at its next check.
     pub fn callers_gone(&self, worker: usize) {
         let _ = self.workers.try_send(worker, Message::CallersGone);
         self.forwards.callers_gone(&HashSet::new());
     }
 
-    /// Cancelled by [`cut_off_readers`](Self::cut_off_readers).
+    /// Returns the token that [`cut_off_readers`](Self::cut_off_readers) cancels.
     #[must_use]
     pub fn readers_cut_off(&self) -> CancellationToken {
         self.readers_cut_off.clone()
     }
 
-    /// The node stops: whoever reads a streaming action here or through here counts as gone.
+    /// Disconnects all readers of streaming actions that run on or pass through this node, because it is stopping.
     pub async fn cut_off_readers(&self) {
         self.readers_cut_off.cancel();
         self.cancel(HashSet::new()).await;
     }
 
-    /// Tells everybody that calls of a stream were cancelled, as (sink, stream id).
+    /// Notifies all workers and the forwarding queue of cancelled stream calls, given as (sink id, stream id).
     pub async fn cancel(&self, calls: HashSet<(u64, u64)>) {
         self.forwards.callers_gone(&calls);
         self.workers.send_all(|| Message::Cancelled(calls.clone())).await;
@@ -334,7 +336,7 @@ impl Router {
 }
 
 impl Route {
-    /// Puts a call on its way.
+    /// Combines the route with a call.
     #[must_use]
     pub fn carry(self, call: Call) -> RoutedCall {
         RoutedCall {
@@ -346,24 +348,24 @@ impl Route {
         }
     }
 
-    /// The actor's full name.
+    /// Returns the actor's full id.
     #[must_use]
     pub fn actor_id(&self) -> ActorId {
         self.actor_type.view.actor_id(&self.key)
     }
 
-    /// Who owns the shard.
+    /// Returns the shard's owner.
     #[must_use]
     pub fn owner(&self) -> ShardOwner {
         self.actor_type.view.shards[self.shard as usize]
     }
 }
 
-/// The node does not know yet what the cluster agreed on.
+/// Returns the error for a node that does not have the current cluster metadata yet.
 pub(crate) fn behind() -> CallError {
     CallError::new(
         ErrorKind::LeaseLost,
-        "the node does not know the cluster's time and types yet, because it has not reached a majority; \
-         the call was not run. Retry it with the same request id, at another node if possible",
+        "the node does not have the cluster time and types yet, because it has not reached a majority; the \
+             call was not run. Retry it with the same request id, at another node if possible",
     )
 }

@@ -1,8 +1,9 @@
-//! Fires schedules: makes the calls of occurrences that are due and whose targets this node owns.
+//! Fires schedules: makes the calls for due occurrences whose targets this node owns.
 //!
-//! One task per node. It reads what is due from the node's copy of the schedules, hands the calls to the workers in
-//! batches, and tells the cluster in batches how they ended. A firing that this node does not live to report is fired by
-//! the target's next owner, under the same request id. What is taken, tried again and forgotten is `machine`'s to say.
+//! There is one task per node. It reads due occurrences from the node's replica of the schedules, sends the calls to
+//! the workers in batches, and commits their results to the cluster in batches. If this node dies before it reports a
+//! firing, the target's next owner fires it again with the same request id. The `machine` module decides which
+//! occurrences are fired, retried and forgotten.
 
 mod letters;
 mod machine;
@@ -32,26 +33,27 @@ use crate::{
     workers::RoutedCall,
 };
 
-/// The metadata entry of a firing; its value is the schedule's name.
+/// The metadata key that marks a call as a schedule firing. Its value is the schedule's name.
 pub const SCHEDULE_ENTRY: &str = "callboard-schedule";
 
-/// Occurrences that are read at a time. In between, others on the thread have their turn.
+/// The number of occurrences per read. The task yields between reads.
 const PAGE: usize = 256;
-/// Ends that one round of the loop takes at most.
+/// The maximum number of results per round of the loop.
 const ROUND_ENDS: usize = 1_024;
-/// Ends that the cluster is told at a time.
+/// The maximum number of results per report to the cluster.
 const TELL_MAX: usize = 2_048;
-/// The shortest time between the beginnings of two passes, in milliseconds.
+/// The minimum interval between the starts of two passes, in milliseconds.
 const PASS_MS: u64 = 20;
-/// A pass takes at most one part in so many of the time.
+/// Passes use at most 1/`PASS_SHARE` of the thread's time.
 const PASS_SHARE: u64 = 10;
-/// The pause after the cluster could not be told, in milliseconds.
+/// The delay before a failed report is retried, in milliseconds.
 const TELL_AGAIN_MS: u64 = 100;
-/// How long after its due time an occurrence waits for its type or system, in milliseconds: this node's view may lag.
+/// How long after its due time an occurrence waits for an unknown type or system, in milliseconds. This node's cluster
+/// view may lag.
 const UNKNOWN_PATIENCE: i64 = 10_000;
-/// The longest sleep while something is due later, in milliseconds: the wall clock may jump.
+/// The maximum sleep before a future occurrence, in milliseconds. It is short because the wall clock may jump.
 const SLEEP_MAX_MS: u64 = 500;
-/// Deliveries that one confirmation names at most.
+/// The maximum number of deliveries per confirmation call.
 const CONFIRM_MAX: usize = 256;
 
 type Told = (Vec<OccurrenceEnd>, Result<(), CallError>);
@@ -67,7 +69,7 @@ pub struct Scheduler {
     ends: mpsc::Receiver<DeliveryEnd>,
     tell_after: Tick,
     pass_after: Tick,
-    /// The time at which it last looked for what is due.
+    /// The time of the last check for due occurrences.
     looked_at: Millis,
 }
 
@@ -78,7 +80,7 @@ impl std::fmt::Debug for Scheduler {
 }
 
 impl Scheduler {
-    /// A loop over the schedules that fires only while the lease holds.
+    /// Creates a scheduler that fires only while the lease is valid.
     #[must_use]
     pub fn new(
         router: Router,
@@ -86,7 +88,7 @@ impl Scheduler {
         schedules: Arc<dyn Schedules>,
         store: Arc<dyn StateStore>,
     ) -> Self {
-        // One end per call under way.
+        // The channel has space for the result of every call in flight.
         let (waiters, ends) = mpsc::channel(FIRINGS_MAX);
         Self {
             router,
@@ -151,7 +153,7 @@ impl Scheduler {
         }
     }
 
-    /// How long nothing needs to be done unless there is news.
+    /// Returns how long the loop can sleep if no event arrives.
     fn sleep(&self, is_telling: bool) -> Duration {
         let now = self.now();
         let mut wake = Tick::NEVER;
@@ -162,7 +164,7 @@ impl Scheduler {
             wake = wake.min(self.tell_after);
         }
         wake = wake.min(self.firings.next_pause().max(self.pass_after));
-        // Nothing else wakes the loop for what has fallen due since it looked.
+        // Start from the last check, because nothing else wakes the loop for occurrences that became due since then.
         if let Some(due) = self.schedules.next_due(self.looked_at.min(now.wall)) {
             let millis = u64::try_from(due.0.saturating_sub(now.wall.0)).unwrap_or(0);
             wake = wake.min(now.tick.plus_millis(millis.min(SLEEP_MAX_MS)));
@@ -177,13 +179,13 @@ impl Scheduler {
 
     // === firing ===
 
-    /// Fires what is due, as far as there is room.
+    /// Fires the due occurrences, up to the in-flight limit.
     async fn fire(&mut self) {
         let began = self.now();
         self.looked_at = began.wall;
         let catalog = self.router.catalog_reader().load_full();
         if !self.lease.holds_for(began.tick, catalog.view.version) {
-            // Others may own the targets by now. What was due meanwhile is looked for when the lease is back.
+            // Other nodes may own the targets by now. A new pass finds the missed occurrences once the lease is back.
             self.firings.look_again();
             self.pass_after = began.tick.plus_millis(PASS_MS);
             return;
@@ -236,7 +238,7 @@ impl Scheduler {
         self.send_all(queues).await;
     }
 
-    /// Puts a call into the queue that leads to its actor, or ends it.
+    /// Adds a call to the queue for its actor, or fails it.
     fn route(
         &self,
         catalog: &Catalog,
@@ -258,9 +260,9 @@ impl Scheduler {
         }
     }
 
-    // === ends ===
+    // === results ===
 
-    /// Tells the cluster what has ended, one batch at a time.
+    /// Starts reporting the next batch of results to the cluster.
     fn tell(&mut self) -> Option<BoxFuture<'static, Told>> {
         if !self.firings.has_ends() || Tick::now() < self.tell_after {
             return None;
@@ -269,7 +271,7 @@ impl Scheduler {
         let letters = letters::of(&*self.schedules, &ends, |end| self.firings.due_of(end));
         let (schedules, store) = (Arc::clone(&self.schedules), Arc::clone(&self.store));
         Some(Box::pin(async move {
-            // A schedule goes with its last end, and the letter must be there then.
+            // Insert the dead letters first, because committing a schedule's last result deletes the schedule.
             let buried = if letters.is_empty() { Ok(()) } else { store.bury(letters).await };
             let told = match buried {
                 Ok(()) => schedules.ended(ends.clone()).await,
@@ -287,14 +289,14 @@ impl Scheduler {
                 self.confirm(gone, now.tick).await;
             }
             Err(error) => {
-                tracing::warn!(%error, ends = ends.len(), "ends of firings are not agreed on yet");
+                tracing::warn!(%error, ends = ends.len(), "failed to commit schedule results; retrying");
                 self.firings.not_agreed(ends);
                 self.tell_after = now.tick.plus_millis(TELL_AGAIN_MS);
             }
         }
     }
 
-    /// Tells durable targets that they need not remember what they did any longer than usual.
+    /// Confirms completed firings to their durable targets, which can then drop the delivery markers.
     async fn confirm(&self, gone: Vec<Gone>, now: Tick) {
         let catalog = self.router.catalog_reader().load_full();
         let mut by_target: HashMap<ActorId, Vec<Confirmed>> = HashMap::new();
@@ -317,18 +319,20 @@ impl Scheduler {
     }
 }
 
-/// A number that differs from ticket to ticket.
+/// Derives a pseudo-random number from a ticket, for retry jitter.
 fn spread(ticket: u64) -> u64 {
     ticket.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 
-/// True if this node says of occurrences that nobody can fire that they have ended: one node is enough.
+/// Returns true if this node reports the failure of occurrences that no node can fire. Only the live node with the
+/// lowest id does.
 fn speaks(catalog: &Catalog, node: NodeId) -> bool {
     let up = catalog.view.nodes.iter().filter(|one| one.state == NodeState::Up);
     up.map(|one| one.id).min() == Some(node)
 }
 
-/// What an occurrence is to this node. A pool has no owner; each of its schedules falls to that of one instance.
+/// Decides whether this node fires an occurrence. A pool has no single owner, so each of its schedules is assigned to
+/// the owner of one instance.
 fn place(catalog: &Catalog, node: NodeId, speaks: bool, wall: Millis, one: &Occurrence) -> Place {
     let hopeless = |error| if speaks { Place::Hopeless(error) } else { Place::NotMine };
     let actor_type = match catalog.require(&one.target.system, &one.target.actor_type) {
@@ -337,7 +341,7 @@ fn place(catalog: &Catalog, node: NodeId, speaks: bool, wall: Millis, one: &Occu
         Err(error) => return hopeless(error),
     };
     if one.action.starts_with('$') {
-        let text = "actions that begin with $ are Callboard's own; the occurrence was not fired";
+        let text = "actions that begin with $ are reserved for Callboard; the occurrence was not fired";
         return hopeless(CallError::new(ErrorKind::InvalidArgument, text));
     }
     let view = &actor_type.view;
@@ -369,7 +373,7 @@ fn call(occurrence: Occurrence, created_at: Millis, reply_to: ReplyTo) -> Call {
     }
 }
 
-/// The call on its way to its actor.
+/// Routes a call to its actor.
 fn aimed(
     node: NodeId,
     catalog: &Catalog,
@@ -380,12 +384,12 @@ fn aimed(
         Ok(found) => Arc::clone(found),
         Err(error) => return Err(Box::new((call, error))),
     };
-    // Whatever key its schedule holds, a pool chooses the instance.
+    // A pool chooses the instance, regardless of the schedule's key.
     let key = if actor_type.pool().is_some() { "" } else { &*target.key };
     RoutedCall::aim(node, actor_type, key, call)
 }
 
-/// The call with its argument as the target's type takes it: JSON becomes the action's request message.
+/// Converts a call's JSON argument into the request message of the target's action.
 fn fitted(
     catalog: &Catalog,
     target: &ActorId,

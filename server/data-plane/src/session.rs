@@ -1,7 +1,8 @@
-//! Host sessions: what a worker needs to hand turns to a host and to know how much it takes.
+//! The workers' side of a host session: sending turns and tracking credits.
 //!
-//! A session belongs to the task that reads its stream (`grpc/host.rs`). Workers share a [`SessionLink`]: they reserve
-//! credits and queue frames, without locks. The link is closed by whoever finds the stream broken first.
+//! A session is owned by the task that reads its stream (`grpc/host.rs`). Workers share a [`SessionLink`], through
+//! which they reserve credits and queue frames without locks. The first task that finds the stream broken closes the
+//! link.
 
 use std::sync::{
     Arc,
@@ -12,41 +13,41 @@ use callboard_proto::host::v1::NodeFrame;
 use callboard_types::{Millis, SessionId};
 use tokio::sync::mpsc;
 
-/// What a host said about itself.
+/// The information that a host reported about itself.
 #[derive(Clone, Debug, Default)]
 pub struct HostInfo {
-    /// The host process.
+    /// The id of the host process.
     pub instance_id: String,
     /// The SDK and its version.
     pub sdk: String,
-    /// What it runs on.
+    /// The language runtime of the host.
     pub runtime: String,
-    /// The version of its code, which rollouts go by; empty if it names none.
+    /// The version of the host's code, which rollouts use. Empty if the host reported none.
     pub version: String,
-    /// Its address.
+    /// The host's network address.
     pub remote_address: String,
     /// When the session began.
     pub connected_at: Millis,
 }
 
-/// A worker's end of a host session.
+/// A worker's handle to a host session.
 #[derive(Debug)]
 pub struct SessionLink {
     /// The session.
     pub id: SessionId,
-    /// Who is at the other end.
+    /// Information about the host.
     pub info: HostInfo,
     frames: mpsc::Sender<Vec<NodeFrame>>,
     credits: AtomicU32,
     in_flight: AtomicU32,
-    /// True if somebody asked for credit and got none.
+    /// True if a worker tried to reserve credit and got none.
     starved: AtomicBool,
     draining: AtomicBool,
     closed: AtomicBool,
 }
 
 impl SessionLink {
-    /// A link that queues frames to `frames` and takes up to `credits` turns at a time.
+    /// Creates a link that queues frames to `frames` and allows up to `credits` turns in flight.
     #[must_use]
     pub fn new(
         id: SessionId,
@@ -66,7 +67,7 @@ impl SessionLink {
         })
     }
 
-    /// Takes up to `wanted` credits and says how many it got.
+    /// Reserves up to `wanted` credits and returns the number reserved.
     pub fn reserve(&self, wanted: u32) -> u32 {
         if self.draining.load(Ordering::Acquire) || self.is_closed() {
             return 0;
@@ -84,64 +85,64 @@ impl SessionLink {
         got
     }
 
-    /// Gives credits back: turns were answered, or fewer were sent than reserved.
+    /// Returns credits, because turns have completed or fewer were sent than reserved.
     pub fn release(&self, turns: u32) {
         let _ = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
             Some(in_flight.saturating_sub(turns))
         });
     }
 
-    /// True, once, if somebody asked for credit and got none since this was asked last.
+    /// Returns true if a reservation has failed since the previous call, and clears the flag.
     pub fn was_starved(&self) -> bool {
         self.starved.swap(false, Ordering::AcqRel)
     }
 
-    /// Turns that the host runs now.
+    /// Returns the number of turns in flight.
     #[must_use]
     pub fn in_flight(&self) -> u32 {
         self.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Turns that the host takes at a time.
+    /// Returns the maximum number of turns in flight.
     #[must_use]
     pub fn credits(&self) -> u32 {
         self.credits.load(Ordering::Relaxed)
     }
 
-    /// The host takes this many turns at a time from now on.
+    /// Sets the maximum number of turns in flight.
     pub fn set_credits(&self, turns: u32) {
         self.credits.store(turns, Ordering::Relaxed);
     }
 
-    /// True if the host, or the node, is about to leave.
+    /// Returns true if the session is draining and takes no more turns.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Acquire)
     }
 
-    /// No more turns go to this host.
+    /// Stops sending turns to this host.
     pub fn start_draining(&self) {
         self.draining.store(true, Ordering::Release);
     }
 
-    /// True once the stream is gone.
+    /// Returns true once the link is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// The stream is gone, or must go.
+    /// Closes the link, because its stream has ended or must end.
     pub fn close(&self) {
         self.closed.store(true, Ordering::Release);
     }
 
-    /// Closes the link and wakes its stream, which would not notice before the next frame.
+    /// Closes the link and wakes its stream, which would otherwise not notice until the next frame.
     pub fn cut_off(&self) {
         self.close();
         self.send(Vec::new());
     }
 
-    /// Queues frames. A host that lets thousands of batches pile up is cut off: its turns run elsewhere.
+    /// Queues frames. If thousands of batches pile up, the link is closed and the host's turns run elsewhere.
     pub fn send(&self, frames: Vec<NodeFrame>) {
         if self.frames.try_send(frames).is_err() {
             self.close();

@@ -1,7 +1,7 @@
-//! The state store as workers use it: a commit writer that groups whatever waits, and readers that group look-ups.
+//! The workers' access to the state store: a commit writer that batches writes, and readers that batch lookups.
 //!
-//! Workers hand over jobs without waiting and get messages back. All SQL runs on these tasks, which no request can
-//! cancel.
+//! Workers submit jobs without waiting and receive the results as messages. All SQL runs on these tasks, so no request
+//! can cancel it.
 
 mod reader;
 mod writer;
@@ -12,7 +12,7 @@ use callboard_types::{CallError, ErrorKind};
 pub use reader::{InboxRead, OutboxRead, ReadJob, ReadQueue, Reader, WalkRead};
 pub use writer::{WriteJob, WriteQueue, Writer};
 
-/// Why a read came to nothing, for whoever asked.
+/// Converts a failed store read into an error for the caller.
 #[must_use]
 pub fn not_read(error: &Error) -> CallError {
     match error {

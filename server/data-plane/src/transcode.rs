@@ -1,7 +1,8 @@
-//! JSON for callers who have no protos: between what they send and what an action takes and returns.
+//! Converts between JSON and an action's request and reply types, for callers that do not have the protos.
 //!
-//! If the action has a protobuf type, ProtoJSON rules apply; otherwise the JSON text itself is the payload. Numbers keep
-//! their digits as text; a `google.protobuf.Value` has those that a double cannot hold as strings.
+//! If the action has a protobuf type, ProtoJSON rules apply. Otherwise the JSON text itself is the payload. Numbers
+//! keep all their digits in JSON text. In a `google.protobuf.Value`, numbers that a double cannot represent become
+//! strings.
 
 use callboard_proto::json::Json;
 use callboard_schema::{json, wire};
@@ -17,17 +18,17 @@ pub const JSON: &str = "application/json";
 /// The content type of protobuf messages.
 pub const PROTOBUF: &str = "application/protobuf";
 
-/// True if a content type says so, whatever parameters it has: states carry their version there.
+/// Returns true if a content type is `kind`, ignoring its parameters. States carry their version in a parameter.
 #[must_use]
 pub fn is(content_type: &str, kind: &str) -> bool {
     let named = content_type.split(';').next().unwrap_or_default();
     named.trim().eq_ignore_ascii_case(kind)
 }
 
-/// An argument from JSON.
+/// Converts a JSON value into an action's argument.
 ///
 /// # Errors
-/// `InvalidArgument` says where the JSON does not fit the action's request message.
+/// Returns `InvalidArgument` if the JSON does not match the action's request message.
 pub fn argument(actor_type: &TypeRuntime, action: &str, json: Value) -> Result<Payload, CallError> {
     let json = Json::from_value(json).map_err(invalid)?;
     match actor_type.input_type(action) {
@@ -36,10 +37,10 @@ pub fn argument(actor_type: &TypeRuntime, action: &str, json: Value) -> Result<P
     }
 }
 
-/// An argument from JSON text, which an action without protobuf types gets as it is.
+/// Converts JSON text into an action's argument. An action without protobuf types receives the text unchanged.
 ///
 /// # Errors
-/// `InvalidArgument` says where the text is no JSON, or does not fit the action's request message.
+/// Returns `InvalidArgument` if the text is not valid JSON or does not match the action's request message.
 pub fn argument_text(
     actor_type: &TypeRuntime,
     action: &str,
@@ -51,18 +52,18 @@ pub fn argument_text(
     }
 }
 
-/// Reads JSON text.
+/// Parses JSON text.
 ///
 /// # Errors
-/// `InvalidArgument` says where it is none.
+/// Returns `InvalidArgument` with the position of the syntax error.
 pub fn parsed(text: &str) -> Result<Json, CallError> {
-    Json::parse(text).map_err(|error| invalid(format!("the text is no JSON: {error}")))
+    Json::parse(text).map_err(|error| invalid(format!("the text is not valid JSON: {error}")))
 }
 
-/// JSON text as it was written.
+/// Validates JSON text and wraps it in a payload, unchanged.
 ///
 /// # Errors
-/// `InvalidArgument` if it is none.
+/// Returns `InvalidArgument` if the text is not valid JSON.
 pub fn checked_text(text: String) -> Result<Payload, CallError> {
     parsed(&text)?;
     Ok(text_payload(text))
@@ -72,10 +73,11 @@ fn text_payload(text: String) -> Payload {
     Payload { content_type: JSON.into(), type_url: String::new(), data: text.into() }
 }
 
-/// A reply or a state as JSON text; `None` if it is neither JSON nor a protobuf message that hosts described.
+/// Converts a reply or a state to JSON text. Returns `None` if it is neither JSON nor a protobuf message with
+/// registered descriptors.
 ///
 /// # Errors
-/// `Internal` if the bytes contradict their own type.
+/// Returns `Internal` if the bytes do not match their declared type.
 pub fn text(actor_type: &TypeRuntime, payload: &Payload) -> Result<Option<String>, CallError> {
     let content_type = payload.content_type.as_str();
     if content_type.is_empty() {
@@ -93,10 +95,10 @@ pub fn text(actor_type: &TypeRuntime, payload: &Payload) -> Result<Option<String
     String::from_utf8(text).map(Some).map_err(|error| unreadable(&error))
 }
 
-/// The message in a reply or a state.
+/// Decodes the protobuf message in a reply or a state.
 ///
 /// # Errors
-/// `Internal` if the bytes are no such message.
+/// Returns `Internal` if the bytes are not a valid message of that type.
 pub fn decoded(
     descriptor: MessageDescriptor,
     payload: &Payload,
@@ -104,18 +106,18 @@ pub fn decoded(
     DynamicMessage::decode(descriptor, payload.data.clone()).map_err(|error| unreadable(&error))
 }
 
-/// A message as ProtoJSON, with the fields that have their default.
+/// Serialises a message as ProtoJSON, including the fields that have their default value.
 ///
 /// # Errors
-/// `Internal` if it holds what JSON cannot say.
+/// Returns `Internal` if the message cannot be represented in JSON.
 pub fn message_text(message: &DynamicMessage) -> Result<Vec<u8>, CallError> {
     json::write_message(message).map_err(|error| unreadable(&error))
 }
 
-/// A message from ProtoJSON text.
+/// Parses a message from ProtoJSON text.
 ///
 /// # Errors
-/// `InvalidArgument` says where the text is no JSON, or no such message.
+/// Returns `InvalidArgument` if the text is not valid JSON or does not match the message.
 pub fn message_from_text(
     descriptor: &MessageDescriptor,
     text: &str,
@@ -123,10 +125,10 @@ pub fn message_from_text(
     message_from_json(descriptor, parsed(text)?)
 }
 
-/// A message from ProtoJSON.
+/// Converts parsed ProtoJSON into a message.
 ///
 /// # Errors
-/// `InvalidArgument` says what does not fit, and in which field.
+/// Returns `InvalidArgument` with the field that does not match.
 pub fn message_from_json(
     descriptor: &MessageDescriptor,
     json: Json,
@@ -136,7 +138,7 @@ pub fn message_from_json(
     })
 }
 
-/// A message as an argument. The same message has the same bytes each time, so that a repeated call is known again.
+/// Encodes a message as an argument. The encoding is deterministic, so that a retry has the same fingerprint.
 #[must_use]
 pub fn encoded(message: &DynamicMessage) -> Payload {
     let (descriptor, mut data) = (message.descriptor(), message.encode_to_vec());
@@ -148,22 +150,22 @@ pub fn encoded(message: &DynamicMessage) -> Payload {
     }
 }
 
-/// JSON as text, whoever is to read it.
+/// Converts a JSON value into a JSON text payload, independently of any action.
 ///
 /// # Errors
-/// `InvalidArgument` if it is no JSON, or nests too deep.
+/// Returns `InvalidArgument` if the value is not valid JSON or is nested too deeply.
 pub fn json_text(json: Value) -> Result<Payload, CallError> {
     let json = Json::from_value(json).map_err(invalid)?;
     Ok(text_payload(json.to_string()))
 }
 
-/// JSON text as a value; `None` for anything else.
+/// Returns a payload as a JSON value, or `None` if it is not valid JSON.
 #[must_use]
 pub fn json_value(payload: &Payload) -> Option<Value> {
     read(payload).map(|(_, json)| json.into_value())
 }
 
-/// JSON text as it was written; `None` for anything else.
+/// Returns a payload's JSON text unchanged, or `None` if it is not valid JSON.
 #[must_use]
 pub fn valid_text(payload: &Payload) -> Option<String> {
     read(payload).map(|(text, _)| text.to_owned())
@@ -175,10 +177,10 @@ fn read(payload: &Payload) -> Option<(&str, Json)> {
     Some((text, Json::parse(text).ok()?))
 }
 
-/// A message of a channel as the argument of an action that listens: JSON becomes the action's request message.
+/// Converts a payload, such as a channel message, into an action's argument. JSON becomes the action's request message.
 ///
 /// # Errors
-/// `InvalidArgument` if it does not fit the action.
+/// Returns `InvalidArgument` if the payload does not match the action.
 pub fn heard(actor_type: &TypeRuntime, action: &str, said: &Payload) -> Result<Payload, CallError> {
     match actor_type.input_type(action) {
         Some(input) if is(&said.content_type, JSON) => {
@@ -193,10 +195,11 @@ pub fn heard(actor_type: &TypeRuntime, action: &str, said: &Payload) -> Result<P
     }
 }
 
-/// A reply or a state as JSON; `None` if it is neither JSON nor a protobuf message that hosts described.
+/// Converts a reply or a state to a JSON value. Returns `None` if it is neither JSON nor a protobuf message with
+/// registered descriptors.
 ///
 /// # Errors
-/// `Internal` if the bytes contradict their own type.
+/// Returns `Internal` if the bytes do not match their declared type.
 pub fn value(actor_type: &TypeRuntime, payload: &Payload) -> Result<Option<Value>, CallError> {
     let Some(text) = text(actor_type, payload)? else {
         return Ok(None);
@@ -209,10 +212,10 @@ fn unreadable(error: &impl std::fmt::Display) -> CallError {
     CallError::new(ErrorKind::Internal, text)
 }
 
-/// Checks that an argument can be what the action takes.
+/// Checks that an argument has the type that the action takes.
 ///
 /// # Errors
-/// `InvalidArgument` if a protobuf action gets another message or another encoding.
+/// Returns `InvalidArgument` if a protobuf action gets another message type or another encoding.
 pub fn check(actor_type: &TypeRuntime, action: &str, payload: &Payload) -> Result<(), CallError> {
     let Some(input) = actor_type.input_type(action).filter(|_| !payload.content_type.is_empty())
     else {
@@ -235,7 +238,7 @@ pub fn check(actor_type: &TypeRuntime, action: &str, payload: &Payload) -> Resul
 
 fn message(actor_type: &TypeRuntime, name: &str) -> Result<MessageDescriptor, CallError> {
     actor_type.descriptors()?.get_message_by_name(name).ok_or_else(|| {
-        invalid(format!("the hosts of the type did not register a description of {name}"))
+        invalid(format!("the hosts of the type did not register a descriptor for {name}"))
     })
 }
 

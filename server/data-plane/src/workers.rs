@@ -1,4 +1,4 @@
-//! The shard workers, as everybody else knows them: what reaches them, and how.
+//! The interface to the shard workers: the messages that they receive, and the handles for sending them.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -26,63 +26,63 @@ use crate::{
     session::SessionLink,
 };
 
-/// Names an activation of a worker. The generation tells apart activations that used the same place.
+/// Identifies an activation within a worker. The generation distinguishes activations that have used the same index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot {
-    /// The place in the table.
+    /// The index in the worker's table.
     pub index: u32,
-    /// Which of the activations that used the place.
+    /// The number that distinguishes successive activations at this index.
     pub generation: u32,
 }
 
 impl Slot {
-    /// No activation's: for writes that concern none.
+    /// The slot for writes that belong to no activation.
     pub const NONE: Self = Self { index: u32::MAX, generation: 0 };
 }
 
-/// A message for shards of one worker.
+/// A channel message for the shards of one worker.
 #[derive(Debug)]
 pub struct SaidHere {
     /// The message.
     pub said: Arc<Said>,
-    /// Shards that are to record it for all their actors.
+    /// The shards that must record the message for all of their actors.
     pub record: Vec<Place>,
-    /// Shards that are to pass it on to their active actors.
+    /// The shards that must push the message to their active actors.
     pub push: Vec<Place>,
-    /// Told once every shard has recorded it or cannot.
+    /// Receives the result once every shard has recorded the message or failed to.
     pub to: oneshot::Sender<HeardHere>,
 }
 
-/// What became of it.
+/// The result of a [`WorkerBroadcast`].
 #[derive(Debug, Default)]
 pub struct HeardHere {
-    /// Shards that have recorded it for good.
+    /// The shards that have durably recorded the message.
     pub recorded: Vec<Place>,
-    /// Shards that have as many messages to deliver as they may.
+    /// The shards that have reached their limit of undelivered messages.
     pub full: Vec<Place>,
 }
 
-/// A call with what the router found out about it.
+/// A call with its routing information.
 #[derive(Debug)]
 pub struct RoutedCall {
     /// The actor's type.
     pub actor_type: Arc<TypeRuntime>,
     /// The actor's key.
     pub key: String,
-    /// [`callboard_types::shard::key_hash`] of the key.
+    /// The [`callboard_types::shard::key_hash`] of the key.
     pub key_hash: u64,
-    /// The number of its shard.
+    /// The number of the actor's shard.
     pub shard: u32,
     /// The call.
     pub call: Call,
 }
 
 impl RoutedCall {
-    /// Puts a call that this node makes on its way: to the actor with this key, or to an instance of a pool.
+    /// Routes a call that this node makes, to the actor with this key or to an instance of a pool.
     ///
     /// # Errors
-    /// Gives the call back, with the reason: `InvalidActorKey` if a NAMED type has no such actor, and see
-    /// [`TypeRuntime::seat`].
+    /// Returns the call with `InvalidActorKey` if a NAMED type has no such actor, or with an error from
+    /// [`TypeRuntime::acquire_pool_permit`].
     pub fn aim(
         node: NodeId,
         actor_type: Arc<TypeRuntime>,
@@ -107,8 +107,8 @@ impl RoutedCall {
         Ok(Self { actor_type, key, key_hash, shard, call })
     }
 
-    /// Sends the call to another instance of its pool, because its own one has no room. False if there is none, or if it
-    /// was moved before.
+    /// Moves the call to another instance of its pool, because its instance is full. Returns false if there is none, or
+    /// if the call was already moved once.
     pub(crate) fn move_seat(&mut self, node: NodeId) -> bool {
         let seat = self.call.seat.as_ref();
         let Some(other) = seat.and_then(|seat| self.actor_type.other_seat(node, seat)) else {
@@ -122,86 +122,86 @@ impl RoutedCall {
     }
 }
 
-/// A call made inside a turn, as it came from the session.
+/// A call that a turn makes, as received from the host session.
 #[derive(Debug)]
 pub struct SessionCall {
     /// The calling turn.
     pub turn_id: u64,
     /// The call's number within the turn.
     pub call_index: u32,
-    /// Whom it is for. Without a system: an actor of the calling actor's system.
+    /// The actor to call. An empty system means the calling actor's system.
     pub target: ActorId,
     /// The action.
     pub action: String,
-    /// Its argument.
+    /// The action's argument.
     pub argument: Payload,
-    /// How long the action waits, in milliseconds; 0 for as long as the turn may take.
+    /// The call's timeout in milliseconds, or 0 to use the remaining time of the turn.
     pub timeout_ms: u32,
     /// The call's metadata.
     pub metadata: crate::call::Metadata,
-    /// The id that the turn gave the call; empty for one that follows from the turn's own.
+    /// The request id that the turn chose, or empty to derive one from the turn's own.
     pub request_id: String,
 }
 
 /// An accepted call that is in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredCall {
-    /// Its place among those of its shard.
+    /// The call's sequence number in its shard's inbox.
     pub sequence: u64,
-    /// The hash of its actor's key.
+    /// The hash of the actor's key.
     pub key_hash: u64,
-    /// Its size.
+    /// The call's size in bytes.
     pub bytes: u64,
 }
 
-/// The claim of one shard and what was found there.
+/// The result of claiming one shard.
 #[derive(Debug)]
 pub struct ClaimedShard {
     /// The shard's number.
     pub shard: u32,
     /// The epoch that was claimed.
     pub epoch: Epoch,
-    /// What the fence row says.
+    /// The state of the shard's fence row.
     pub claimed: Claimed,
-    /// Accepted calls that were never answered, in sequence.
+    /// The accepted calls that have not completed, in sequence order.
     pub inbox: Vec<StoredCall>,
-    /// The highest place among the rows of its outbox; 0 if it has none.
+    /// The highest sequence number in the shard's outbox, or 0 if it is empty.
     pub last_row: u64,
 }
 
-/// What was read for the walk of a message over the actors of a shard.
+/// The result of a read for a shard's broadcast scan.
 #[derive(Debug)]
 pub struct WalkNews {
-    /// Which walker asked; see [`WalkTicket`](crate::call::WalkTicket).
+    /// The scanner that requested the read. See [`ScanTicket`](crate::call::ScanTicket).
     pub walker: u64,
-    /// What it asked for.
+    /// The page that was read.
     pub found: WalkFound,
 }
 
-/// What a walk reads.
+/// A page that was read for a broadcast scan.
 #[derive(Debug)]
 pub enum WalkFound {
     /// Messages that the shard has recorded and not delivered, and whether there may be more.
     Rows(Vec<BroadcastRow>, bool),
-    /// The next keys, for the walk of this number.
+    /// The next actor keys, for the scan with this number.
     Keys(u64, Vec<String>),
 }
 
-/// The row of an activation that was asked for; the store's words instead of one that it cannot read.
+/// The result of loading an activation's row: the row if it exists, or the store's error message.
 pub type LoadedRow = (Slot, Result<Option<ActorRecord>, String>);
 
-/// What became of something that was handed to the commit writer.
+/// The result of a job that was submitted to the commit writer.
 #[derive(Debug)]
 pub struct WriteVerdict {
-    /// The activation that it belongs to.
+    /// The activation that submitted the job.
     pub slot: Slot,
-    /// What was written.
+    /// The kind of write.
     pub what: Written,
-    /// What became of it; `None` if nobody knows.
+    /// The store's result, or `None` if it is unknown.
     pub verdict: Option<Verdict>,
 }
 
-/// What a commit job contains.
+/// The kind of a write job, with the id that its submitter needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Written {
     /// Turns up to this number.
@@ -210,18 +210,18 @@ pub enum Written {
     Accepted(u64),
     /// The state of a snapshot type.
     Snapshot,
-    /// The end of an outbox row, under the number of its delivery.
+    /// The deletion of an outbox row, with its ticket.
     Delivered(u64),
-    /// A step of a message to a shard's subscribers, under the number that its sender gave it.
+    /// A step of a broadcast scan, with its ticket.
     Broadcast(u64),
 }
 
-/// What a worker answers about one actor.
+/// A worker's report on one actor.
 #[derive(Clone, Debug, Default)]
 pub struct ActorStats {
-    /// True if it is in memory.
+    /// True if the actor is in memory.
     pub active: bool,
-    /// Calls that wait or run.
+    /// The number of waiting and running calls.
     pub depth: usize,
     /// The newest revision, committed or not.
     pub revision: Revision,
@@ -229,37 +229,37 @@ pub struct ActorStats {
     pub state: Option<StateBlob>,
     /// The newest tags, encoded.
     pub tags: Bytes,
-    /// Why it does not get on, if it does not.
+    /// The error that keeps the actor from making progress, if any.
     pub trouble: Option<CallError>,
-    /// What it is doing, if it is in memory.
+    /// The actor's current activity, if it is in memory.
     pub doing: Option<Actor>,
 }
 
-/// A type as a session offers it.
+/// An actor type as one session hosts it.
 #[derive(Clone, Debug)]
 pub struct Offered {
-    /// The type's number.
+    /// The type's id.
     pub type_id: u32,
-    /// The definition that the host has.
+    /// The host's definition of the type.
     pub definition: Arc<TypeDefinition>,
-    /// How the host wants it to be run.
+    /// The host's runtime settings for the type.
     pub settings: Arc<HostSettings>,
 }
 
-/// One piece of news for a worker.
+/// A message to a worker.
 #[derive(Debug)]
 pub enum Message {
     /// Calls from a gateway.
     Calls(Vec<RoutedCall>),
-    /// Calls of a stream that were cancelled, as (sink, stream id).
+    /// Cancelled stream calls, as (sink id, stream id).
     Cancelled(HashSet<(u64, u64)>),
-    /// Some callers have gone; the worker finds out whose calls nobody waits for.
+    /// Some callers have disconnected. The worker checks which calls have lost their waiters.
     CallersGone,
-    /// A session's answers, in order.
+    /// Turn results from a session, in order.
     Results {
         /// The session.
         session: Arc<SessionLink>,
-        /// (turn, how it ended).
+        /// The results, by turn id.
         results: Vec<(u64, TurnEnd)>,
     },
     /// Messages of a session's streaming actions, in order.
@@ -269,11 +269,11 @@ pub enum Message {
         /// The messages.
         messages: Vec<Yielded>,
     },
-    /// The caller of a streaming action has read on.
+    /// The caller of a streaming action has read messages.
     Read {
         /// The turn.
         turn_id: u64,
-        /// What its window gets back.
+        /// The number of bytes to credit to the turn's window.
         bytes: u32,
     },
     /// Calls that a session's turns make.
@@ -283,29 +283,29 @@ pub enum Message {
         /// The calls.
         calls: Vec<SessionCall>,
     },
-    /// A session offers types, each with the definition that its host has.
+    /// A session has registered types, each with its host's definition.
     Offered {
         /// The session.
         session: Arc<SessionLink>,
         /// The types.
         types: Vec<Offered>,
     },
-    /// A host says that these turns are alive.
+    /// A host's heartbeat for turns that are in progress.
     Alive {
-        /// Its session.
+        /// The host's session.
         session: SessionId,
         /// The turns.
         turns: Vec<u64>,
     },
-    /// A session takes more turns than before.
+    /// A session has more credit available.
     CreditsChanged,
-    /// A session is gone.
+    /// A session has ended.
     SessionClosed(SessionId),
-    /// The cluster agreed on something new.
+    /// The cluster view has changed.
     Catalog(Arc<Catalog>),
-    /// Rows that were asked for.
+    /// Actor rows that were loaded.
     Loaded(Vec<LoadedRow>),
-    /// Outcomes that were asked for.
+    /// The results of outcome lookups.
     LookedUp(Vec<(Slot, String, Result<LookedUp, String>)>),
     /// Shards of a type that were claimed.
     Claimed {
@@ -313,62 +313,62 @@ pub enum Message {
         type_id: u32,
         /// The number of the claim.
         number: u64,
-        /// Its shards.
+        /// The claimed shards.
         shards: Vec<ClaimedShard>,
     },
-    /// Accepted calls that were asked for.
+    /// Accepted calls that were read from a shard's inbox.
     InboxRead {
         /// The shard, as (type id, number).
         place: (u32, u32),
-        /// The epoch in which they were asked for.
+        /// The epoch in which the read was requested.
         epoch: Epoch,
-        /// At most how many.
+        /// The maximum number of calls that was requested.
         limit: usize,
-        /// About how many bytes.
+        /// The approximate size that was requested, in bytes.
         bytes: u64,
         /// The calls.
         rows: Vec<InboxRow>,
     },
-    /// Rows of a shard's outbox that were asked for.
+    /// Rows that were read from a shard's outbox.
     OutboxRead {
         /// The shard, as (type id, number).
         place: (u32, u32),
         /// The rows.
         page: Page,
     },
-    /// A message of a channel, for shards of this worker.
+    /// A channel message for shards of this worker.
     Said(SaidHere),
-    /// Recorded messages, or keys of subscribers, that were asked for.
+    /// Messages or actor keys that were read for a broadcast scan.
     Walk(WalkNews),
-    /// The commit writer's verdicts.
+    /// Results from the commit writer.
     Written(Vec<WriteVerdict>),
-    /// The commit writer has room again.
+    /// The commit writer has capacity again.
     WriterReady,
-    /// Say when everything that was sent before has been dealt with.
+    /// A barrier: reply once all earlier messages have been processed.
     Passed(oneshot::Sender<()>),
-    /// How is this actor? Without a lease nobody is told.
+    /// Report on one actor. The worker does not reply if it has no lease.
     Inspect {
-        /// Its type.
+        /// The actor's type.
         type_id: u32,
-        /// Its key.
+        /// The actor's key.
         key: String,
-        /// Who asks.
+        /// The channel for the reply.
         to: oneshot::Sender<ActorStats>,
     },
-    /// What is going on here?
+    /// Run a stats query.
     Survey {
-        /// About what.
+        /// The query.
         about: Arc<About>,
-        /// The place in the table from which actors are looked at.
+        /// The index in the worker's table at which to start scanning actors.
         from: usize,
-        /// Gets the answer, and the place to go on from; 0 if there is no more.
+        /// The channel for the response and the index to continue from, which is 0 if the scan is complete.
         to: oneshot::Sender<(SurveyResponse, usize)>,
     },
-    /// A live trace has begun.
+    /// A live trace has started.
     Watch(Arc<Watch>),
-    /// Turns of sampled traces are to be exported from now on.
+    /// Start exporting the turns of sampled traces.
     Sample(Sampler),
-    /// Take no new calls, finish what is there, save what must be saved, then say so.
+    /// Reject new calls, finish pending work, save unsaved state, and then reply.
     Drain(oneshot::Sender<()>),
 }
 
@@ -377,44 +377,44 @@ pub enum Message {
 pub struct Workers(Arc<[mpsc::Sender<Message>]>);
 
 impl Workers {
-    /// Puts the inboxes in worker order.
+    /// Creates the handle from the inboxes, in worker order.
     #[must_use]
     pub fn new(inboxes: Vec<mpsc::Sender<Message>>) -> Self {
         Self(inboxes.into())
     }
 
-    /// How many there are.
+    /// Returns the number of workers.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// The worker that owns a shard of a type.
+    /// Returns the worker that serves a shard of a type.
     #[must_use]
     pub fn of(&self, type_id: u32, shard: u32) -> usize {
         (type_id as usize + shard as usize) % self.0.len()
     }
 
-    /// The worker that sent a turn: its number stands in the id's lowest byte.
+    /// Returns the worker that sent a turn. Its number is the lowest byte of the turn id.
     #[must_use]
     pub fn of_turn(&self, turn_id: u64) -> usize {
         (turn_id & 0xff) as usize % self.0.len()
     }
 
-    /// Sends to one worker, waiting for room. False if the worker has ended.
+    /// Sends a message to one worker, and waits if its inbox is full. Returns false if the worker has stopped.
     pub async fn send(&self, worker: usize, message: Message) -> bool {
         self.0[worker].send(message).await.is_ok()
     }
 
-    /// Gives a turn back what its reader has read of its window.
+    /// Credits the bytes that a stream's reader has consumed to the turn's window.
     pub async fn read(&self, turn_id: u64, bytes: u32) {
         self.send(self.of_turn(turn_id), Message::Read { turn_id, bytes }).await;
     }
 
-    /// Sends to one worker if it has room.
+    /// Sends a message to one worker without waiting.
     ///
     /// # Errors
-    /// Gives the message back.
+    /// Returns the message if the inbox is full or the worker has stopped.
     pub fn try_send(&self, worker: usize, message: Message) -> Result<(), Message> {
         self.0[worker].try_send(message).map_err(|error| match error {
             mpsc::error::TrySendError::Full(message)
@@ -422,7 +422,7 @@ impl Workers {
         })
     }
 
-    /// Sends to each worker in turn, waiting for room.
+    /// Sends a message to each worker in turn, and waits if an inbox is full.
     pub async fn send_all(&self, mut message: impl FnMut() -> Message) {
         for worker in 0..self.count() {
             self.send(worker, message()).await;
@@ -430,9 +430,10 @@ impl Workers {
     }
 }
 
-/// Follows the view until the control plane ends, and returns the reader at once together with the task to run.
+/// Returns a catalog reader, and the task that keeps it updated from the cluster view until the control plane stops.
 ///
-/// Workers hear of each version before anybody can read it, so that no call reaches a worker that does not know its type.
+/// Workers receive each version before it is published to readers, so that no call reaches a worker that does not have
+/// its type.
 pub fn follow(
     mut views: watch::Receiver<Arc<ClusterView>>,
     workers: Workers,

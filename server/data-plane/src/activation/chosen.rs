@@ -1,51 +1,51 @@
-//! Request ids that callers chose themselves, and whose outcomes have left the actor's row.
+//! An index of caller-chosen request ids whose outcomes have been spilled from the actor's row.
 //!
-//! An id that holds the time at which it was drawn is surely new if it is younger than everything that left. `order-17`
-//! holds none, and the time that comes with the call may be that of its repetition: only a memory without gaps tells that
-//! such an id is new. One look through all that the store keeps of the actor closes them.
+//! A generated id contains its creation time, so it is known to be new if it is younger than every spilled outcome. A
+//! caller-chosen id such as `order-17` contains no time, and the time sent with the call may be the time of a retry.
+//! Only a complete index can prove that such an id is new. One scan of the actor's stored outcomes completes the index.
 
 use std::collections::HashMap;
 
 use callboard_types::{Millis, limits};
 
-/// Ids below which nothing is forgotten.
+/// The index is not pruned until it has more than this many ids.
 const PRUNED_FROM: usize = 1_024;
 
-/// Where the outcome of a call under an id may be.
+/// Where the outcome for a request id may be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// There is none.
+    /// No outcome exists.
     Nowhere,
-    /// In the store, with the outcomes of calls of that time.
+    /// In the store, among the outcomes of calls created at this time.
     At(Millis),
     /// Anywhere in the store.
     Unknown,
 }
 
-/// What an activation knows of them. Most have none: what they would take is not there then.
+/// An activation's index of caller-chosen ids. Most actors have no such ids, so the map is allocated lazily.
 #[derive(Debug, Default)]
 pub struct ChosenIds {
     known: Option<Box<Known>>,
-    /// True if the store may hold others.
+    /// True if the store may contain ids that are missing from the index.
     gaps: bool,
 }
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Creation times by hash.
+    /// Creation times, by the hash of the request id.
     times: HashMap<u64, Millis>,
-    /// How many make it worth looking for expired ones.
+    /// The number of entries above which expired entries are pruned.
     pruned_from: usize,
 }
 
 impl ChosenIds {
-    /// What is known at the start, by whether outcomes have left the row before.
+    /// Creates an empty index. `gaps` is true if outcomes have been spilled from the row before.
     #[must_use]
     pub fn new(gaps: bool) -> Self {
         Self { known: None, gaps }
     }
 
-    /// Where to look for an id.
+    /// Returns where to look for the outcome of the id with this hash.
     #[must_use]
     pub fn find(&self, hash: u64) -> Found {
         match self.known.as_ref().and_then(|known| known.times.get(&hash)) {
@@ -55,12 +55,13 @@ impl ChosenIds {
         }
     }
 
-    /// An outcome leaves the row.
+    /// Records that an outcome was spilled from the row.
     pub fn add(&mut self, hash: u64, created_at: Millis) {
         self.known.get_or_insert_default().times.insert(hash, created_at);
     }
 
-    /// These were found when everything in the store was looked through. What left the row since is known already.
+    /// Completes the index with the ids from a full scan of the store. Entries that were added since the scan take
+    /// precedence.
     pub fn fill(&mut self, found: impl IntoIterator<Item = (u64, Millis)>) {
         for (hash, created_at) in found {
             self.known.get_or_insert_default().times.entry(hash).or_insert(created_at);
@@ -68,7 +69,7 @@ impl ChosenIds {
         self.gaps = false;
     }
 
-    /// Forgets outcomes of calls that were made before `floor`: the store does as well.
+    /// Removes the ids of calls created before `floor`, whose outcomes the store deletes too.
     pub fn prune(&mut self, floor: Millis) {
         let Some(known) = &mut self.known else { return };
         if known.times.len() <= known.pruned_from.max(PRUNED_FROM) {
@@ -81,7 +82,7 @@ impl ChosenIds {
         }
     }
 
-    /// Gives back memory that an idle actor does not need.
+    /// Releases memory that an idle actor does not need.
     pub fn shrink(&mut self) {
         if let Some(known) = &mut self.known {
             known.times.shrink_to_fit();
@@ -100,7 +101,7 @@ mod tests {
         ids.add(1, Millis(10));
         assert_eq!((ids.find(1), ids.find(2)), (Found::At(Millis(10)), Found::Unknown));
         ids.fill([(1, Millis(9)), (3, Millis(5))]);
-        assert_eq!(ids.find(1), Found::At(Millis(10)), "what left since is newer");
+        assert_eq!(ids.find(1), Found::At(Millis(10)), "the entry added after the scan takes precedence");
         assert_eq!((ids.find(3), ids.find(2)), (Found::At(Millis(5)), Found::Nowhere));
     }
 

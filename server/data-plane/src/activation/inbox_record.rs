@@ -1,4 +1,4 @@
-//! Accepted calls as rows hold them.
+//! Encodes and decodes accepted calls for storage in inbox rows.
 
 use bytes::Bytes;
 use callboard_types::{ActorId, Millis};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Lineage, Payload};
 
-/// Version 1 of the record. Later fields go into a new variant, so that old rows stay readable.
+/// The stored format. Add new fields in a new variant, so that old rows stay readable.
 #[derive(Serialize, Deserialize)]
 enum Record {
     V1 {
@@ -19,7 +19,8 @@ enum Record {
     },
 }
 
-/// Encodes an accepted call. Its chain is left out: nobody waits for it, so it cannot be part of a cycle.
+/// Encodes an accepted call. The call chain is omitted: no caller waits for an accepted call, so it cannot be part of a
+/// cycle.
 #[must_use]
 pub fn encode(call: &Call) -> Bytes {
     let caller = call.lineage.as_ref().and_then(|lineage| lineage.caller.as_ref());
@@ -42,7 +43,7 @@ pub fn encode(call: &Call) -> Bytes {
 /// Decodes an accepted call.
 ///
 /// # Errors
-/// The decoder's words.
+/// Returns the decoder's error message if the bytes are not a valid record.
 pub fn decode(bytes: &[u8]) -> Result<Call, String> {
     let Record::V1 { action, argument, request_id, created_at, metadata, caller } =
         postcard::from_bytes(bytes).map_err(|error| error.to_string())?;

@@ -1,8 +1,9 @@
-//! The activation machine: mailbox, turns, speculation and the output gate of one actor.
+//! The activation state machine: the mailbox, turns, speculation and output gate of one actor.
 //!
-//! Calls wait in the mailbox in arrival order. The worker takes runs of them to a host; each answer becomes a *settled*
-//! turn, whose outputs leave only when its commit and those before it are durable. Later turns may run on settled,
-//! undurable state meanwhile. Pure: no clock, no I/O; the worker passes the time and carries out [`Effect`]s.
+//! Calls wait in the mailbox in arrival order. The worker sends them to a host in runs. Each result from the host
+//! becomes a *settled* turn, whose outputs are released only when its commit and all earlier commits are durable.
+//! Meanwhile, later turns may run speculatively on the settled state. The machine uses no clock and no I/O: the worker
+//! passes in the time and executes the [`Effect`]s.
 
 mod admission;
 mod bulk;
@@ -49,161 +50,165 @@ pub(crate) use time::cancelled as cancelled_by_caller;
 pub use timers::TIMER_ENTRY;
 pub use turns::{Answered, TurnEnd, TurnView};
 
-/// What the worker knows and the machine needs at each step.
+/// The context that the worker passes to the state machine at each step.
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
-    /// The monotonic clock.
+    /// The current time on the monotonic clock.
     pub now: Tick,
-    /// The cluster's time.
+    /// The current cluster time.
     pub wall: Millis,
-    /// The latest that it can be: delays count from here, so that none is over early.
+    /// An upper bound on the cluster time. Delays are measured from it, so that they never expire early.
     pub latest: Millis,
     /// The actor's type.
     pub definition: &'a TypeDefinition,
     /// The epoch in which this node owns the shard.
     pub epoch: Epoch,
-    /// Calls created before this time are refused.
+    /// The low-water mark: calls created before this time are rejected.
     pub low_water: Millis,
-    /// What the connected hosts say of how the type is run.
+    /// The runtime settings that the connected hosts declared for the type.
     pub settings: &'a HostSettings,
     /// True if any host of the type is connected.
     pub hosted: bool,
-    /// True if there is more than one.
+    /// True if more than one host of the type is connected.
     pub other_hosts: bool,
-    /// True if the actor stays in memory without being called: it is NAMED, or one of its pool's minimum.
+    /// True if the actor stays in memory even when idle, because it is NAMED or counts toward its pool's minimum size.
     pub kept: bool,
-    /// True if nothing is to begin here unasked: the node drains, its lease has lapsed, or the shard is to move.
+    /// True if the actor must not start work on its own, because the node is draining, its lease has lapsed, or the
+    /// shard is about to move.
     pub quiet: bool,
     /// The actor's system.
     pub system: &'a str,
     /// The actor's key.
     pub key: &'a str,
-    /// True if as much waits to be delivered from memory as may. Outputs of durable types are rows, and wait in the store.
+    /// True if the in-memory delivery queue is full. Durable types are not affected: their outputs wait in outbox rows.
     pub outbox_full: bool,
-    /// Accepted calls of the actor that are in the store only.
+    /// The number of the actor's accepted calls that are in the store but not in memory.
     pub behind: usize,
-    /// True if newly accepted calls are to wait there as well.
+    /// True if newly accepted calls must wait in the store instead of the mailbox.
     pub stays: bool,
-    /// True if a node of an earlier release may read the outcomes next. See [`ClusterView`](callboard_types::ClusterView).
+    /// True if outcomes must have full fingerprints, because a node of an earlier release may read them next. See
+    /// [`ClusterView`](callboard_types::ClusterView).
     pub prints_whole: bool,
-    /// True if a node before command version 12 may own the actor next. See [`ClusterView`](callboard_types::ClusterView).
+    /// True if a node older than command version 12 may own the actor next. See
+    /// [`ClusterView`](callboard_types::ClusterView).
     pub before_version_12: bool,
 }
 
-/// What the worker is to do.
+/// An operation that the worker must execute for the state machine.
 #[derive(Debug)]
 pub enum Effect {
-    /// Ask the store for an outcome and pass it to [`Activation::on_looked_up`].
+    /// Look up an outcome in the store and pass the result to [`Activation::on_looked_up`].
     LookUp {
         /// The call's request id.
         request_id: String,
-        /// Its creation time.
+        /// The call's creation time.
         created_at: Millis,
     },
-    /// Make an accepted call durable and pass the verdict to [`Activation::on_accepted`].
+    /// Write an accepted call to the inbox, and call [`Activation::on_accepted`] when it is durable.
     Accept {
-        /// Its place in the shard's inbox.
+        /// The call's sequence number in the shard's inbox.
         sequence: u64,
-        /// The call, encoded.
+        /// The encoded call.
         call: Bytes,
     },
-    /// An accepted call waits in the store from now on, and not here: it comes back as one that is replayed.
+    /// Add an accepted call to the backlog. The call has left the mailbox and is replayed from the store later.
     Stay {
-        /// Its place in the shard's inbox.
+        /// The call's sequence number in the shard's inbox.
         sequence: u64,
-        /// The hash of its request id.
+        /// The hash of the call's request id.
         id_hash: u64,
-        /// About how many bytes it has.
+        /// The call's approximate size in bytes.
         bytes: u64,
     },
-    /// Tell a waiter.
+    /// Send an outcome to a waiting caller.
     Answer {
-        /// Who waits.
+        /// The recipient.
         to: ReplyTo,
-        /// What came of the call.
+        /// The outcome of the call.
         outcome: Outcome,
     },
-    /// This node cannot serve a call and has not answered it: it goes back whence it came.
+    /// Return a call to its sender for rerouting, because this node cannot serve it and has not replied to it.
     HandBack(Box<Call>),
-    /// Say that a turn took longer than it may.
+    /// Report that a turn exceeded its timeout.
     TimedOut {
-        /// Its action.
+        /// The turn's action.
         action: String,
-        /// How often it was handed to a host.
+        /// The number of times that the turn was sent to a host.
         attempt: u32,
-        /// How long it may take, in milliseconds.
+        /// The turn timeout in milliseconds.
         limit_ms: u64,
     },
-    /// Tell a session that nobody waits for a turn.
+    /// Ask a host session to cancel a turn whose result is not needed.
     CancelTurn {
         /// The session.
         session: SessionId,
         /// The turn.
         turn_id: u64,
     },
-    /// Send on a call that a turn makes.
+    /// Route a call that a turn makes to another actor.
     Route(Box<TurnCall>),
-    /// What a turn set going is to be delivered: its commit is durable, or it has none.
+    /// Deliver the outputs of a turn whose commit is durable, or that needs no commit.
     Deliver(Box<Deliver>),
-    /// Ask the actor of a link for the outcome, for this waiter, which waits until the deadline.
+    /// Follow a link: request the outcome from the linked actor on behalf of a waiting caller.
     Follow {
-        /// Who waits.
+        /// The waiting caller.
         to: ReplyTo,
-        /// Until when.
+        /// The caller's deadline.
         deadline: Tick,
-        /// Where the outcome is to be had.
+        /// The actor and request id that have the outcome.
         link: Box<Link>,
     },
-    /// Delete an outbox row of the actor, unless its call may be running.
+    /// Delete one of the actor's outbox rows, unless its call may already be running.
     Withdraw {
-        /// Its place among the shard's.
+        /// The row's sequence number in the shard's outbox.
         sequence: u64,
-        /// When it is due.
+        /// The row's due time.
         due_at: Millis,
-        /// The operator who asked.
+        /// The operator who requested the deletion.
         to: ReplyTo,
     },
     /// Delete the outbox row of a named timer that was replaced or cancelled.
     DropTimer(named_timers::Timer),
-    /// Nothing waits here and nothing will: drop the activation, and make another one if the actor is kept in memory.
+    /// Drop the activation, which has no pending work. Create a new one if the actor must stay in memory.
     Leave,
-    /// Call [`Activation::on_timer`] at this time at the latest.
+    /// Call [`Activation::on_timer`] no later than this time.
     Wake(Tick),
 }
 
-/// What one turn set going.
+/// The outputs of one turn, ready for delivery.
 #[derive(Debug)]
 pub struct Deliver {
-    /// The place of the first output's row among the shard's; the others follow. `None` if there are no rows.
+    /// The outbox sequence number of the first output. The others are numbered consecutively. `None` if the outputs
+    /// have no rows.
     pub first_sequence: Option<u64>,
-    /// In order.
+    /// The outputs, in delivery order.
     pub outputs: Vec<Output>,
 }
 
 /// A call that a turn makes to another actor.
 #[derive(Debug)]
 pub struct TurnCall {
-    /// Whom it is for.
+    /// The actor to call.
     pub target: ActorId,
     /// The call; its `reply_to` is the turn.
     pub call: Call,
 }
 
-/// What kind of work a queued call is.
+/// The kind of work that a queued call requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Work {
     /// A turn on a host.
     Turn { read_only: bool, alone: bool },
-    /// The state is read from memory.
+    /// A read of the state from memory.
     Read,
     /// The actor's initialisation.
     Init,
-    /// What an operator does with the actor.
+    /// An operator's operation on the actor.
     Tool(Tool),
 }
 
 impl Work {
-    /// True if it may change what is stored, so that it is applied once per request id.
+    /// Returns true if the work may change stored data, and so must be applied at most once per request id.
     fn changes(self) -> bool {
         match self {
             Self::Turn { read_only, .. } => !read_only,
@@ -213,43 +218,45 @@ impl Work {
     }
 }
 
-/// A call that the activation holds.
+/// A call in the activation, with its waiters and its progress.
 #[derive(Debug)]
 struct Queued {
-    /// Boxed: it passes through three queues, which an actor that was idle makes anew.
+    /// The call. It is boxed because it moves through three queues, which are reallocated whenever an idle actor
+    /// becomes busy.
     call: Box<Call>,
     work: Work,
     id_hash: u64,
     fingerprint: u64,
-    /// Repetitions of the call that wait for the same outcome, each until its own deadline.
+    /// Retries of the call that wait for the same outcome, each with its own deadline.
     joined: Vec<(ReplyTo, Tick)>,
-    /// Those who wait at the end of a chain for what the delivery comes to, each until its own deadline.
+    /// Callers that followed a link to this delivery and wait for its outcome, each with its own deadline.
     askers: Vec<(ReplyTo, Tick)>,
-    /// Waiters for acceptance, until it is durable, each with its own deadline.
+    /// Callers that wait for the call to be durably accepted, each with its own deadline.
     acceptance: Vec<(ReplyTo, Tick)>,
-    /// The number of the timer that fired it, if it is no call.
+    /// The index of the timer that fired, if this is a timer's turn and not a call.
     timer: Option<u8>,
-    /// Its place in the shard's inbox, if it is there.
+    /// The call's sequence number in the shard's inbox, if it has one.
     sequence: Option<u64>,
-    /// True while its row must not be written yet, because it may be a repetition.
+    /// True while the inbox row must not be written yet, because the call may be a duplicate.
     row_held_back: bool,
-    /// True once its row is known to be in the store. Whether anybody still waits for that is another matter.
+    /// True once the inbox row is known to be durable, whether or not a caller still waits for that.
     row_durable: bool,
-    /// True if it leaves the memory once its row is in the store. It is not run before.
+    /// True if the call moves to the backlog once its inbox row is durable. It must not run before it is replayed.
     stays: bool,
-    /// True while the store is asked whether it was answered before.
+    /// True while the store is being searched for an earlier outcome of the call.
     checking: bool,
     attempts: u32,
-    /// How often its action failed and is tried again for that.
+    /// The number of times that the action failed and was scheduled for a retry.
     failures: u32,
-    /// It is not tried again before this.
+    /// The earliest time for the next retry.
     not_before: Tick,
-    /// True if a host did not understand it, and it went to another.
+    /// True if a host did not understand the call, so it was sent to another host.
     passed_on: bool,
-    /// True if an operator cancelled it while a host ran it.
+    /// True if an operator cancelled the call while a host was running it.
     stopped: bool,
     arrived: Tick,
-    /// Since when it waits for its next attempt: earlier attempts and the pauses after them are no time in the mailbox.
+    /// When the call began to wait for its next attempt. Earlier attempts and retry delays do not count as time in the
+    /// mailbox.
     due: Tick,
 }
 
@@ -279,17 +286,17 @@ impl Queued {
         }
     }
 
-    /// How often it was handed to a host.
+    /// Returns the number of times that the call was sent to a host.
     fn tried(&self) -> u32 {
         self.attempts + self.failures + self.call.tries
     }
 
-    /// True if a host may have run it.
+    /// Returns true if a host may have run the call.
     fn is_begun(&self) -> bool {
         self.attempts > 0 || self.call.begun
     }
 
-    /// Makes an accepted call durable, once it is known to be new.
+    /// Writes the inbox row of an accepted call, once the call is known not to be a duplicate.
     fn write_row(&mut self, fx: &mut Vec<Effect>) {
         if let Some(sequence) = self.sequence.filter(|_| self.row_held_back) {
             self.row_held_back = false;
@@ -298,103 +305,105 @@ impl Queued {
         }
     }
 
-    /// When the first of those who wait gives up.
+    /// Returns the earliest deadline of any waiter, or the next retry time if that is earlier.
     fn next_deadline(&self) -> Tick {
         let waiters = self.joined.iter().chain(&self.askers).chain(&self.acceptance);
         let waited = waiters.map(|(_, at)| *at).fold(self.call.deadline, Tick::min);
         if self.not_before == Tick::default() { waited } else { waited.min(self.not_before) }
     }
 
-    /// When the last of those who wait for the outcome gives up; [`Tick::NEVER`] for accepted calls.
+    /// Returns the latest deadline of any caller that waits for the outcome, or [`Tick::NEVER`] for an accepted call.
     fn latest_deadline(&self) -> Tick {
         let waiters = self.joined.iter().chain(&self.askers);
         waiters.map(|(_, at)| *at).fold(self.call.deadline, Tick::max)
     }
 
-    /// Takes out those who wait for the outcome of whom something is so.
+    /// Removes and returns the outcome waiters that match the predicate.
     fn take_waiters(&mut self, is_so: impl Fn(&(ReplyTo, Tick)) -> bool) -> Vec<ReplyTo> {
         let joined = self.joined.extract_if(.., |waiter| is_so(waiter));
         let askers = self.askers.extract_if(.., |waiter| is_so(waiter));
         joined.chain(askers).map(|(to, _)| to).collect()
     }
 
-    /// True if anybody waits for the call, or if it was accepted and so must be run.
+    /// Returns true if a caller waits for the call, or if the call was accepted and so must run.
     fn is_wanted(&self) -> bool {
         let waited_for = !self.joined.is_empty() || !self.askers.is_empty();
         waited_for || !matches!(self.call.reply_to, ReplyTo::Nobody) || self.call.asynchronous
     }
 }
 
-/// A turn that a host runs.
+/// A turn that is running on a host.
 #[derive(Debug)]
 struct Running {
     turn_id: u64,
     item: Queued,
     calls_made: u32,
-    /// Whom the turn called, and under which request ids.
+    /// The actors that the turn called, with the request ids of those calls.
     called: Vec<(ActorId, String)>,
     cancelled: bool,
 }
 
-/// A turn that a host answered and whose outputs wait for the gate.
+/// A turn that a host has completed and whose outputs wait at the output gate.
 #[derive(Debug)]
 struct Settled {
     number: u64,
     item: Queued,
     outcome: Outcome,
-    /// True until a commit that contains it is durable. Reads and refusals have nothing to commit.
+    /// True until a commit that contains the turn is durable. Reads and rejected calls have nothing to commit.
     undurable: bool,
-    /// What it sets going.
+    /// The turn's side effects.
     outputs: Vec<Output>,
-    /// The place of the first output's row; 0 until the commit is made.
+    /// The outbox sequence number of the first output, or 0 until the commit is built.
     first_sequence: u64,
     at: Tick,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The row is being read.
+    /// The actor's row is being loaded.
     Loading,
-    /// Turns run.
+    /// The actor is loaded and can run turns.
     Active,
 }
 
-/// What the activation has to do; absent while it is idle, so that an idle actor is small.
+/// The activation's pending work. It is freed while the actor is idle, to save memory.
 #[derive(Debug, Default)]
 struct Busy {
     mailbox: VecDeque<Queued>,
-    /// The session that runs the current run.
+    /// The host session that is executing the current run.
     session: SessionId,
     run: VecDeque<Running>,
-    /// Set if the run is one turn whose messages were asked for.
+    /// The flow-control window, if the run is a single streaming turn that has a reader.
     window: Option<streams::Window>,
-    /// When the first turn of the run began, as far as the node can tell.
+    /// The node's estimate of when the first turn of the run started.
     head_began: Tick,
-    /// When its time limit began: then, or when its host last said that it is alive.
+    /// When the first turn's timeout started: at the start of the turn, or at the host's last heartbeat.
     head_since: Tick,
-    /// When a call ended last.
+    /// When a call last completed.
     ended_at: Tick,
-    /// When the outcomes of its calls are asked for next, so that they are not forgotten before the turn has ended.
+    /// When to next request the outcomes of the running turn's calls, which keeps them from expiring before the turn
+    /// completes.
     keep_at: Tick,
-    /// The front of the mailbox is not handed out for the last time before this.
+    /// The earliest time for the final attempt of the call at the front of the mailbox.
     last_attempt_at: Tick,
-    /// True if calls in the mailbox wait before their next attempt.
+    /// True if calls in the mailbox are waiting for a retry delay.
     postponed: bool,
     settled: VecDeque<Settled>,
-    /// Calls made inside a turn that wait for earlier commits.
+    /// Calls made by a turn that are held until earlier commits are durable.
     parked: Vec<TurnCall>,
-    /// Those who wait for the end of a chain.
+    /// Requests that wait for the outcome at the end of a chain.
     waits: Vec<internal::Wait>,
 }
 
 impl Busy {
-    /// When the front of the mailbox may be handed out again, if that is the last time and still to come.
+    /// Returns the time until which the final attempt of the first call in the mailbox is delayed, or `None` if it is
+    /// not delayed.
     fn paused_until(&self, now: Tick) -> Option<Tick> {
         let last = self.mailbox.front().is_some_and(|item| is_last_attempt(item.attempts));
         (last && self.last_attempt_at > now).then_some(self.last_attempt_at)
     }
 
-    /// Every call that is held, the oldest first.
+    /// Iterates over all settled, running and waiting calls, oldest first.
     fn items_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut Queued> {
         (self.settled.iter_mut().map(|settled| &mut settled.item))
             .chain(self.run.iter_mut().map(|running| &mut running.item))
@@ -402,7 +411,7 @@ impl Busy {
     }
 }
 
-/// True if the next attempt is the last one of a turn that has had so many.
+/// Returns true if a turn that has had `attempts` attempts has exactly one left.
 const fn is_last_attempt(attempts: u32) -> bool {
     attempts + 1 == limits::TURN_ATTEMPTS_MAX
 }
@@ -413,7 +422,7 @@ pub struct Activation {
     phase: Phase,
     /// The newest revision, committed or not.
     revision: Revision,
-    /// The revision after the last commit that was handed out.
+    /// The revision of the last commit that was submitted to the writer.
     submitted: Revision,
     state: Option<StateBlob>,
     tags: Bytes,
@@ -422,40 +431,40 @@ pub struct Activation {
     init_due: bool,
     /// Do not try the initialisation again before this time.
     init_not_before: Tick,
-    /// Hosts that lost the initialisation in a row.
+    /// The number of consecutive initialisation attempts that ended with the loss of the host.
     init_attempts: u32,
-    /// Snapshot types: when the state must be saved; [`Tick::NEVER`] while it is clean.
+    /// For snapshot types, when the state must be saved, or [`Tick::NEVER`] if there are no unsaved changes.
     save_at: Tick,
-    /// Snapshot types: a save is under way.
+    /// For snapshot types, true while a save is in progress.
     saving: bool,
     last_used: Tick,
-    /// The earliest wake-up that was asked for and has not come.
+    /// The earliest pending wake-up.
     armed: Tick,
     settled_count: u64,
     submitted_count: u64,
-    /// Inbox rows of calls that turned out to be repetitions; they go with the next commit.
+    /// The inbox rows of calls that turned out to be duplicates. The next commit deletes them.
     stale_rows: Vec<u64>,
     /// The revision of the last deletion; zero if there was none.
     deleted_at: Revision,
-    /// Past states that go with the next commit.
+    /// Past states that the next commit adds to the history.
     past: Vec<HistoryInsert>,
-    /// Past states below this revision are forgotten with the next commit; zero if none are.
+    /// The next commit deletes past states below this revision. Zero if there are none to delete.
     forget_below: Revision,
-    /// The type's timers, once they are going.
+    /// The type's timers, once they have started.
     timers: Box<[timers::Going]>,
-    /// Ends of deliveries that are not stored.
+    /// The delivery outcomes that are cached in memory because no commit stores them.
     remembered: Option<Box<Remembered>>,
-    /// Calls that others may name as their predecessor.
+    /// Recently completed calls, which later calls may name as their predecessor.
     ended: EndedCalls,
-    /// Why the actor does not get on.
+    /// The error that keeps the actor from making progress.
     trouble: Option<Box<CallError>>,
-    /// The session whose host did not understand a call; zero for none.
+    /// The session whose host did not understand a call, or zero if there is none.
     avoided: SessionId,
     busy: Option<Box<Busy>>,
 }
 
 impl Env<'_> {
-    /// How long a turn of an action may take, in milliseconds.
+    /// Returns the turn timeout for an action, in milliseconds.
     #[must_use]
     pub fn turn_timeout_ms(&self, action: &str) -> u64 {
         let own = self.settings.actions.get(action).map_or(0, |action| action.turn_timeout_ms);
@@ -464,7 +473,8 @@ impl Env<'_> {
 }
 
 impl Activation {
-    /// A new activation. Types without stored state start at once; others wait for [`Activation::on_loaded`].
+    /// Creates an activation. It is active immediately if the type has no stored state. Otherwise it waits for
+    /// [`Activation::on_loaded`].
     #[must_use]
     pub fn new(env: Env<'_>) -> Self {
         let phase = match env.definition.durability {
@@ -500,7 +510,7 @@ impl Activation {
         }
     }
 
-    /// Ends every call that waits, runs or is settled; the activation is gone afterwards.
+    /// Fails every waiting, running and settled call. The activation must be dropped afterwards.
     pub fn fail_all(&mut self, error: &CallError, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.take() else { return };
         let session = busy.session;
@@ -522,7 +532,7 @@ impl Activation {
         self.busy.get_or_insert_with(Box::default)
     }
 
-    /// Asks to be woken at `at`, unless an earlier wake-up is on its way.
+    /// Requests a wake-up at `at`, unless an earlier one is already pending.
     fn arm(&mut self, at: Tick, fx: &mut Vec<Effect>) {
         if at < self.armed {
             self.armed = at;
@@ -535,7 +545,7 @@ fn accepted(durable: bool) -> Reply {
     Reply { durable, ..Reply::default() }
 }
 
-/// Gives an outcome to everybody who waits for a call.
+/// Sends an outcome to every waiter of a call.
 fn answer_all(item: Queued, outcome: Outcome, fx: &mut Vec<Effect>) {
     for (to, deadline) in item.joined.into_iter().chain(item.askers) {
         tell(to, deadline, outcome.clone(), fx);
@@ -549,8 +559,11 @@ fn answer_all(item: Queued, outcome: Outcome, fx: &mut Vec<Effect>) {
     }
 }
 
-/// Gives an outcome to one who waits until a deadline. Whoever answers callers follows links: another node by itself, and
-/// this one with [`Effect::Follow`]. The sender of a delivery only wants to know that it arrived.
+/// Sends an outcome to one waiter.
+///
+/// If the outcome is a link, the node that replies to the caller follows it: a peer does so itself, and this node uses
+/// [`Effect::Follow`]. The link is not followed for the sender of a delivery, which only needs to know that the
+/// delivery arrived.
 fn tell(to: ReplyTo, deadline: Tick, outcome: Outcome, fx: &mut Vec<Effect>) {
     match outcome {
         Ok(Reply { next: Some(link), .. })

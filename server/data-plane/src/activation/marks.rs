@@ -1,41 +1,41 @@
-//! Marks of deliveries: which ones ran, for as long as their senders may make them again.
+//! Delivery markers, which record the deliveries that have run for as long as their senders may retry them.
 //!
-//! An ordinary outcome is found by its call's creation time and forgotten after the window. A delivery may come again long
-//! after, with the time of its newest attempt, so its id alone must tell that it ran. The marks travel in the actor's row,
-//! behind its outcomes, and go when the sender says that its row is gone.
+//! An ordinary outcome is found by its call's creation time and expires after the outcome window. A delivery may be
+//! retried much later, with the time of its newest attempt, so it must be deduplicated by its id alone. The markers are
+//! stored in the actor's row, after the outcomes. A marker is removed when the sender confirms that it has deleted its
+//! outbox row.
 
 use callboard_types::{Millis, limits};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Deliveries of one actor whose senders have not said that their rows are gone. Further ones are refused with
-/// `MailboxFull`.
+/// The maximum number of delivery markers per actor. Further deliveries are rejected with `MailboxFull`.
 pub const MARKS_MAX: usize = 1_024;
-/// How long an id is kept after its confirmation, if attempts with other creation times may still come.
+/// How long a marker is kept after its confirmation, if attempts with other creation times may still arrive.
 const KEPT_AFTER_MS: i64 = limits::OUTCOME_WINDOW_MS + limits::CREATED_AHEAD_MS;
 
-/// One delivery that ran.
+/// The marker of one delivery that has run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
-    /// XXH3-128 of its request id.
+    /// The XXH3-128 hash of the request id.
     id: u128,
-    /// Tells it apart from another call under the id.
+    /// The fingerprint, which distinguishes the delivery from another call with the same id.
     pub fingerprint: u64,
     /// The creation time of the attempt that ran.
     pub created_at: Millis,
-    /// When it may go; 0 until it is confirmed.
+    /// When the marker expires, or 0 until it is confirmed.
     until: Millis,
 }
 
-/// The marks of one actor.
+/// The delivery markers of one actor.
 #[derive(Debug, Default)]
 pub struct Marks(Vec<Mark>);
 
 impl Marks {
-    /// Reads the marks behind a row's outcomes. Also returns the rest of the row.
+    /// Decodes the markers that follow the outcomes in a row, and returns them with the rest of the row.
     ///
     /// # Errors
-    /// The decoder's words.
+    /// Returns the decoder's error message if the markers are malformed.
     pub fn load(row: &[u8]) -> Result<(Self, &[u8]), String> {
         if row.is_empty() {
             return Ok((Self::default(), row));
@@ -44,36 +44,36 @@ impl Marks {
         Ok((Self(marks), rest))
     }
 
-    /// Appends the marks to a row.
+    /// Appends the markers to a row.
     pub fn encode_behind(&self, row: &mut Vec<u8>) {
         row.extend(postcard::to_stdvec(&self.0).expect("plain data always encodes"));
     }
 
-    /// True if there is none.
+    /// Returns true if there are no markers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// True if there are as many as there may be.
+    /// Returns true if the number of markers has reached [`MARKS_MAX`].
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.0.len() >= MARKS_MAX
     }
 
-    /// True if the sender of a delivery has not said yet that its row is gone.
+    /// Returns true if the sender of any delivery has not confirmed it yet.
     #[must_use]
     pub fn has_unconfirmed(&self) -> bool {
         self.0.iter().any(|mark| mark.until.0 == 0)
     }
 
-    /// Remembers that a delivery ran.
+    /// Records that a delivery has run.
     pub fn add(&mut self, request_id: &str, fingerprint: u64, created_at: Millis) {
         let id = xxh3_128(request_id.as_bytes());
         self.0.push(Mark { id, fingerprint, created_at, until: Millis(0) });
     }
 
-    /// Finds a delivery.
+    /// Returns the marker for a request id.
     #[must_use]
     pub fn find(&self, request_id: &str) -> Option<Mark> {
         if self.0.is_empty() {
@@ -83,8 +83,10 @@ impl Marks {
         self.0.iter().rev().find(|mark| mark.id == id).copied()
     }
 
-    /// The sender's row is gone. `restamped` says that late attempts may carry other creation times than the one that ran;
-    /// otherwise the ordinary outcome keeps them from running. True if there was a mark.
+    /// Records that the sender has deleted its outbox row. Returns true if the delivery had a marker.
+    ///
+    /// `restamped` is true if late attempts may have a different creation time than the attempt that ran, so the marker
+    /// is kept for a while. Otherwise it is removed, because the ordinary outcome deduplicates late attempts.
     pub fn confirm(&mut self, request_id: &str, restamped: bool, wall: Millis) -> bool {
         let id = xxh3_128(request_id.as_bytes());
         let Some(at) = self.0.iter().position(|mark| mark.id == id) else { return false };
@@ -96,7 +98,7 @@ impl Marks {
         true
     }
 
-    /// Forgets marks whose time is over.
+    /// Removes expired markers.
     pub fn prune(&mut self, wall: Millis) {
         let oldest = wall.plus(-limits::DELIVERED_WINDOW_MS);
         self.0.retain(|mark| {
@@ -105,7 +107,7 @@ impl Marks {
         });
     }
 
-    /// Gives back memory that an idle actor does not need.
+    /// Releases memory that an idle actor does not need.
     pub fn shrink(&mut self) {
         self.0.shrink_to_fit();
     }

@@ -1,8 +1,8 @@
 //! The named timers of one actor.
 //!
-//! A timer is an outbox row with a call to the actor itself. The actor's row lists the request id of each timer's current
-//! call, so that a call which was replaced or cancelled is dropped even if it is already on its way. Deleting its outbox row
-//! is only a clean-up.
+//! A timer is an outbox row with a call to the actor itself. The actor's row lists the request id of each timer's
+//! current call, so that a replaced or cancelled call is dropped even if it is already in flight. Deleting its outbox
+//! row is only a clean-up.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 use super::outcome::id_hash;
 use crate::call::Call;
 
-/// Ends the request id of a timer's call.
+/// The suffix of the request id of a timer's call.
 pub const ID_SUFFIX: &str = "/timer";
 
-/// True for the call of a named timer. Only a node chooses the request id of a call that has a calling actor and no chain.
+/// Returns true if the call belongs to a named timer. The suffix can be trusted, because only a node chooses the
+/// request id of a call that has a calling actor and no chain.
 #[must_use]
 pub fn is_timer_call(call: &Call) -> bool {
     call.lineage.as_ref().is_some_and(|lineage| lineage.chain.is_empty())
@@ -25,44 +26,45 @@ pub fn is_timer_call(call: &Call) -> bool {
 /// One timer as the actor's row stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timer {
-    /// The hash of its call's request id.
+    /// The hash of the request id of the timer's call.
     id: u64,
-    /// When it is due.
+    /// When the timer is due.
     pub due_at: Millis,
-    /// The sequence of its outbox row; 0 until its commit is made.
+    /// The sequence number of the timer's outbox row, or 0 until its commit is built.
     pub sequence: u64,
 }
 
 impl Timer {
-    /// A timer for the call with this request id.
+    /// Creates a timer for the call with this request id.
     #[must_use]
     pub fn new(request_id: &str, due_at: Millis) -> Self {
         Self { id: id_hash(request_id), due_at, sequence: 0 }
     }
 
-    /// True if this is the timer's call.
+    /// Returns true if the request id is that of this timer's call.
     #[must_use]
     pub fn is_call(&self, request_id: &str) -> bool {
         self.id == id_hash(request_id)
     }
 }
 
-/// The timers of one actor. Most actors have none, and then it takes the size of a pointer.
+/// The named timers of one actor. Most actors have none, in which case this is only a null pointer.
 #[derive(Debug, Default)]
 pub struct NamedTimers(Option<Box<Timers>>);
 
 #[derive(Debug, Default)]
 struct Timers {
     by_name: BTreeMap<String, Timer>,
-    /// Replaced and cancelled timers, with the number of the commit that drops them; `None` until that commit is made.
+    /// Replaced and cancelled timers, each with the number of the commit that drops it, or `None` until that commit is
+    /// built.
     dropped: Vec<(Option<u64>, Timer)>,
 }
 
 impl NamedTimers {
-    /// Reads the end of an actor's row.
+    /// Decodes the timers from the end of an actor's row.
     ///
     /// # Errors
-    /// The decoder's message.
+    /// Returns the decoder's error message if the timers are malformed.
     pub fn load(row: &[u8]) -> Result<Self, String> {
         if row.is_empty() {
             return Ok(Self::default());
@@ -71,30 +73,30 @@ impl NamedTimers {
         Ok(Self(Some(Box::new(Timers { by_name, dropped: Vec::new() }))))
     }
 
-    /// Appends the timers to a row; nothing if there are none.
+    /// Appends the timers to a row, if there are any.
     pub fn encode_behind(&self, row: &mut Vec<u8>) {
         if let Some(timers) = self.0.as_ref().filter(|_| !self.is_empty()) {
             row.extend(postcard::to_stdvec(&timers.by_name).expect("plain data always encodes"));
         }
     }
 
-    /// True if no timer is set.
+    /// Returns true if no timer is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.as_ref().is_none_or(|timers| timers.by_name.is_empty())
     }
 
-    /// True if the call with this request id was neither replaced nor cancelled.
+    /// Returns true if the call with this request id was neither replaced nor cancelled.
     #[must_use]
     pub fn is_current(&self, request_id: &str) -> bool {
         let id = id_hash(request_id);
         self.0.iter().flat_map(|timers| timers.by_name.values()).any(|timer| timer.id == id)
     }
 
-    /// Checks that the changes of a turn leave the actor within the limit.
+    /// Checks that a turn's changes keep the actor within the limit on timers.
     ///
     /// # Errors
-    /// `QuotaExceeded`.
+    /// Returns `QuotaExceeded` if the actor would have too many timers.
     pub fn check(&self, changes: &[(String, Option<Timer>)], now: Millis) -> Result<(), CallError> {
         let known = self.0.iter().flat_map(|timers| &timers.by_name);
         if known.clone().count() + changes.len() <= limits::NAMED_TIMERS_MAX {
@@ -140,7 +142,7 @@ impl NamedTimers {
         }
     }
 
-    /// Forgets a timer whose call has ended.
+    /// Removes the timer whose call has completed.
     pub fn fired(&mut self, request_id: &str) {
         if let Some(timers) = &mut self.0 {
             let id = id_hash(request_id);
@@ -148,7 +150,7 @@ impl NamedTimers {
         }
     }
 
-    /// Notes the sequence of the outbox row with this request id, if it is a timer's.
+    /// Records the sequence number of the outbox row with this request id, if the row belongs to a timer.
     pub fn placed(&mut self, request_id: &str, sequence: u64) {
         let Some(timers) = self.0.as_mut().filter(|_| request_id.ends_with(ID_SUFFIX)) else {
             return;
@@ -159,14 +161,14 @@ impl NamedTimers {
         }
     }
 
-    /// The commit with this number contains all changes so far.
+    /// Records that the commit with this number contains all changes so far.
     pub fn submitted(&mut self, commit: u64) {
         for (number, _) in self.0.iter_mut().flat_map(|timers| &mut timers.dropped) {
             number.get_or_insert(commit);
         }
     }
 
-    /// The commits up to this number are durable. Returns the timers whose outbox rows may be deleted.
+    /// Records that the commits up to this number are durable. Returns the timers whose outbox rows can be deleted.
     pub fn committed(&mut self, up_to: u64) -> Vec<Timer> {
         let Some(timers) = &mut self.0 else { return Vec::new() };
         let is_durable =
@@ -180,8 +182,8 @@ impl NamedTimers {
     }
 }
 
-/// True if the timer's call must have become a dead letter, or was cancelled by an operator. Neither changes the actor's
-/// row.
+/// Returns true if the timer is so overdue that its call must have become a dead letter or been cancelled by an
+/// operator. Neither event updates the actor's row.
 fn is_abandoned(timer: &Timer, now: Millis) -> bool {
     timer.due_at.plus(limits::DELIVERED_WINDOW_MS) < now
 }

@@ -1,6 +1,7 @@
-//! What operators may do with one actor, as calls of actions of Callboard's own.
+//! Operator tools for a single actor, expressed as calls to Callboard's internal actions.
 //!
-//! The calls route, wait and move like any others; the actor's machine carries them out in turn, without a host.
+//! These calls are routed, queued and moved like any other. The activation executes them in mailbox order, without a
+//! host.
 
 use bytes::Bytes;
 use callboard_statestore::{HistoryRow, StateBlob};
@@ -9,47 +10,47 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Payload, Reply, ReplyTo};
 
-/// Something that is done with an actor.
+/// An operation that an operator can perform on an actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tool {
     /// Save a snapshot actor now.
     Checkpoint,
-    /// Take it out of memory once nothing waits for it.
+    /// Deactivate the actor once it has no pending calls.
     Deactivate,
-    /// Delete its state, tags and history.
+    /// Delete the actor's state, tags and history.
     Delete,
-    /// Give it a past state again.
+    /// Restore a past state.
     Restore,
-    /// Give it a state from outside.
+    /// Set the state from imported data.
     Import {
-        /// True if one that it has is overwritten.
+        /// True if an existing state is overwritten.
         replace: bool,
     },
-    /// Delete it, take it out of memory, and leave no reply in its row.
+    /// Delete and deactivate the actor, and remove all stored replies from its row.
     Purge,
 }
 
-/// What an import came to. The number is the one byte of its reply.
+/// The result of an import. The discriminant is the single byte of the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Imported {
     /// The actor had no state and no tags.
     Created = 1,
-    /// It had others.
+    /// The actor had a different state or tags, which were overwritten.
     Replaced = 2,
-    /// It had the same.
+    /// The actor already had the same state and tags.
     Unchanged = 3,
-    /// It has others, and keeps them.
+    /// The actor has a different state or tags, which were kept.
     Conflict = 4,
 }
 
 impl Imported {
-    /// The reply of the import.
+    /// Encodes the result as the import's reply.
     #[must_use]
     pub fn encode(self) -> Payload {
         octets(vec![self as u8])
     }
 
-    /// What a reply says.
+    /// Decodes the result from an import's reply.
     #[must_use]
     pub fn decode(reply: &[u8]) -> Option<Self> {
         let all = [Self::Created, Self::Replaced, Self::Unchanged, Self::Conflict];
@@ -58,7 +59,7 @@ impl Imported {
 }
 
 impl Tool {
-    /// The tool behind an action.
+    /// Returns the tool with this action name.
     #[must_use]
     pub fn named(action: &str) -> Option<Self> {
         match action {
@@ -73,7 +74,7 @@ impl Tool {
         }
     }
 
-    /// Its action.
+    /// Returns the tool's action name.
     #[must_use]
     pub fn action(self) -> &'static str {
         match self {
@@ -87,13 +88,13 @@ impl Tool {
         }
     }
 
-    /// True if it changes what is stored, so that it is applied once per request id.
+    /// Returns true if the tool changes stored data, and so must be applied at most once per request id.
     #[must_use]
     pub fn changes(self) -> bool {
         matches!(self, Self::Delete | Self::Restore | Self::Import { .. } | Self::Purge)
     }
 
-    /// The call of a tool.
+    /// Builds the call that executes the tool.
     #[must_use]
     pub fn call(
         self,
@@ -116,14 +117,15 @@ impl Tool {
 /// The internal action that deletes an outbox row which is not due yet, or whose failed call waits for a retry.
 pub const WITHDRAW_ACTION: &str = "$withdraw";
 
-/// A call that deletes the outbox row with this sequence and due time.
+/// Builds a call that deletes the outbox row with this sequence number and due time.
 #[must_use]
 pub fn withdraw_call(row: (u64, Millis), drawn: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let row = octets(postcard::to_stdvec(&row).expect("plain data always encodes"));
     Call { action: WITHDRAW_ACTION.to_owned(), ..Tool::Checkpoint.call(row, drawn, now, to) }
 }
 
-/// The reply to [`WITHDRAW_ACTION`] and [`STOP_ACTION`]. Its payload is empty unless the call is known to be cancelled.
+/// Builds the reply to [`WITHDRAW_ACTION`] and [`STOP_ACTION`]. Its payload is empty unless the call is known to be
+/// cancelled.
 #[must_use]
 pub fn cancel_reply(is_cancelled: bool) -> Reply {
     Reply {
@@ -132,24 +134,24 @@ pub fn cancel_reply(is_cancelled: bool) -> Reply {
     }
 }
 
-/// The internal action that ends a call for good.
+/// The internal action that permanently cancels a call.
 pub const STOP_ACTION: &str = "$cancel";
 
-/// The call that cancels another one: the one with this request id, or the one that runs if it is empty.
+/// Builds a call that cancels the call with this request id, or the running call if the id is empty.
 #[must_use]
 pub fn stop_call(request_id: &str, drawn: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let named = octets(request_id.as_bytes().to_vec());
     Call { action: STOP_ACTION.to_owned(), ..Tool::Checkpoint.call(named, drawn, now, to) }
 }
 
-/// A past state on its way to its actor, which is to have it again.
+/// A state that is sent to an actor to be restored or imported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Past {
-    /// The revision that had it.
+    /// The revision that had this state.
     pub revision: Revision,
     /// The state; `None` if there was none.
     pub state: Option<StateBlob>,
-    /// The tags, encoded.
+    /// The encoded tags.
     pub tags: Bytes,
 }
 
@@ -165,7 +167,7 @@ impl From<HistoryRow> for Past {
 }
 
 impl Past {
-    /// The argument of the call that restores it.
+    /// Encodes the state as the argument of a restore or import call.
     #[must_use]
     pub fn encode(&self) -> Payload {
         let state = self
@@ -176,10 +178,10 @@ impl Past {
         octets(postcard::to_stdvec(&stored).expect("plain data always encodes"))
     }
 
-    /// The past state that a call restores.
+    /// Decodes the argument of a restore or import call.
     ///
     /// # Errors
-    /// The decoder's words.
+    /// Returns the decoder's error message if the argument is malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let Stored::V1 { revision, state, tags } =
             postcard::from_bytes(bytes).map_err(|error| error.to_string())?;

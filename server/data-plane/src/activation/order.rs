@@ -1,23 +1,24 @@
-//! Remembers which calls have ended, for calls that must run after an earlier one of their client.
+//! Tracks recently completed calls, for calls that must run after an earlier call from the same client.
 //!
-//! Forgetting a call is safe: its successor is refused, and the client sends it again once it has the earlier call's answer.
+//! Forgetting a call is safe: its successor is rejected, and the client resends it once it has the earlier call's
+//! reply.
 
 use std::collections::VecDeque;
 
-/// Calls that are remembered. They only need to cover the time in which an answer reaches its client.
+/// The maximum number of tracked calls. They only need to cover the time that a reply takes to reach its client.
 const REMEMBERED_MAX: usize = 128;
 
-/// Hashes of the request ids of the newest calls that need no retry.
+/// The request id hashes of the most recent calls that need no retry.
 #[derive(Debug, Default)]
 pub struct EndedCalls {
     newest: u64,
-    /// Kept only for an actor whose clients send calls without waiting for answers.
+    /// Older hashes. Allocated only for an actor whose clients pipeline their calls.
     #[expect(clippy::box_collection, reason = "keeps idle actors small")]
     older: Option<Box<VecDeque<u64>>>,
 }
 
 impl EndedCalls {
-    /// Remembers a call.
+    /// Records a completed call.
     pub fn add(&mut self, id_hash: u64) {
         let before = std::mem::replace(&mut self.newest, id_hash);
         if let Some(older) = &mut self.older {
@@ -26,7 +27,7 @@ impl EndedCalls {
         }
     }
 
-    /// True if the call is remembered. From the first question on, more than the newest call are.
+    /// Returns true if the call is tracked. Only the newest call is tracked until this method is first called.
     pub fn contains(&mut self, id_hash: u64) -> bool {
         let older = self.older.get_or_insert_default();
         self.newest == id_hash || older.contains(&id_hash)

@@ -1,8 +1,8 @@
-//! What an activation remembers of the calls it has answered.
+//! Stores the outcomes of an actor's completed calls, so that retries can be deduplicated.
 //!
-//! The newest outcomes travel inside the actor's row; when they outgrow it, the older ones leave together as one pack.
-//! Of those the activation keeps a hash and a creation time, so that a call that is surely new needs no look-up: a
-//! retry carries the creation time of its first attempt.
+//! The newest outcomes are stored inline in the actor's row. When they outgrow it, the older ones are spilled together
+//! as one pack. The activation keeps the hash and creation time of each spilled outcome. A retry carries the creation
+//! time of its first attempt, so most new calls can be recognised as new without a store lookup.
 
 mod stored;
 
@@ -22,71 +22,71 @@ use crate::call::drawn_at;
 pub use stored::{LookedUp, StoredEnd, StoredOutcome, decode, fingerprint, id_hash};
 use stored::{decode_front, encode, encode_front};
 
-/// What the activation knows about a request id.
+/// The result of looking up a request id in memory.
 #[derive(Debug, PartialEq)]
 pub enum Known<'a> {
-    /// It has not been answered.
+    /// The id has no outcome.
     New,
-    /// It has, and this is how.
+    /// The outcome is in memory.
     Here(&'a StoredOutcome),
-    /// It may have been answered: the store must be asked for the outcomes of calls that were made then, or for all if the
-    /// time is 0.
+    /// The id may have a spilled outcome. Search the store for calls created at this time, or for all calls if the time
+    /// is 0.
     AskStore(Millis),
-    /// It is a delivery that ran; if its outcome is kept at all, the store has it.
+    /// The id has a delivery marker, so the delivery ran. Its outcome is in the store if it has not expired.
     Marked(Mark),
 }
 
-/// Outcomes of calls that were made longer ago are remembered anew when somebody asks for them, in milliseconds.
+/// The age in milliseconds from which an outcome is renewed when it is requested.
 const RENEWED_FROM_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
-/// How long an actor that is to leave memory waits for confirmations, in milliseconds: its outcome goes back to the sender,
-/// the sender's row goes, and the confirmation waits for others.
+/// How long an actor waits for delivery confirmations before it is evicted, in milliseconds. This covers sending the
+/// outcome to the sender, deleting the sender's row, and batching the confirmation.
 const CONFIRMED_WITHIN_MS: u64 = 250;
 
-/// Whether the row has lost the marks that were confirmed.
+/// Whether the stored row still contains markers that have been confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Confirmed {
     #[default]
     Saved,
     Unsaved,
-    /// It loses them with the next commit, which is made for that if need be.
+    /// The row must be rewritten, with a commit of its own if necessary.
     Due,
 }
 
 /// The outcomes of one activation.
 #[derive(Debug, Default)]
 pub struct Outcomes {
-    /// Newest last; what the row carries.
+    /// The outcomes stored in the row, newest last.
     inline: VecDeque<StoredOutcome>,
     inline_bytes: usize,
-    /// (hash, creation time) of spilled outcomes of this activation, oldest first.
+    /// The hash and creation time of each outcome that this activation has spilled, oldest first.
     older: VecDeque<(u64, Millis)>,
-    /// Those of them whose ids hold no time.
+    /// The spilled outcomes whose request ids do not contain their creation time.
     chosen: ChosenIds,
     /// The latest creation time among outcomes that are neither `inline` nor in `older`.
     forgotten_until: Millis,
-    /// The latest creation time among spilled outcomes; what the row carries.
+    /// The latest creation time among spilled outcomes. It is stored in the row.
     spilled_until: Millis,
-    /// Outcomes that leave the row with the next commit.
+    /// Outcomes that the next commit spills.
     leaving: Vec<StoredOutcome>,
-    /// Outcomes that leave the row with commits that are not durable yet, by the commit's number. The store does not
-    /// have them before, so they must be found here.
+    /// Outcomes spilled by commits that are not durable yet, by commit number. The store does not have them yet, so
+    /// lookups must find them here.
     on_their_way: VecDeque<(u64, Vec<StoredOutcome>)>,
-    /// Deliveries that ran.
+    /// The markers of deliveries that have run.
     marks: Marks,
-    /// When the newest of them was made.
+    /// When the newest marker was added.
     marked_at: Tick,
-    /// What the row still says of marks that have gone since.
+    /// Whether the stored row contains markers that have since been confirmed.
     confirmed: Confirmed,
-    /// The named timers, which are stored in the same column, behind the marks.
+    /// The named timers, which are stored in the same column, after the markers.
     pub timers: NamedTimers,
 }
 
 impl Outcomes {
-    /// Takes up what a loaded row holds.
+    /// Decodes the outcomes, markers and timers of a loaded row.
     ///
     /// # Errors
-    /// The decoder's words if the row cannot be read.
+    /// Returns the decoder's error message if the row is malformed.
     pub fn load(row: &[u8], spilled_until: Millis) -> Result<Self, String> {
         let (inline, marks) = decode_front(row)?;
         let (marks, timers) = Marks::load(marks)?;
@@ -104,17 +104,17 @@ impl Outcomes {
         })
     }
 
-    /// What is known about a request id that was drawn at `created_at`, and not before.
+    /// Looks up a request id that is known not to have been used before `created_at`.
     #[must_use]
     pub fn find(&self, request_id: &str, created_at: Millis) -> Known<'_> {
         if let Some(known) = self.find_here(request_id) {
             return known;
         }
         let hash = id_hash(request_id);
-        // A time that is not known (0) is not above anything that was forgotten.
+        // An unknown time (0) counts as old enough to have been forgotten.
         let may_be_forgotten = self.forgotten_until.0 > 0 && created_at <= self.forgotten_until;
         match self.chosen.find(hash) {
-            // An earlier attempt came at another time than the id holds.
+            // An earlier attempt had a different creation time than the one in the id.
             Found::At(created_at) => return Known::AskStore(created_at),
             Found::Unknown if may_be_forgotten && drawn_at(request_id).0 > 0 => {
                 return Known::AskStore(Millis(0));
@@ -128,7 +128,7 @@ impl Outcomes {
         Known::New
     }
 
-    /// What is known about a request id that somebody chose: it may have been used at any time.
+    /// Looks up a caller-chosen request id, which may have been used at any time.
     #[must_use]
     pub fn find_chosen(&self, request_id: &str) -> Known<'_> {
         if let Some(known) = self.find_here(request_id) {
@@ -138,7 +138,7 @@ impl Outcomes {
         match self.chosen.find(id_hash(request_id)) {
             Found::At(created_at) => Known::AskStore(created_at),
             Found::Unknown => Known::AskStore(Millis(0)),
-            // It may have been used when its own time was still that of the call.
+            // An earlier call may have used the id with the creation time that the id contains.
             Found::Nowhere if drawn.0 > 0 => self.find(request_id, drawn),
             Found::Nowhere => Known::New,
         }
@@ -151,13 +151,13 @@ impl Outcomes {
         found.or_else(|| self.marks.find(request_id).map(Known::Marked))
     }
 
-    /// Everything that the store keeps was looked through, and these are the chosen ids in it.
+    /// Completes the index of caller-chosen ids with the result of a full scan of the store.
     pub fn fill_chosen(&mut self, found: Vec<(u64, Millis)>) {
         self.chosen.fill(found);
     }
 
-    /// Remembers how a call ended. When the row is full all but the newest leave it together, so that one pack is
-    /// written per several turns.
+    /// Records an outcome. When the row is full, all older outcomes are spilled together, so that one pack is written
+    /// per several turns.
     pub fn record(&mut self, outcome: StoredOutcome) {
         let size = outcome.size();
         if size > limits::INLINE_OUTCOME_BYTES_MAX {
@@ -174,13 +174,14 @@ impl Outcomes {
             self.inline_bytes = 0;
         }
         self.inline_bytes += size;
-        // Spare room would be given back as soon as the actor rests.
+        // Spare capacity would be released as soon as the actor is idle.
         self.inline.reserve_exact(1);
         self.inline.push_back(outcome);
     }
 
-    /// Somebody asks for an outcome again that would be forgotten before long: it is remembered anew from now. So a call
-    /// that the platform repeats for hours, a saga's step or a turn that runs again, is applied once all the same.
+    /// Extends the retention of an old outcome that was requested again, by recording it under the current time. A call
+    /// that the platform retries for hours, such as a saga step or a call from a rerun turn, is therefore still applied
+    /// only once.
     pub fn renew(&mut self, found: &StoredOutcome, wall: Millis) {
         if found.created_at.plus(RENEWED_FROM_MS) > wall {
             return;
@@ -193,28 +194,29 @@ impl Outcomes {
         self.confirmed = Confirmed::Due;
     }
 
-    /// Marks the outcome that was recorded last as that of a delivery: its id is known until its sender says that it makes
-    /// no further attempt.
+    /// Adds a marker for a delivery whose outcome was just recorded. The marker stays until the sender confirms that it
+    /// will not retry.
     pub fn mark(&mut self, request_id: &str, fingerprint: u64, created_at: Millis, now: Tick) {
         self.marks.add(request_id, fingerprint, created_at);
         self.marked_at = now;
     }
 
-    /// True if a confirmation may be on its way: one that finds the actor gone is lost, and its mark stays in the row.
+    /// Returns true if a confirmation may be in flight. A confirmation that arrives after eviction is lost, and its
+    /// marker stays in the row.
     #[must_use]
     pub fn awaits_confirmation(&self, now: Tick) -> bool {
         now < self.marked_at.plus_millis(CONFIRMED_WITHIN_MS) && self.marks.has_unconfirmed()
     }
 
-    /// The sender of a delivery makes no further attempt; see [`Marks::confirm`].
+    /// Records that the sender of a delivery will not retry it. See [`DeliveryMarkers::confirm`].
     pub fn confirm_delivery(&mut self, request_id: &str, restamped: bool, wall: Millis) {
         if self.marks.confirm(request_id, restamped, wall) && self.confirmed == Confirmed::Saved {
             self.confirmed = Confirmed::Unsaved;
         }
     }
 
-    /// The actor is about to leave memory: marks that were confirmed must leave its row, or they would come back with it,
-    /// and nobody would confirm them again. True if the next commit is to be made for that.
+    /// Requests a commit that removes confirmed markers from the row before the actor is evicted. Otherwise they would
+    /// be reloaded and never confirmed again. Returns true if such a commit was requested.
     pub fn save_confirmed(&mut self) -> bool {
         let unsaved = self.confirmed == Confirmed::Unsaved;
         if unsaved {
@@ -223,25 +225,25 @@ impl Outcomes {
         unsaved
     }
 
-    /// True if a commit is to be made although no turn was settled.
+    /// Returns true if a commit is needed even though no turn has settled.
     #[must_use]
     pub fn is_save_due(&self) -> bool {
         self.confirmed == Confirmed::Due
     }
 
-    /// A commit with the row as it is now is being made.
+    /// Records that the current row has been included in a commit.
     pub fn row_taken(&mut self) {
         self.confirmed = Confirmed::Saved;
     }
 
-    /// True if no further delivery can be marked.
+    /// Returns true if no further delivery marker can be added.
     #[must_use]
     pub fn marks_are_full(&self) -> bool {
         self.marks.is_full()
     }
 
-    /// Takes all outcomes out of the row. Those of calls from `floor` on may still be asked for, so they are spilled, and
-    /// expire with their pack. True if there were any.
+    /// Removes all outcomes from the row, and returns true if there were any. Outcomes of calls created at or after
+    /// `floor` may still be requested, so they are spilled and expire with their pack.
     pub fn empty_row(&mut self, floor: Millis) -> bool {
         let any = !self.inline.is_empty();
         for outcome in std::mem::take(&mut self.inline) {
@@ -268,7 +270,7 @@ impl Outcomes {
         }
     }
 
-    /// Forgets ids that are too old to be asked for. `floor` is the oldest creation time that is still accepted.
+    /// Removes expired ids and markers. `floor` is the oldest creation time that is still accepted.
     pub fn prune(&mut self, floor: Millis, wall: Millis) {
         if !self.marks.is_empty() {
             self.marks.prune(wall);
@@ -282,7 +284,7 @@ impl Outcomes {
         }
     }
 
-    /// Gives back memory that an idle actor does not need.
+    /// Releases memory that an idle actor does not need.
     pub fn shrink(&mut self) {
         self.inline.shrink_to_fit();
         self.leaving.shrink_to_fit();
@@ -291,7 +293,7 @@ impl Outcomes {
         self.marks.shrink();
     }
 
-    /// The outcomes for the row.
+    /// Encodes the outcomes, markers and timers for the row.
     #[must_use]
     pub fn encode_row(&self) -> Bytes {
         if self.marks.is_empty() && self.timers.is_empty() {
@@ -303,20 +305,20 @@ impl Outcomes {
         row.into()
     }
 
-    /// The latest creation time among spilled outcomes, for the row.
+    /// Returns the latest creation time among spilled outcomes, which is stored in the row.
     #[must_use]
     pub fn spilled_until(&self) -> Millis {
         self.spilled_until
     }
 
-    /// Everything up to the commit with this number is durable.
+    /// Records that all commits up to this number are durable.
     pub fn confirm(&mut self, number: u64) {
         while self.on_their_way.front().is_some_and(|(commit, _)| *commit <= number) {
             self.on_their_way.pop_front();
         }
     }
 
-    /// Takes what leaves the row with the commit that is being made, which has this number.
+    /// Takes the outcomes to spill with the commit that has this number.
     pub fn take_spill(&mut self, number: u64) -> Vec<SpillPack> {
         if self.leaving.is_empty() {
             return Vec::new();

@@ -1,7 +1,7 @@
-//! Ends of deliveries of which no outcome is stored: to volatile and snapshot actors, to read-only actions, and refusals.
+//! A short-lived in-memory cache of delivery outcomes that are not stored: those of volatile and snapshot actors,
+//! read-only actions, and rejected deliveries.
 //!
-//! Whoever waits for the end of a chain asks for them, and a repeated delivery finds them. Kept for a short time, in memory
-//! only.
+//! The cache serves retried deliveries, and callers that wait for the result of a chain.
 
 use std::collections::VecDeque;
 
@@ -9,11 +9,11 @@ use callboard_types::Tick;
 
 use crate::call::Outcome;
 
-/// How long an end is remembered, in milliseconds.
+/// How long an outcome is cached, in milliseconds.
 pub const REMEMBERED_MS: u64 = 30_000;
-/// Ends that one activation remembers.
+/// The maximum number of cached outcomes per activation.
 const REMEMBERED_MAX: usize = 256;
-/// Their payloads together, in bytes; the newest is remembered whatever its size.
+/// The maximum total size of the cached outcomes in bytes. The newest outcome is cached regardless of its size.
 const REMEMBERED_BYTES_MAX: usize = 256 * 1_024;
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ struct Ended {
     bytes: usize,
 }
 
-/// What one activation remembers, the oldest first.
+/// The cached outcomes of one activation, oldest first.
 #[derive(Debug, Default)]
 pub struct Remembered {
     ends: VecDeque<Ended>,
@@ -32,7 +32,7 @@ pub struct Remembered {
 }
 
 impl Remembered {
-    /// Remembers how a delivery ended.
+    /// Caches the outcome of a delivery.
     pub fn add(&mut self, request_id: &str, outcome: &Outcome, now: Tick) {
         let bytes = request_id.len()
             + match outcome {
@@ -50,21 +50,21 @@ impl Remembered {
         self.prune(now);
     }
 
-    /// How a delivery ended.
+    /// Returns the cached outcome of a delivery.
     #[must_use]
     pub fn find(&self, request_id: &str) -> Option<&Outcome> {
         let mut ends = self.ends.iter().rev();
         ends.find(|end| end.request_id == request_id).map(|end| &end.outcome)
     }
 
-    /// Forgets what is too old.
+    /// Removes expired outcomes.
     pub fn prune(&mut self, now: Tick) {
         while self.ends.front().is_some_and(|end| end.at.plus_millis(REMEMBERED_MS) <= now) {
             self.drop_oldest();
         }
     }
 
-    /// True if nothing is remembered.
+    /// Returns true if the cache is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()

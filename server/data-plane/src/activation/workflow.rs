@@ -1,7 +1,8 @@
-//! What a turn sets going if it commits, as its host said it: checked, and with every request id drawn.
+//! The side effects that a turn triggers if it commits, validated and with all request ids assigned.
 //!
-//! Made once per answer by the session's reader; owned by the turn until it has settled. Ids are drawn here and never
-//! computed, so that a turn that is run again sets other things going than its discarded attempt did.
+//! The session reader builds a workflow from each turn result, and the turn owns it until it has settled. Request ids
+//! are generated randomly and never derived, so the side effects of a rerun turn are distinct from those of its
+//! discarded attempt.
 
 use callboard_types::{ActorId, CallError, ErrorKind, Millis};
 
@@ -10,17 +11,17 @@ use crate::call::{Metadata, Payload};
 /// The outputs of one turn, in the order in which they take effect: effects, broadcasts, next.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Workflow {
-    /// Calls whose replies nobody waits for.
+    /// One-way calls to other actors.
     pub effects: Vec<SideEffect>,
-    /// Messages to channels.
+    /// Messages to publish to channels.
     pub broadcasts: Vec<Said>,
-    /// Changes of named timers, in order.
+    /// Changes to named timers, in order.
     pub timers: Vec<TimerChange>,
-    /// Who answers the caller in this actor's place.
+    /// The call to the actor that replies instead of this one.
     pub next: Option<NextCall>,
     /// True to save a snapshot actor with this turn.
     pub checkpoint: bool,
-    /// True to take the actor out of memory once nothing waits for it.
+    /// True to deactivate the actor once it has no pending calls.
     pub deactivate: bool,
     /// True to delete the actor with this turn.
     pub delete: bool,
@@ -29,19 +30,20 @@ pub struct Workflow {
 /// A call that is made once the turn has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SideEffect {
-    /// Whom it is for. An empty system is the actor's own; an empty key stands for the only actor of its type.
+    /// The actor to call. An empty system means the calling actor's system. An empty key means the only actor of the
+    /// type.
     pub target: ActorId,
     /// The action.
     pub action: String,
-    /// Its argument.
+    /// The action's argument.
     pub argument: Payload,
-    /// How long it waits after the turn, in milliseconds.
+    /// The delay after the turn, in milliseconds.
     pub delay_ms: u64,
-    /// When it is due; 0 for after the delay.
+    /// When the call is due, or 0 to use the delay.
     pub due_at: Millis,
-    /// Its metadata.
+    /// The call's metadata.
     pub metadata: Metadata,
-    /// Its request id.
+    /// The call's request id.
     pub request_id: String,
 }
 
@@ -55,18 +57,18 @@ pub struct TimerChange {
 }
 
 impl Workflow {
-    /// The actors that it names.
+    /// Iterates over the actors that the workflow calls.
     pub fn targets(&mut self) -> impl Iterator<Item = &mut ActorId> {
         let next = self.next.iter_mut().map(|next| &mut next.target);
         self.effects.iter_mut().map(|effect| &mut effect.target).chain(next)
     }
 }
 
-/// Why a turn fails whose outputs break a rule.
+/// Wraps a validation error into the error for a turn with invalid side effects.
 #[must_use]
 pub fn breaks_a_rule(broken: CallError) -> CallError {
     let text = format!(
-        "what the turn sets going breaks a rule ({}); the turn was discarded and nothing was applied",
+        "the turn's side effects are invalid ({}); the turn was discarded and nothing was applied",
         broken.message
     );
     CallError { kind: ErrorKind::InvalidHostAnswer, message: text, ..broken }
@@ -79,21 +81,22 @@ pub struct Said {
     pub channel: String,
     /// The message.
     pub payload: Payload,
-    /// Its metadata.
+    /// The message's metadata.
     pub metadata: Metadata,
-    /// Names the message.
+    /// The message's id.
     pub id: String,
 }
 
-/// The actor that answers the caller.
+/// A pipe or forward: the call to the actor that replies to the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NextCall {
-    /// Whom it is for. An empty system is the actor's own; an empty key stands for the only actor of its type.
+    /// The actor to call. An empty system means the calling actor's system. An empty key means the only actor of the
+    /// type.
     pub target: ActorId,
     /// The action.
     pub action: String,
-    /// True if its argument is this turn's own; otherwise it is this turn's reply.
+    /// True to forward this turn's argument, false to pipe this turn's reply as the argument.
     pub forwards: bool,
-    /// Its request id.
+    /// The call's request id.
     pub request_id: String,
 }

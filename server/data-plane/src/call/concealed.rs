@@ -6,7 +6,7 @@ use callboard_types::{
     limits,
 };
 
-/// A call whose caller gets the request id in place of an exception's text.
+/// Marks a call whose caller receives the request id instead of an exception's text.
 #[derive(Clone, Debug)]
 pub struct Concealed {
     /// The id that the caller can quote to an operator.
@@ -14,7 +14,8 @@ pub struct Concealed {
 }
 
 impl Concealed {
-    /// The error as the caller may see it. Hidden text goes to the log, because a node keeps only its newest failures.
+    /// Returns the error as the caller may see it. Hidden text is logged, because a node keeps only its newest
+    /// failures.
     #[must_use]
     pub fn apply(this: Option<&Self>, mut error: CallError) -> CallError {
         let what = match error.kind {
@@ -32,7 +33,7 @@ impl Concealed {
             request_id,
             reason = error.reason(),
             error = text,
-            "a caller got a request id in place of this error"
+            "hid an error from the caller and returned the request id instead"
         );
         error.message =
             format!("{what}. An operator can find the cause by the request id {request_id:?}");

@@ -1,23 +1,24 @@
-//! Waiters that stand for a row, not for a caller: an outbox row, a firing, a message on its way to a subscriber.
+//! Waiters for deliveries. A delivery is made on behalf of an outbox row, a schedule firing or a channel message, not a
+//! caller.
 
 use callboard_types::{CallError, ErrorKind};
 use tokio::sync::mpsc;
 
 use super::Outcome;
 
-/// How a delivery ended.
+/// The result of a delivery attempt.
 #[derive(Debug)]
 pub struct DeliveryEnd {
-    /// The sender's number for it.
+    /// The sender's id for the attempt.
     pub ticket: u64,
-    /// What its target answered, or why it was not delivered.
+    /// The target's reply, or the reason why the delivery failed.
     pub outcome: Outcome,
 }
 
-/// Waits for the end of one delivery. The end comes even if the call is dropped on its way.
+/// Waits for the result of one delivery. A result is sent even if the call is dropped in transit.
 ///
-/// The channel has room for as many ends as its owner has deliveries under way: it may have no more, so that answering never
-/// waits and nothing is lost.
+/// The owner must never have more deliveries in flight than the channel's capacity, so that sending a result never
+/// blocks and no result is lost.
 #[derive(Debug)]
 pub struct DeliveryWaiter {
     ends: mpsc::Sender<DeliveryEnd>,
@@ -26,13 +27,13 @@ pub struct DeliveryWaiter {
 }
 
 impl DeliveryWaiter {
-    /// A waiter under the sender's own number.
+    /// Creates a waiter that reports its result under the sender's ticket.
     #[must_use]
     pub fn new(ends: mpsc::Sender<DeliveryEnd>, ticket: u64) -> Self {
         Self { ends, ticket, answered: false }
     }
 
-    /// Tells the sender. Nobody hears it if the sender has gone.
+    /// Sends the result to the sender, if it is still receiving.
     pub fn answer(mut self, outcome: Outcome) {
         self.tell(outcome);
     }
@@ -48,7 +49,7 @@ impl Drop for DeliveryWaiter {
         if !self.answered {
             self.tell(Err(CallError::new(
                 ErrorKind::OutcomeUnknown,
-                "the delivery was dropped on its way; it may have been applied. It is made again",
+                "the delivery was dropped in transit; it may have been applied. It will be retried",
             )));
         }
     }
@@ -65,7 +66,7 @@ mod tests {
         DeliveryWaiter::new(ends.clone(), 1).answer(Ok(Reply::default()));
         drop(DeliveryWaiter::new(ends, 2));
         assert!(heard.try_recv().is_ok_and(|end| end.ticket == 1 && end.outcome.is_ok()));
-        let lost = heard.try_recv().expect("the end of the second");
+        let lost = heard.try_recv().expect("the result of the second delivery");
         assert_eq!(
             (lost.ticket, lost.outcome.expect_err("unknown").kind),
             (2, ErrorKind::OutcomeUnknown)

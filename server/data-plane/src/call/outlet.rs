@@ -1,7 +1,7 @@
-//! The way of a streaming action's messages to their reader.
+//! Carries the messages of a streaming action to their reader.
 //!
-//! An outlet travels with its call, and comes back with the call's end. So whoever holds the call knows whether
-//! messages have left, and the gateway whether its caller got all of them.
+//! The sink travels with its call and returns with the call's outcome. The component that holds the call can therefore
+//! check whether any message was sent, and the gateway can check whether its caller received all of them.
 
 use std::sync::Arc;
 
@@ -21,31 +21,32 @@ pub struct Yielded {
     pub turn_id: u64,
     /// The message.
     pub payload: Payload,
-    /// With the first message: the reply's metadata so far.
+    /// The reply metadata so far. Set only on the first message.
     pub metadata: Metadata,
-    /// The way back to the turn's window if that is at another node.
+    /// The channel for window updates, if the turn runs on another node.
     pub via: Option<mpsc::Sender<ForwardedWindow>>,
     _weight: Weight,
 }
 
 impl Yielded {
-    /// A message that weighs, however small it is: thousands fit into a window, and nobody counts them by number.
+    /// Creates a message and counts it against the memory budget, however small it is. Thousands of messages fit into a
+    /// window, and they are not estimated by number elsewhere.
     #[must_use]
     pub fn new(turn_id: u64, mut payload: Payload, metadata: Metadata, memory: &Budget) -> Self {
-        // A part of what came in one piece would keep all of it for as long as the slowest reader takes.
+        // Copy the data, because a slice would keep the whole frame in memory until the slowest reader is done.
         payload.data = Bytes::copy_from_slice(&payload.data);
         let _weight = memory.weigh(Part::Replies, size(&payload, &metadata));
         Self { turn_id, payload, metadata, via: None, _weight }
     }
 
-    /// What it takes of the turn's window.
+    /// Returns the number of bytes that the message consumes of the turn's window.
     #[must_use]
     pub fn cost(&self) -> u32 {
         let bytes = u32::try_from(self.payload.data.len()).unwrap_or(u32::MAX);
         bytes.saturating_add(limits::TURN_MESSAGE_OVERHEAD_BYTES)
     }
 
-    /// About how many bytes it has.
+    /// Returns the approximate size in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         size(&self.payload, &self.metadata)
@@ -61,24 +62,26 @@ fn size(payload: &Payload, metadata: &Metadata) -> usize {
         + size_of_metadata(metadata)
 }
 
-/// What comes out of outlets: messages, each with the number of its call.
+/// The receiving end of message sinks. Each message comes with the stream id of its call.
 pub type Messages = mpsc::UnboundedReceiver<(u64, Yielded)>;
 
-/// Where the messages of one call go.
+/// The destination for the streamed messages of one call.
 #[derive(Debug)]
 pub struct Outlet {
     stream_id: u64,
-    /// The windows of the turns bound what waits in it, so that nobody ever waits for a reader but its own turn.
+    /// The channel to the reader. It is unbounded because the turns' windows limit its contents, so a slow reader
+    /// blocks only its own turn.
     messages: mpsc::UnboundedSender<(u64, Yielded)>,
     cut_off: CancellationToken,
-    /// How many messages have left.
+    /// The number of messages that have been sent.
     pub passed: u64,
-    /// True once those are known to be all that the turn had.
+    /// True once the turn is known to have no further messages.
     pub complete: bool,
 }
 
 impl Outlet {
-    /// An outlet that sends messages with the number of their call. Its reader counts as gone once `cut_off` is cancelled.
+    /// Creates a sink that tags messages with the call's stream id. The reader counts as disconnected once `cut_off` is
+    /// cancelled.
     #[must_use]
     pub fn new(
         stream_id: u64,
@@ -88,23 +91,23 @@ impl Outlet {
         Box::new(Self { stream_id, messages, cut_off, passed: 0, complete: false })
     }
 
-    /// Passes a message on.
+    /// Sends a message to the reader.
     ///
     /// # Errors
-    /// The message is lost, so the stream must end: its reader is gone, or the memory is full.
+    /// Fails if the reader has disconnected or memory is full. The message is lost, so the stream must end.
     pub fn pass(&mut self, mut message: Yielded, memory: &Budget) -> Result<(), CallError> {
         if memory.is_at(100) {
-            let error = interrupted("the node's memory is as full as limits.memory allows");
+            let error = interrupted("the node has reached limits.memory");
             return Err(error.with("limit", memory.limit()).retry_after(limits::MEMORY_RETRY_MS));
         }
         if self.passed > 0 {
             message.metadata.clear();
         }
         self.passed += 1;
-        self.messages.send((self.stream_id, message)).map_err(|_| interrupted("its reader is gone"))
+        self.messages.send((self.stream_id, message)).map_err(|_| interrupted("its reader disconnected"))
     }
 
-    /// True if the call must not run again for this reader, who would get messages twice.
+    /// Returns true if the call must not run again for this reader, because it would receive messages twice.
     #[must_use]
     pub fn is_used(&self) -> bool {
         self.passed > 0 || self.complete
@@ -116,8 +119,8 @@ impl Outlet {
 }
 
 impl ReplyTo {
-    /// A caller at this node who reads messages; where it gets them, and where the call's end, which is sent after them.
-    /// `id` is unique among the sinks of the process.
+    /// Creates the waiter for a local caller that reads streamed messages. Also returns the receivers for the messages
+    /// and for the call's outcome, which is sent after them. `id` must be unique among the stream sinks of the process.
     #[must_use]
     pub fn reader(
         id: u64,
@@ -131,26 +134,26 @@ impl ReplyTo {
         (Self::Stream { sink, stream_id: 0, extras: Some(Box::new(extras)) }, messages, end)
     }
 
-    /// Where messages go, if the waiter reads them.
+    /// Returns the message sink, if the waiter reads streamed messages.
     #[must_use]
     pub fn outlet(&self) -> Option<&Outlet> {
         let Self::Stream { extras, .. } = self else { return None };
         extras.as_ref()?.outlet.as_deref()
     }
 
-    /// The same, to pass them on.
+    /// Returns the message sink for sending, if the waiter reads streamed messages.
     pub fn outlet_mut(&mut self) -> Option<&mut Outlet> {
         let Self::Stream { extras, .. } = self else { return None };
         extras.as_mut()?.outlet.as_deref_mut()
     }
 }
 
-/// The end of a stream that cannot go on.
+/// Returns the error for a stream that cannot continue.
 #[must_use]
 pub fn interrupted(why: &str) -> CallError {
     let text = format!(
-        "the stream broke off: {why}. Discard its messages and retry with the same request id: that streams from the start, \
-         or says that the turn has committed"
+        "the stream was interrupted: {why}. Discard its messages and retry with the same request id: the \
+             retry streams from the start, or reports that the turn has committed"
     );
     CallError::new(ErrorKind::StreamInterrupted, text)
 }

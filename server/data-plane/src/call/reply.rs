@@ -1,28 +1,28 @@
-//! How a call ends.
+//! The outcome of a call: a reply or an error.
 
 use callboard_types::{ActorId, CallError, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::{Metadata, Payload, size_of_metadata};
 
-/// What an action answered.
+/// The successful result of an action.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// The reply; no content type for "no value".
+    /// The reply's value. An empty content type means "no value".
     pub payload: Payload,
     /// The revision that the reply was computed on or produced.
     pub revision: Revision,
     /// True if the effect, or the acceptance, is committed.
     pub durable: bool,
-    /// Set if another actor gives the reply, because the turn has passed the call on. Nobody but custody and the worker sees
-    /// such a reply: whoever answers callers follows the link.
+    /// Set if the turn passed the call on, so another actor provides the reply. Only the forwarding queue and the
+    /// worker see such a reply: they follow the link before replying to the caller.
     pub next: Option<Box<Link>>,
-    /// What few replies have.
+    /// Optional reply data. Usually `None`.
     pub extras: Option<Box<ReplyExtras>>,
 }
 
 impl Reply {
-    /// About how many bytes it takes on the wire.
+    /// Returns the approximate size on the wire in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.payload.data.len()
@@ -30,31 +30,31 @@ impl Reply {
     }
 }
 
-/// What few replies have. Stored with their outcomes: the encoding is frozen.
+/// Optional reply data. It is stored with the outcome, so its encoding is frozen.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplyExtras {
-    /// What the action attached for its caller.
+    /// The metadata that the action attached for its caller.
     pub metadata: Metadata,
-    /// True if the action answered with messages in place of a reply.
+    /// True if the action streamed messages instead of returning a reply.
     pub streamed: bool,
 }
 
 impl ReplyExtras {
-    /// `None` if there is nothing to say.
+    /// Creates the extras, or returns `None` if they would be empty.
     #[must_use]
     pub fn of(metadata: Metadata, streamed: bool) -> Option<Box<Self>> {
         (streamed || !metadata.is_empty()).then(|| Box::new(Self { metadata, streamed }))
     }
 }
 
-/// Where the reply to a call is to be had that was passed on.
+/// The location of the reply to a call that was passed on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
     /// The next actor.
     pub actor: ActorId,
-    /// The request id of the call to it.
+    /// The request id of the call to that actor.
     pub request_id: String,
 }
 
-/// The end of a call.
+/// The result of a call.
 pub type Outcome = Result<Reply, CallError>;

@@ -1,4 +1,4 @@
-//! Which field of each request is marked `actor_id`.
+//! Finds the field marked `actor_id` in each request message.
 
 use std::collections::HashMap;
 
@@ -29,7 +29,7 @@ impl KeyFields {
         Self(fields.collect())
     }
 
-    /// The request message of an action and its key field.
+    /// Returns the name of an action's request message and its key field.
     #[must_use]
     pub fn get(&self, action: &str) -> Option<&(String, KeyField)> {
         self.0.get(action)

@@ -1,4 +1,4 @@
-//! Places at the instances of a type that is a pool.
+//! Assigns calls to the instances of a pooled type.
 
 use callboard_types::{ActorId, CallError, ErrorKind, Kind, NodeId, ShardOwner};
 
@@ -6,16 +6,17 @@ use super::TypeRuntime;
 use crate::pools::{Seat, Wish};
 
 impl TypeRuntime {
-    /// Chooses the instance of a pool for a call and takes a seat there. `key` is what the call names: nothing, or the
-    /// type, as for a NAMED actor. `None` if the type is no pool.
+    /// Chooses a pool instance for a call and returns a permit for it, or `None` if the type is not a pool. `key` is
+    /// the call's key, which must be empty or the type's name, as for a NAMED actor.
     ///
     /// # Errors
-    /// `InvalidActorKey` if the call names an instance: those are Callboard's; `CallCycle` if every instance waits for it.
+    /// Returns `InvalidActorKey` if the call names an instance, which only Callboard may choose. Returns `CallCycle` if
+    /// every instance is waiting for this call.
     pub fn seat(&self, key: &str, wish: Wish<'_>) -> Result<Option<Seat>, CallError> {
         let Some(pool) = self.pool() else { return Ok(None) };
         if !key.is_empty() && *key != *self.view.name {
             let text = format!(
-                "type {} is a pool, whose instances Callboard chooses; leave the key out. The call was not run",
+                "type {} is a pool, so Callboard chooses the instance; omit the key. The call was not run",
                 self.view.name
             );
             return Err(CallError::new(ErrorKind::InvalidActorKey, text));
@@ -35,20 +36,22 @@ impl TypeRuntime {
             None => Err(CallError::new(
                 ErrorKind::CallCycle,
                 format!(
-                    "every instance of the pool {} waits for this call, so it would never end; it was not made",
+                    "every instance of the pool {} is waiting for this call, so it would never complete; it \
+                         was not made",
                     self.view.name
                 ),
             )),
         }
     }
 
-    /// The owners of the instances that the pool may use now: it may have shrunk since it was first registered.
+    /// Returns the owners of the instances that the pool may use. The pool may have shrunk since it was first
+    /// registered.
     fn instances(&self) -> &[ShardOwner] {
         let most = self.definition.settings.pool.map_or(usize::MAX, |pool| pool.max as usize);
         &self.view.shards[..most.min(self.view.shards.len())]
     }
 
-    /// How many instances are kept in memory.
+    /// Returns the number of instances that are kept in memory.
     #[must_use]
     pub fn instances_kept(&self) -> u32 {
         match self.definition.settings.pool {
@@ -57,7 +60,8 @@ impl TypeRuntime {
         }
     }
 
-    /// Another instance for a call that its own one has no room for; `None` if it was moved before or there is no other.
+    /// Returns a permit for another instance, for a call whose instance is full. Returns `None` if the call was already
+    /// moved once or there is no other instance.
     pub(crate) fn other_seat(&self, node: NodeId, seat: &Seat) -> Option<Seat> {
         let pool = self.pool().filter(|_| !seat.moved)?;
         let wish = Wish { node, asynchronous: false, chain: &[] };

@@ -1,4 +1,4 @@
-//! Who is still to get a message: shards that listen and nodes that others listen at. Pure.
+//! Tracks which subscribed shards and which nodes still need a message. A pure state machine.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -7,47 +7,48 @@ use std::{
 
 use callboard_types::{ClusterView, NodeId, NodeState, TypeView, limits, settings::Deliver};
 
-/// A shard of a type of the message's system.
+/// A shard in the message's system, as (type name, shard number).
 pub type Target = (Arc<str>, u32);
 
-/// What one node is to get.
+/// The recipients of a message on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parcel {
-    /// Shards that it owns and that have not recorded the message, or are to pass it on to their active actors.
+    /// The node's shards that have not recorded the message yet, or that must push it to their active actors.
     pub shards: BTreeMap<Arc<str>, Vec<u32>>,
 }
 
-/// What is left to do for one message.
+/// The fan-out progress of one message.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// Shards that have recorded it.
+    /// The shards that have recorded the message.
     recorded: HashSet<Target>,
-    /// Shards whose active actors it was sent to, once.
+    /// The shards that were sent the message for their active actors. This happens at most once.
     pushed: HashSet<Target>,
-    /// Nodes that have it.
+    /// The nodes that have received the message.
     heard: BTreeSet<NodeId>,
-    /// Shards that must record it and have not, as of the last round.
+    /// The number of shards that must still record the message, as of the last round.
     missing: usize,
-    /// Nodes that serve and do not have it, as of the last round.
+    /// The number of live nodes that have not received the message, as of the last round.
     deaf: usize,
-    /// Types that listen, as of the last round.
+    /// The number of subscribed types, as of the last round.
     types: u32,
 }
 
-/// How many types and shards listen to a channel.
+/// Returns the number of types and of shards that subscribe to a channel.
 #[must_use]
 pub fn audience(view: &ClusterView, system: &str, channel: &str) -> (u32, usize) {
     let listening = listening(view, system, channel);
     listening.fold((0, 0), |(types, shards), (found, ..)| (types + 1, shards + found.shards.len()))
 }
 
-/// Whether a fan-out of so many shards is allowed.
+/// Returns true if a fan-out to this many shards exceeds the limit.
 #[must_use]
 pub fn is_too_wide(shards: usize) -> bool {
     shards > limits::BROADCAST_SHARDS_MAX
 }
 
-/// The types that listen, with whether any of their actions hears of every message, and any of those that are active.
+/// Iterates over the subscribed types. The two flags are true if a subscription of the type delivers to every actor,
+/// and to active actors only.
 fn listening<'a>(
     view: &'a ClusterView,
     system: &'a str,
@@ -65,10 +66,11 @@ fn listening<'a>(
     })
 }
 
-// === impl Plan ===
+// === impl FanOutPlan ===
 
 impl Plan {
-    /// What each node is to get now. Every node that serves gets something until it has the message.
+    /// Returns the recipients on each node for the next round. Every live node is included until it has received the
+    /// message.
     pub fn round(
         &mut self,
         view: &ClusterView,
@@ -92,7 +94,7 @@ impl Plan {
                 if owner.node == NodeId::ZERO {
                     continue;
                 }
-                // Sent once, whatever becomes of it: a second time it might be heard twice.
+                // Push only once, even if that fails, because a second push could deliver the message twice.
                 let pushes = active && self.pushed.insert(target);
                 if records || pushes {
                     let parcel = parcels.entry(owner.node).or_default();
@@ -103,7 +105,7 @@ impl Plan {
         parcels
     }
 
-    /// A node has the message, and these of its shards have recorded it.
+    /// Records that a node has received the message and that the given shards have recorded it.
     pub fn took(&mut self, node: NodeId, recorded: impl IntoIterator<Item = Target>) {
         self.deaf -= usize::from(self.heard.insert(node) && self.deaf > 0);
         for target in recorded {
@@ -112,19 +114,19 @@ impl Plan {
         }
     }
 
-    /// Types that listen.
+    /// Returns the number of subscribed types.
     #[must_use]
     pub fn types(&self) -> u32 {
         self.types
     }
 
-    /// Shards that must record the message and have not.
+    /// Returns the number of shards that must still record the message.
     #[must_use]
     pub fn missing(&self) -> usize {
         self.missing
     }
 
-    /// Nodes that serve and do not have the message.
+    /// Returns the number of live nodes that have not received the message.
     #[must_use]
     pub fn deaf(&self) -> usize {
         self.deaf

@@ -1,7 +1,7 @@
-//! What a node remembers of one channel, for those who listen from outside. Pure.
+//! A ring buffer of one channel's recent messages, for the clients that subscribe on this node. A pure state machine.
 //!
-//! Every listener has a place of its own in the ring; nothing is copied for it. The oldest messages go when there are too
-//! many, and a listener whose place was among them learns how many it missed.
+//! Each subscriber has its own position in the ring, so messages are not copied per subscriber. The oldest messages are
+//! evicted when the ring is full. A subscriber that had not read them yet learns how many it missed.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -15,13 +15,13 @@ use super::message::Said;
 /// A message in a ring.
 #[derive(Debug)]
 pub struct Heard {
-    /// Its number among all messages that the node heard.
+    /// The message's sequence number among all messages that the node has received.
     pub sequence: u64,
-    /// When it came, by this node's clock.
+    /// When the message arrived, by this node's clock.
     pub at: Millis,
     /// The message.
     pub said: Arc<Said>,
-    /// Shards whose active actors got it, as (type, number).
+    /// The shards whose active actors were sent the message, as (type id, shard number).
     pushed: HashSet<(u32, u32)>,
     bytes: usize,
 }
@@ -30,37 +30,38 @@ pub struct Heard {
 #[derive(Debug, Default)]
 pub struct Ring {
     heard: VecDeque<Heard>,
-    /// The sequences of those that are there, by their ids.
+    /// The sequence numbers of the buffered messages, by message id.
     ids: HashMap<String, u64>,
     bytes: usize,
-    /// How many have gone.
+    /// The number of messages that have been evicted.
     gone: u64,
-    /// The sequence and the time of the last one that has gone.
+    /// The sequence number and arrival time of the last evicted message.
     gone_until: (u64, Millis),
 }
 
-/// What a listener gets next.
+/// The next item for a subscriber.
 #[derive(Debug)]
 pub enum Next<'a> {
-    /// Nothing yet.
+    /// No new message is available.
     Nothing,
-    /// So many messages have gone before the listener came to them.
+    /// This many messages were evicted before the subscriber read them.
     Missed(u64),
-    /// This one.
+    /// The next message.
     Message(&'a Heard),
 }
 
 // === impl Ring ===
 
 impl Ring {
-    /// A ring of a channel of which nothing is there; what came up to this message, if anything did, has gone.
+    /// Creates an empty ring. `evicted_until` is the sequence number and time of the last message that may have been
+    /// evicted before.
     #[must_use]
     pub fn new(gone_until: (u64, Millis)) -> Self {
         Self { gone_until, ..Self::default() }
     }
 
-    /// Takes a message, and lets go of the oldest if there are too many. Returns by how many bytes it has grown; `None` if
-    /// it has the message already.
+    /// Adds a message and evicts the oldest ones if the ring is full. Returns the change in size in bytes, or `None` if
+    /// the message is a duplicate.
     pub fn hear(&mut self, said: &Arc<Said>, sequence: u64, at: Millis) -> Option<isize> {
         if self.ids.contains_key(&said.id) {
             return None;
@@ -79,7 +80,7 @@ impl Ring {
         Some(self.bytes.cast_signed() - before.cast_signed())
     }
 
-    /// Lets go of the oldest message. Returns its size.
+    /// Evicts the oldest message and returns its size.
     pub fn drop_first(&mut self) -> usize {
         let Some(first) = self.heard.pop_front() else { return 0 };
         self.ids.remove(&first.said.id);
@@ -89,8 +90,8 @@ impl Ring {
         first.bytes
     }
 
-    /// Which of these shards did not get the message yet. They count as having it from now on; so do all if the ring does
-    /// not know the message any more.
+    /// Returns the shards among `shards` that have not been sent the message yet, and marks them as sent. Returns none
+    /// if the message is not in the ring.
     pub fn push(&mut self, id: &str, shards: &[(u32, u32)]) -> Vec<(u32, u32)> {
         let Some(sequence) = self.ids.get(id) else { return Vec::new() };
         let Ok(at) = self.heard.binary_search_by_key(sequence, |heard| heard.sequence) else {
@@ -100,7 +101,7 @@ impl Ring {
         shards.iter().copied().filter(|shard| pushed.insert(*shard)).collect()
     }
 
-    /// The message of this id, if it is there.
+    /// Returns the buffered message with this id.
     #[must_use]
     pub fn find(&self, id: &str) -> Option<&Arc<Said>> {
         let sequence = self.ids.get(id)?;
@@ -108,38 +109,38 @@ impl Ring {
         Some(&self.heard[at].said)
     }
 
-    /// The oldest message that is there.
+    /// Returns the oldest buffered message.
     #[must_use]
     pub fn first(&self) -> Option<&Heard> {
         self.heard.front()
     }
 
-    /// The sequence and the time of the last message that has gone; zeros if none has.
+    /// Returns the sequence number and arrival time of the last evicted message, or zeros if there is none.
     #[must_use]
     pub fn gone_until(&self) -> (u64, Millis) {
         self.gone_until
     }
 
-    /// Where somebody listens who wants to hear what comes from now on.
+    /// Returns the position for a subscriber that wants only future messages.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.gone + self.heard.len() as u64
     }
 
-    /// Where somebody listens who has everything up to a sequence.
+    /// Returns the position for a subscriber that has all messages up to `sequence`.
     #[must_use]
     pub fn after(&self, sequence: u64) -> u64 {
         self.gone + self.heard.partition_point(|heard| heard.sequence <= sequence) as u64
     }
 
-    /// Where somebody listens who wants what came since a time.
+    /// Returns the position for a subscriber that wants the messages that arrived at or after `at`.
     #[must_use]
     pub fn since(&self, at: Millis) -> u64 {
         self.gone + self.heard.partition_point(|heard| heard.at < at) as u64
     }
 
-    /// What a listener at this place gets next. With a message it goes on to the next place; with a loss, to
-    /// [`begin`](Self::begin).
+    /// Returns the next item for a subscriber at this position. After a message, the subscriber advances by one. After
+    /// missed messages, it continues at [`begin`](Self::begin).
     #[must_use]
     pub fn next(&self, place: u64) -> Next<'_> {
         if place < self.gone {
@@ -149,19 +150,19 @@ impl Ring {
         self.heard.get(at).map_or(Next::Nothing, Next::Message)
     }
 
-    /// The place of the oldest message that is there.
+    /// Returns the position of the oldest buffered message.
     #[must_use]
     pub fn begin(&self) -> u64 {
         self.gone
     }
 
-    /// The sizes of the messages that are there.
+    /// Iterates over the sizes of the buffered messages.
     #[cfg(test)]
     pub(super) fn sizes(&self) -> impl Iterator<Item = usize> + '_ {
         self.heard.iter().map(|heard| heard.bytes)
     }
 
-    /// True if nothing is there.
+    /// Returns true if no message is buffered.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.heard.is_empty()

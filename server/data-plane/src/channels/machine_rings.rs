@@ -1,4 +1,5 @@
-//! What a node remembers of all channels: rings within a common limit, and where listeners stand in them. Pure.
+//! The ring buffers of all channels on a node, under a shared memory limit, and their subscriber counts. A pure state
+//! machine.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -12,29 +13,29 @@ use super::{
     message::Said,
 };
 
-/// How far back a listener is served that comes from another node, beyond what it says it has, in milliseconds: nodes hear
-/// a message at different times, by different clocks. What it has already is said again.
+/// How far back a subscriber that resumes from another node is rewound, in milliseconds. Nodes receive a message at
+/// different times and have different clocks. The subscriber may get some messages twice.
 const OVERLAP_MS: i64 = 10_000;
-/// Places in the order of all messages beyond twice those that are there, before it is put in order.
+/// The eviction queue is compacted when its length exceeds twice the number of buffered messages by this much.
 const ORDER_SLACK: usize = 1_024;
 
-/// A channel of a system.
+/// A channel, as (system, channel name).
 pub type Channel = Arc<(Arc<str>, Arc<str>)>;
 
-/// Names a channel.
+/// Builds the key of a channel.
 #[must_use]
 pub fn channel(system: &str, channel: &str) -> Channel {
     Arc::new((system.into(), channel.into()))
 }
 
-/// Where somebody begins to listen.
+/// The starting point of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum From {
-    /// At what is said from now on.
+    /// Start with the next message that is published.
     Now,
-    /// After a message that it got from this node, by the node's sequence.
+    /// Resume after a message from this node, identified by this node's sequence number.
     Sequence(u64),
-    /// After a message that it got from another node, at a time by that node's clock.
+    /// Resume after a message from another node, identified by its arrival time on that node's clock.
     Time(Millis),
 }
 
@@ -42,30 +43,30 @@ pub enum From {
 struct Kept {
     ring: Ring,
     listeners: usize,
-    /// When something was heard, or a listener left.
+    /// When a message last arrived, or a subscriber last joined or left.
     used_at: Millis,
 }
 
-/// Everything that a node remembers.
+/// The ring buffers of all channels on a node.
 #[derive(Debug)]
 pub struct Rings {
     kept: HashMap<Channel, Kept>,
-    /// Every message in the order in which it came; those that have gone since are passed over.
+    /// The eviction queue: all messages in arrival order. Entries for messages that are already evicted are skipped.
     order: VecDeque<(u64, Millis, Channel)>,
     messages: usize,
     bytes: usize,
-    /// The sequence of the newest message.
+    /// The sequence number of the newest message.
     sequence: u64,
-    /// Since when the node hears anything; 0 until it is known what time it is.
+    /// When the node started to receive messages, or 0 until the cluster time is known.
     since: Millis,
-    /// The last message that has gone of all channels that were forgotten, and its time.
+    /// The sequence number and time of the newest evicted message among all channels whose rings were removed.
     forgotten: (u64, Millis),
 }
 
 // === impl Rings ===
 
 impl Rings {
-    /// Remembers nothing yet.
+    /// Creates an empty set of rings.
     #[must_use]
     pub fn new(now: Millis) -> Self {
         Self {
@@ -79,13 +80,13 @@ impl Rings {
         }
     }
 
-    /// The sequence of the newest message.
+    /// Returns the sequence number of the newest message.
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// Takes a message. False if it is known already.
+    /// Adds a message. Returns false if it is a duplicate.
     pub fn hear(&mut self, said: &Arc<Said>, now: Millis) -> bool {
         self.know_time(now);
         let channel = channel(&said.system, &said.channel);
@@ -104,19 +105,19 @@ impl Rings {
         true
     }
 
-    /// Which of these shards are to get a message that has been heard; see [`Ring::push`].
+    /// Returns the shards that have not been sent a buffered message yet. See [`Ring::mark_pushed`].
     pub fn push(&mut self, said: &Said, shards: &[(u32, u32)]) -> Vec<(u32, u32)> {
         let channel = channel(&said.system, &said.channel);
         self.kept.get_mut(&channel).map_or_else(Vec::new, |kept| kept.ring.push(&said.id, shards))
     }
 
-    /// The message of this id on a channel, if it is remembered.
+    /// Returns the buffered message with this id on a channel.
     #[must_use]
     pub fn find(&self, channel: &Channel, id: &str) -> Option<&Arc<Said>> {
         self.kept.get(channel)?.ring.find(id)
     }
 
-    /// Begins to listen. Returns the listener's place, and whether it has missed messages of which nobody knows how many.
+    /// Adds a subscriber. Returns its position, and whether it may have missed an unknown number of messages.
     pub fn listen(&mut self, channel: &Channel, from: From, now: Millis) -> (u64, bool) {
         self.know_time(now);
         self.make_room(channel);
@@ -135,7 +136,8 @@ impl Rings {
         }
     }
 
-    /// What came before the time was known is older than any time that a listener can name.
+    /// Records the start time once the cluster time is known. Messages that arrived earlier are older than any time
+    /// that a subscriber can specify.
     fn know_time(&mut self, now: Millis) {
         if self.since == Millis(0) {
             self.since = now;
@@ -151,7 +153,7 @@ impl Rings {
         })
     }
 
-    /// A listener has left.
+    /// Removes a subscriber.
     pub fn leave(&mut self, channel: &Channel, now: Millis) {
         if let Some(kept) = self.kept.get_mut(channel) {
             kept.listeners -= 1;
@@ -159,19 +161,19 @@ impl Rings {
         }
     }
 
-    /// What a listener gets next on a channel; see [`Ring::next`].
+    /// Returns the next item for a subscriber of a channel. See [`Ring::next`].
     #[must_use]
     pub fn next(&self, channel: &Channel, place: u64) -> Next<'_> {
         self.kept.get(channel).map_or(Next::Nothing, |kept| kept.ring.next(place))
     }
 
-    /// The place of the oldest message on a channel.
+    /// Returns the position of the oldest buffered message of a channel.
     #[must_use]
     pub fn begin(&self, channel: &Channel) -> u64 {
         self.kept.get(channel).map_or(0, |kept| kept.ring.begin())
     }
 
-    /// Forgets what is too old or too much.
+    /// Evicts the messages that exceed the age or memory limit.
     pub fn let_go(&mut self, now: Millis) {
         let oldest = now.plus(-limits::CHANNEL_RING_AGE_MS);
         while let Some((sequence, at, channel)) = self.order.front()
@@ -202,7 +204,7 @@ impl Rings {
         }
     }
 
-    /// Forgets channels that nobody used for longest if there is no room for another one.
+    /// Removes the least recently used rings without subscribers if the limit on channels is reached.
     fn make_room(&mut self, channel: &Channel) {
         if self.kept.len() < limits::CHANNEL_RINGS_MAX || self.kept.contains_key(channel) {
             return;
@@ -212,7 +214,7 @@ impl Rings {
             .map(|(channel, kept)| (kept.used_at, Arc::clone(channel)))
             .collect();
         unused.sort_by_key(|(used_at, _)| *used_at);
-        // Some at once, so that this is not done for each new channel.
+        // Remove several at once, so that this does not run for every new channel.
         unused.truncate(limits::CHANNEL_RINGS_MAX / 10);
         for (_, channel) in unused {
             let Some(mut kept) = self.kept.remove(&channel) else { continue };
@@ -248,7 +250,7 @@ mod tests {
         })
     }
 
-    /// Everything that a listener gets from a place on, and its place then.
+    /// Reads all items from a position. Returns the message ids, the number of missed messages and the new position.
     fn listen(rings: &Rings, on: &Channel, mut place: u64) -> (Vec<String>, u64, u64) {
         let (mut ids, mut missed) = (Vec::new(), 0);
         loop {
@@ -284,7 +286,7 @@ mod tests {
         let news = channel("default", "news");
         let mut untold = Rings::new(Millis(0));
         assert!(untold.listen(&news, From::Time(Millis(100_000)), Millis(0)).1);
-        // It learns the time only after it began.
+        // The node learns the cluster time only after it has started.
         assert!(untold.listen(&news, From::Time(Millis(100_000)), Millis(200_000)).1);
         assert!(!untold.listen(&news, From::Time(Millis(200_001)), Millis(200_002)).1);
     }
@@ -310,13 +312,13 @@ mod tests {
         rings.hear(&said("news", 2, 1), Millis(200_000));
         let (place, lost) = rings.listen(&news, From::Sequence(token.0), Millis(200_000));
         assert_eq!((listen(&rings, &news, place).0, lost), (vec!["2".to_owned()], false));
-        // By the time alone, as on another node, it gets a little more than it asked for.
+        // A subscriber that resumes by time, as it does on another node, gets a few messages again.
         let (place, lost) = rings.listen(&news, From::Time(token.1), Millis(200_000));
         assert_eq!((listen(&rings, &news, place).0.len(), lost), (2, false));
-        // Before the node was there.
+        // The token is older than the node.
         let mut young = Rings::new(Millis(150_000));
         assert!(young.listen(&news, From::Time(token.1), Millis(200_000)).1);
-        // What is too old has gone.
+        // Old messages have been evicted.
         rings.let_go(Millis(200_001 + limits::CHANNEL_RING_AGE_MS));
         let now = Millis(200_001 + limits::CHANNEL_RING_AGE_MS);
         assert!(rings.listen(&news, From::Sequence(token.0), now).1);
@@ -325,8 +327,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is said: a listener gets each message once and in order, or it is counted as missed; and the node never
-        /// remembers more than it may.
+        /// For any sequence of messages, a subscriber receives each message once and in order, or it is counted as
+        /// missed. The node never exceeds its memory limit.
         #[test]
         fn nothing_is_lost_without_a_word(
             steps in prop::collection::vec((0_u8..3, 0_usize..1_000_000, any::<bool>()), 1..150),

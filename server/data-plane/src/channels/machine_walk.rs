@@ -1,7 +1,9 @@
-//! How the messages that a shard has recorded reach its actors, one message after the other, in the order of keys. Pure.
+//! The broadcast scan: delivers the messages that a shard has recorded to its actors, one message at a time and in key
+//! order. A pure state machine.
 //!
-//! The rows of the store say what is left to do; nothing here outlives an epoch. An actor whose delivery is behind the
-//! durable cursor is never asked again; one beyond it may be, by the next owner, and its outcome answers then.
+//! The rows in the store record the remaining work, and no state here outlives an epoch. An actor at or before the
+//! durable cursor is never called again. The next owner may call an actor after the cursor again, and the stored
+//! outcome then deduplicates the call.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -15,59 +17,59 @@ use callboard_types::{
 
 use crate::call::Stop;
 
-/// Actors that have a message since its cursor was written, before the cursor is written again.
+/// The cursor is written each time this many more actors have received the message.
 const ADVANCE_EVERY: usize = 128;
-/// Pauses before a delivery that failed for now is tried again, in milliseconds: first and longest.
+/// The initial and maximum delay before a failed delivery is retried, in milliseconds.
 const RETRY_MS: (u64, u64) = (100, 10_000);
-/// Rows that are read at a time.
+/// The number of message rows per read.
 pub const ROWS_PAGE: usize = 16;
-/// Keys that are read at a time.
+/// The number of actor keys per read.
 pub const KEYS_PAGE: usize = 256;
 
 /// A recorded message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row<M> {
-    /// Names it within the shard.
+    /// The message's id within the shard.
     pub id: String,
-    /// Its place among the shard's.
+    /// The message's sequence number within the shard.
     pub sequence: u64,
-    /// Actors up to and including this key have it.
+    /// Actors up to and including this key have received the message.
     pub cursor: String,
     /// The message.
     pub message: M,
 }
 
-/// What is to be done next.
+/// An operation that the worker must execute for the scanner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask<M> {
-    /// Read rows above this sequence, and pass them to [`Walker::on_rows`].
+    /// Read the rows after this sequence number, and pass them to [`Scanner::on_rows`].
     Rows(u64),
-    /// Say how many actions listen to a message, with [`Walker::on_begun`].
+    /// Count the actions that subscribe to the message, and pass the number to [`Scanner::on_begun`].
     Begin(M),
-    /// Read keys above this one, and pass them to [`Walker::on_keys`].
+    /// Read the actor keys after this one, and pass them to [`Scanner::on_keys`].
     Keys(u64, String),
-    /// Deliver to an actor, and pass the end to [`Walker::on_ended`].
+    /// Deliver the message to an actor, and pass the result to [`Scanner::on_ended`].
     Deliver(Stop, Arc<str>, M),
-    /// Write the cursor of this message, and pass the end to [`Walker::on_written`].
+    /// Write the message's cursor, and pass the result to [`Scanner::on_written`].
     Advance(u64, String, String),
-    /// Write that the message is done, and pass the end to [`Walker::on_written`].
+    /// Mark the message as done in the store, and pass the result to [`Scanner::on_written`].
     Done(u64, String),
-    /// These deliveries of a message are behind the durable cursor: their outcomes are not needed any more.
+    /// Confirm the deliveries to these actors. The durable cursor has passed them, so their markers are not needed.
     Confirm(M, Vec<Arc<str>>),
 }
 
-/// The walks of one shard in one epoch.
+/// Runs the broadcast scans of one shard in one epoch.
 #[derive(Debug)]
 pub struct Walker<M> {
     rows: VecDeque<Row<M>>,
-    /// The sequence of the last row that was read.
+    /// The sequence number of the last row that was read.
     read_until: u64,
     reading: bool,
-    /// True if rows may have come that were not read.
+    /// True if the store may have unread rows.
     more: bool,
     current: Option<Walk<M>>,
     walks: u64,
-    /// Messages that are known to be recorded and not done.
+    /// The ids of the messages that have been read and are not done yet.
     known: HashSet<String>,
 }
 
@@ -75,41 +77,41 @@ pub struct Walker<M> {
 struct Walk<M> {
     row: Row<M>,
     number: u64,
-    /// How many actions listen; `None` until that is known.
+    /// The number of subscribed actions, or `None` until it is known.
     actions: Option<u8>,
     /// The last key that was read.
     read_until: String,
     keys_end: bool,
     reading: bool,
-    /// Actors on the way, in the order of keys.
+    /// The actors with pending deliveries, in key order.
     stops: VecDeque<Way>,
-    /// The number of the first of them.
+    /// The position in the scan of the first pending actor.
     first: u64,
-    /// Actors that have it, beyond the cursor.
+    /// The actors after the cursor that have received the message.
     passed: Vec<Arc<str>>,
-    /// Those of them that are covered by the cursor being written.
+    /// How many of `passed` the cursor write in progress covers.
     written: usize,
     writing: bool,
     done: bool,
     retry_at: Tick,
 }
 
-/// An actor on the way of a message.
+/// An actor with pending deliveries of the current message.
 #[derive(Debug)]
 struct Way {
     key: Arc<str>,
-    /// Actions that it has not ended, as bits.
+    /// A bit set of the actions that have not completed.
     left: u64,
-    /// Those of them that are to be asked, as bits.
+    /// A bit set of the actions that must be called or retried.
     to_ask: u64,
     not_before: Tick,
     failures: u32,
 }
 
-// === impl Walker ===
+// === impl Scanner ===
 
 impl<M: Clone> Walker<M> {
-    /// Nothing is known yet: the first step reads.
+    /// Creates a scanner whose first step reads the shard's rows.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -123,37 +125,37 @@ impl<M: Clone> Walker<M> {
         }
     }
 
-    /// A message was recorded, or was known already.
+    /// Notes that a message was recorded, possibly as a duplicate, so the rows must be read again.
     pub fn on_recorded(&mut self) {
         self.more = true;
     }
 
-    /// How many messages are known to wait.
+    /// Returns the number of messages that are known to be pending.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.known.len()
     }
 
-    /// True if there is nothing to do.
+    /// Returns true if there is nothing to do.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.rows.is_empty() && self.current.is_none() && !self.reading && !self.more
     }
 
-    /// True if nothing of it is in memory: it has yet to read what it walks with.
+    /// Returns true if the scanner has no message in memory and no read in progress.
     #[must_use]
     pub fn is_unread(&self) -> bool {
         self.rows.is_empty() && self.current.is_none() && !self.reading
     }
 
-    /// When a step is due although nothing happened.
+    /// Returns when the next retry is due.
     #[must_use]
     pub fn retry_at(&self) -> Tick {
         self.current.as_ref().map_or(Tick::NEVER, |walk| walk.retry_at)
     }
 
-    /// Rows that were asked for: the sequence of the last one, whether there may be more, and those whose message can be
-    /// read.
+    /// Handles a page of rows. `last` is the last sequence number that was read, `more` is true if further rows may
+    /// exist, and `rows` are the rows whose message could be decoded.
     pub fn on_rows(&mut self, (last, more): (u64, bool), rows: Vec<Row<M>>) {
         self.reading = false;
         self.more |= more;
@@ -165,14 +167,14 @@ impl<M: Clone> Walker<M> {
         }
     }
 
-    /// So many actions listen to the current message.
+    /// Sets the number of actions that subscribe to the current message.
     pub fn on_begun(&mut self, actions: usize) {
         if let Some(walk) = &mut self.current {
             walk.actions = Some(u8::try_from(actions.min(64)).unwrap_or(64));
         }
     }
 
-    /// Keys that were asked for by this walk; fewer than [`KEYS_PAGE`] are the last ones.
+    /// Handles a page of keys for the scan with this number. A page with fewer than [`KEYS_PAGE`] keys is the last one.
     pub fn on_keys(&mut self, number: u64, keys: Vec<String>) {
         let Some(walk) = self.current.as_mut().filter(|walk| walk.number == number) else { return };
         walk.reading = false;
@@ -194,7 +196,7 @@ impl<M: Clone> Walker<M> {
         walk.stops.extend(keys.into_iter().map(way));
     }
 
-    /// A delivery has ended: for good, or it is to be tried again.
+    /// Handles the result of a delivery, which is either final or must be retried.
     pub fn on_ended(&mut self, stop: Stop, for_good: bool, now: Tick) {
         let Some(walk) = self.current.as_mut().filter(|walk| walk.number == stop.walk) else {
             return;
@@ -217,7 +219,7 @@ impl<M: Clone> Walker<M> {
         }
     }
 
-    /// What a walk wrote is durable; or nobody knows whether it is, and it is written again.
+    /// Handles the result of a scan's write. If it is not known to be durable, it is written again.
     pub fn on_written(&mut self, number: u64, durable: bool, asks: &mut Vec<Ask<M>>) {
         let Some(walk) = self.current.as_mut().filter(|walk| walk.number == number) else { return };
         walk.writing = false;
@@ -236,7 +238,8 @@ impl<M: Clone> Walker<M> {
         }
     }
 
-    /// Says what is to be done now, with at most so many deliveries; of those that it asks for, the number is taken off.
+    /// Appends the next operations to `effects`. Starts at most `deliveries` deliveries, and subtracts the number that
+    /// it started.
     pub fn step(&mut self, now: Tick, deliveries: &mut usize, asks: &mut Vec<Ask<M>>) {
         if self.current.is_none() {
             self.begin_next(asks);
@@ -278,13 +281,13 @@ impl<M: Clone> Default for Walker<M> {
     }
 }
 
-// === impl Walk ===
+// === impl Scan ===
 
 impl<M: Clone> Walk<M> {
     fn step(&mut self, now: Tick, deliveries: &mut usize, asks: &mut Vec<Ask<M>>) {
         match self.actions {
             None => return,
-            // Nobody listens any more.
+            // The type has no subscription left.
             Some(0) => self.keys_end = true,
             Some(_) => {}
         }
@@ -324,7 +327,7 @@ impl<M: Clone> Walk<M> {
                 let action = way.to_ask.trailing_zeros();
                 way.to_ask &= way.to_ask - 1;
                 *deliveries -= 1;
-                let action = u8::try_from(action).expect("a bit of 64");
+                let action = u8::try_from(action).expect("a bit index is below 64");
                 let stop = Stop { walk: self.number, actor, action };
                 asks.push(Ask::Deliver(stop, Arc::clone(&way.key), self.row.message.clone()));
             }

@@ -1,4 +1,4 @@
-//! A message of a channel: as rows hold it, as nodes exchange it, and as actors and listeners get it.
+//! A channel message and its conversions for storage, for other nodes, and for subscribed actors and clients.
 
 use std::sync::Arc;
 
@@ -21,13 +21,13 @@ use crate::{
     convert, transcode,
 };
 
-/// The name under which an action finds the channel in its metadata.
+/// The metadata key that gives an action the name of the channel.
 pub const CHANNEL_KEY: &str = "callboard-channel";
 
-/// Something that was said on a channel.
+/// A message that was published to a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
-    /// Names it within its channel; the same at each repetition.
+    /// The message's id within its channel. Retries use the same id.
     pub id: String,
     /// The system.
     pub system: Arc<str>,
@@ -35,15 +35,15 @@ pub struct Said {
     pub channel: Arc<str>,
     /// The message.
     pub payload: Payload,
-    /// What its subscribers see beside it.
+    /// The metadata that subscribers receive with the message.
     pub metadata: Metadata,
-    /// The actor that said it; `None` for outside.
+    /// The publishing actor, or `None` if a client published the message.
     pub source: Option<ActorId>,
-    /// When it was said.
+    /// When the message was published.
     pub published_at: Millis,
 }
 
-/// Version 1 of a message as rows hold it. The system is the shard's.
+/// The storage format of a message. The system is omitted because the shard implies it.
 #[derive(Serialize, Deserialize)]
 enum Record {
     V1 {
@@ -56,31 +56,31 @@ enum Record {
     },
 }
 
-// === impl Said ===
+// === impl Publication ===
 
 impl Said {
-    /// Checks what a publisher chose.
+    /// Validates the fields that the publisher supplied.
     ///
     /// # Errors
-    /// What breaks a limit or a rule.
+    /// Fails if the channel name, payload size, metadata size or id is invalid.
     pub fn check(&self) -> Result<(), CallError> {
         check_channel(&self.channel)?;
         convert::check_size(self.payload.data.len())?;
         convert::check_metadata(&self.metadata)?;
         if self.id.is_empty() || self.id.len() > limits::REQUEST_ID_BYTES_MAX {
-            let text = "the id of a message has 1 to 128 bytes; nothing was said";
+            let text = "a message id must have 1 to 128 bytes; nothing was published";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         Ok(())
     }
 
-    /// Names the message within a shard, whatever other channels use as ids.
+    /// Returns the message's id within a shard, which is unique across channels.
     #[must_use]
     pub fn record_id(&self) -> String {
         self.hashed("")
     }
 
-    /// The request id of its delivery to an action. One actor gets it once per action.
+    /// Returns the request id for delivering the message to an action. An actor receives the message once per action.
     #[must_use]
     pub fn request_id(&self, action: &str) -> String {
         format!("said-{}", self.hashed(action))
@@ -95,7 +95,7 @@ impl Said {
         format!("{:032x}", hash.digest128())
     }
 
-    /// About how many bytes it takes in memory.
+    /// Returns the approximate size in memory in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let metadata: usize =
@@ -103,7 +103,7 @@ impl Said {
         256 + self.id.len() + self.channel.len() + self.payload.data.len() + metadata
     }
 
-    /// What its subscribers see beside it.
+    /// Returns the metadata for subscribed actors, which includes the channel name.
     #[must_use]
     pub fn metadata_for_actors(&self) -> Metadata {
         let mut metadata = self.metadata.clone();
@@ -113,7 +113,7 @@ impl Said {
 
     // === rows ===
 
-    /// The message for a row.
+    /// Encodes the message for a row.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let Payload { content_type, type_url, data } = self.payload.clone();
@@ -130,10 +130,10 @@ impl Said {
         postcard::to_stdvec(&record).expect("plain data always encodes").into()
     }
 
-    /// A message from a row of a shard of this system.
+    /// Decodes a message from a row of a shard in this system.
     ///
     /// # Errors
-    /// The decoder's words.
+    /// Returns the decoder's error message if the row is malformed.
     pub fn decode(system: &Arc<str>, row: &[u8]) -> Result<Self, String> {
         let Record::V1 { id, channel, payload, metadata, source, published_at } =
             postcard::from_bytes(row).map_err(|error| error.to_string())?;
@@ -153,9 +153,9 @@ impl Said {
         })
     }
 
-    // === the wire ===
+    // === wire formats ===
 
-    /// The message for another node, without shards.
+    /// Builds the request that sends the message to another node. The list of shards is left empty.
     #[must_use]
     pub fn to_request(&self) -> BroadcastRequest {
         BroadcastRequest {
@@ -171,10 +171,10 @@ impl Said {
         }
     }
 
-    /// A message from another node.
+    /// Takes the message from another node's request.
     ///
     /// # Errors
-    /// What breaks a limit or a rule.
+    /// Fails if the source actor or the message is invalid.
     pub fn from_request(request: &mut BroadcastRequest) -> Result<Self, CallError> {
         let source = request.source.take();
         let source = source.map(|id: pb::ActorId| ActorId::parse(&id.system, &id.r#type, &id.key));
@@ -191,7 +191,8 @@ impl Said {
         Ok(said)
     }
 
-    /// The message for those who listen from outside, and who want JSON as text or as a value.
+    /// Converts the message for a subscribed client. A JSON payload is sent as text if `as_text` is true, and as a
+    /// value otherwise.
     #[must_use]
     pub fn to_listeners(&self, resume_token: String, as_text: bool) -> ChannelMessage {
         let json = if as_text {
@@ -213,7 +214,7 @@ impl Said {
     }
 }
 
-/// What the actors of a type hear of a channel.
+/// Iterates over a type's subscriptions to a channel that have the given delivery mode.
 pub fn subscriptions<'a>(
     actor_type: &'a TypeRuntime,
     channel: &'a str,

@@ -1,17 +1,17 @@
-//! Where a listener is: what it hands back to go on from there.
+//! Resume tokens, with which a subscriber continues after its last message.
 
 use std::{fmt, str::FromStr};
 
 use callboard_types::{CallError, ErrorKind, Millis};
 
-/// A place in what one node heard. Others take its time instead.
+/// A position in the messages that one node has received. Other nodes resume from its time instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// The process that the sequence is of.
+    /// The node incarnation that assigned the sequence number.
     pub life: u64,
-    /// The newest message of that process that the listener got.
+    /// The sequence number of the last message that the subscriber received.
     pub sequence: u64,
-    /// When that message came there.
+    /// When that message arrived at the node.
     pub at: Millis,
 }
 
@@ -31,7 +31,7 @@ impl FromStr for Token {
         else {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
-                "the resume token is not one of Callboard's; leave it out to hear what is said from now on",
+                "the resume token is invalid; omit it to receive only new messages",
             ));
         };
         Ok(Self { life, sequence, at: Millis(i64::try_from(at).unwrap_or(i64::MAX)) })

@@ -1,4 +1,4 @@
-//! The way of a committed broadcast to the shards that listen.
+//! The interface through which a committed broadcast is passed to the fan-out.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use callboard_types::{ActorId, Millis};
 
 use crate::call::{DeliveryWaiter, Metadata, Payload, Reply};
 
-/// A message that a committed turn said on a channel.
+/// A message that a committed turn published to a channel.
 #[derive(Debug)]
 pub struct BroadcastJob {
-    /// Names the message; the same at each attempt, so that a shard records it once.
+    /// The message's id. Every attempt uses the same id, so that a shard records the message once.
     pub id: String,
     /// The system of the channel.
     pub system: Arc<str>,
@@ -17,25 +17,25 @@ pub struct BroadcastJob {
     pub channel: String,
     /// The message.
     pub payload: Payload,
-    /// Its metadata.
+    /// The message's metadata.
     pub metadata: Metadata,
-    /// Who said it.
+    /// The publishing actor.
     pub source: ActorId,
-    /// When it was said.
+    /// When the message was published.
     pub created_at: Millis,
-    /// Told once every shard that listens has recorded the message, or why one could not. Errors are judged like those of
-    /// calls: see [`verdict`](super::verdict).
+    /// Receives a success once every subscribed shard has recorded the message, or an error if one could not. Errors
+    /// are classified like those of calls: see [`result`](super::result).
     pub done: DeliveryWaiter,
 }
 
-/// Takes messages for the shards that listen. Never waits: a job that there is no room for is answered `MailboxFull`, and
-/// comes again.
+/// A queue of messages for subscribed shards. It never blocks: if it is full, the job fails with `MailboxFull` and is
+/// retried.
 pub trait BroadcastQueue: std::fmt::Debug + Send + Sync {
-    /// Takes a message.
+    /// Queues a message.
     fn send(&self, job: BroadcastJob);
 }
 
-/// For planes without channels: nobody listens, so every message has reached everybody.
+/// A queue for data planes without channels. There are no subscribers, so every message succeeds immediately.
 #[derive(Clone, Copy, Debug)]
 pub struct NobodyListens;
 

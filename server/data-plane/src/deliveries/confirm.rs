@@ -1,4 +1,4 @@
-//! What senders of deliveries tell targets once their rows are gone.
+//! Confirmations, which the sender of a delivery sends to the target once the outbox row is deleted.
 
 use bytes::Bytes;
 use callboard_types::Tick;
@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Payload};
 
-/// The internal action that takes the mark from stored outcomes of deliveries.
+/// The internal action that removes delivery markers.
 pub const CONFIRM_ACTION: &str = "$confirm";
-/// How long a confirmation may be on its way, in milliseconds.
+/// The timeout of a confirmation call, in milliseconds.
 const CONFIRM_WITHIN_MS: u64 = 30_000;
 
-/// One delivery whose row is gone.
+/// The confirmation of one delivery whose outbox row was deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Confirmed {
-    /// Its request id.
+    /// The delivery's request id.
     pub request_id: String,
-    /// True if attempts with different creation times may have been made, so that the target must know the id by itself for
-    /// as long as a late attempt may come.
+    /// True if attempts may have had different creation times. The target must then keep the marker for as long as a
+    /// late attempt may arrive.
     pub restamped: bool,
 }
 
@@ -26,7 +26,7 @@ enum Stored {
     V1(Vec<Confirmed>),
 }
 
-/// The call that confirms deliveries to their target. Nobody waits for it.
+/// Builds the one-way call that confirms deliveries to their target.
 #[must_use]
 pub fn call(confirmed: Vec<Confirmed>, now: Tick) -> Call {
     let data = postcard::to_stdvec(&Stored::V1(confirmed)).expect("plain data always encodes");
@@ -39,7 +39,7 @@ pub fn call(confirmed: Vec<Confirmed>, now: Tick) -> Call {
     Call { argument, deadline, ..Call::of(CONFIRM_ACTION) }
 }
 
-/// Reads the argument of a confirmation; one that cannot be read confirms nothing.
+/// Decodes the argument of a confirmation call. A malformed argument confirms nothing.
 #[must_use]
 pub fn read(argument: &Bytes) -> Vec<Confirmed> {
     match postcard::from_bytes(argument) {

@@ -1,4 +1,4 @@
-//! What rows of an outbox hold. Neither the source nor the due time is in the item: the row has them.
+//! The contents of outbox rows. An item omits the source and the due time, which are columns of the row.
 
 use bytes::Bytes;
 use callboard_types::{ActorId, CallError, Millis, Retry};
@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Hop, Lineage, Metadata, Payload, ReplyTo};
 
-/// Something that a turn set going, with the time at which it is due.
+/// A side effect of a turn, with its due time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
-    /// When it is due; 0 for at once.
+    /// When the output is due, or 0 for immediately.
     pub due_at: Millis,
-    /// What it is.
+    /// The call or message to deliver.
     pub item: Item,
 }
 
-/// What is to be delivered.
+/// A call or channel message to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     /// An effect, or the next call of a chain.
@@ -24,39 +24,39 @@ pub enum Item {
     Broadcast(Box<BroadcastItem>),
 }
 
-/// A call.
+/// A call to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallItem {
-    /// Whom it is for.
+    /// The actor to call.
     pub target: ActorId,
     /// The action.
     pub action: String,
-    /// Its argument.
+    /// The action's argument.
     pub argument: Payload,
-    /// Its request id.
+    /// The call's request id.
     pub request_id: String,
-    /// When its turn was settled.
+    /// When the turn that produced the call settled.
     pub created_at: Millis,
-    /// Its metadata.
+    /// The call's metadata.
     pub metadata: Metadata,
-    /// The stations of the chain behind it; empty for effects.
+    /// The earlier steps of the chain. Empty for effects.
     pub hops: Vec<Hop>,
-    /// Actors whose turns wait for the end of the chain; empty for effects.
+    /// The actors whose turns wait for the result of the chain. Empty for effects.
     pub chain: Vec<ActorId>,
 }
 
-/// A message.
+/// A channel message to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BroadcastItem {
     /// The channel.
     pub channel: String,
     /// The message.
     pub payload: Payload,
-    /// Names it.
+    /// The message's id.
     pub id: String,
-    /// When its turn was settled.
+    /// When the turn that published the message settled.
     pub created_at: Millis,
-    /// Its metadata.
+    /// The message's metadata.
     pub metadata: Metadata,
 }
 
@@ -65,7 +65,7 @@ type Name = (String, String, String);
 /// A payload as (content type, type, bytes).
 type Parts = (String, String, Bytes);
 
-/// Version 1 of the encoding. Later fields go into new variants, so that old rows stay readable.
+/// The storage format. Add new fields in new variants, so that old rows stay readable.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(Serialize))]
 enum Stored {
@@ -88,8 +88,8 @@ enum Stored {
     },
 }
 
-/// What is encoded as [`Stored`], without a copy of its own: rows are written with each turn that sets something going,
-/// and read after failures only.
+/// A borrowed form of [`ItemRecord`] with the same encoding. It avoids copies, because rows are written for every side
+/// effect but are rarely read.
 #[derive(Serialize)]
 enum Written<'a> {
     CallV1 {
@@ -115,7 +115,7 @@ type NameOf<'a> = (&'a str, &'a str, &'a str);
 type PartsOf<'a> = (&'a str, &'a str, &'a Bytes);
 
 impl Item {
-    /// The item for a row.
+    /// Encodes the item for a row.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let written = match self {
@@ -141,10 +141,10 @@ impl Item {
         postcard::to_extend(&written, row).expect("plain data always encodes").into()
     }
 
-    /// The item of a row.
+    /// Decodes the item of a row.
     ///
     /// # Errors
-    /// The decoder's words: the row was damaged, or written by a later version.
+    /// Returns the decoder's error message if the row is corrupt or was written by a later version.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let stored = postcard::from_bytes(bytes).map_err(|error| error.to_string())?;
         Ok(match stored {
@@ -182,7 +182,7 @@ impl Item {
         })
     }
 
-    /// About how many bytes it takes in memory.
+    /// Returns the approximate size in memory in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let of = |payload: &Payload, metadata: &Metadata| {
@@ -198,7 +198,7 @@ impl Item {
         }
     }
 
-    /// Names the item: the request id of a call, the id of a message.
+    /// Returns the request id of a call or the id of a message.
     #[must_use]
     pub fn id(&self) -> &str {
         match self {
@@ -207,7 +207,7 @@ impl Item {
         }
     }
 
-    /// When its turn was settled.
+    /// Returns when the turn that produced the item settled.
     #[must_use]
     pub fn created_at(&self) -> Millis {
         match self {
@@ -218,15 +218,15 @@ impl Item {
 }
 
 impl CallItem {
-    /// True if the call is part of a pipe or forward and its action crashed for good. The target has stored that error
-    /// for the caller, so an attempt with the same request id would only get it again.
+    /// Returns true if the call is part of a pipe or forward and its action crashed permanently. The target has stored
+    /// that error for the caller, so a retry with the same request id would only receive it again.
     #[must_use]
     pub fn is_ended_by(&self, error: &CallError) -> bool {
         !self.hops.is_empty() && error.is_crash() && error.retry() == Retry::Never
     }
 
-    /// An attempt at the delivery. `created_at` stands for the attempt, not for the item: the target refuses attempts that
-    /// are older than the outcomes that it keeps.
+    /// Builds the call for one delivery attempt. `created_at` is the time of the attempt, which may be later than that
+    /// of the item, because the target rejects calls that are older than its retained outcomes.
     #[must_use]
     pub fn attempt(&self, source: &ActorId, created_at: Millis, reply_to: ReplyTo) -> Call {
         let lineage = Lineage { caller: Some(source.clone()), chain: self.chain.clone() };
@@ -296,7 +296,7 @@ mod tests {
         for item in [call, said] {
             assert_eq!(Item::decode(&item.encode()).expect("readable"), item);
         }
-        assert!(Item::decode(b"\x63junk").is_err(), "damage is never taken for an item");
+        assert!(Item::decode(b"\x63junk").is_err(), "corrupt data is not decoded as an item");
     }
 
     #[test]
@@ -323,7 +323,7 @@ mod tests {
             created_at: Millis(8),
             metadata: metadata(),
         };
-        // They were encoded one by one then.
+        // Earlier releases encoded the bytes one by one.
         assert_eq!(postcard::to_stdvec(&bytes), postcard::to_stdvec(&parts().2));
         for earlier in [call, said] {
             let row = postcard::to_stdvec(&earlier).expect("plain data always encodes");

@@ -1,37 +1,38 @@
-//! Dead letters: what could not be delivered, and calls that were accepted and given up, as operators see them and may try
-//! them again.
+//! The storage format of dead letters: failed deliveries and abandoned accepted calls, which operators can inspect and
+//! retry.
 
 use bytes::Bytes;
 use callboard_types::{CallError, Millis};
 use serde::{Deserialize, Serialize};
 
-/// Where the content of a letter comes from.
+/// The origin of a dead letter's item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
-    /// The source's turn set it going.
+    /// A side effect of the source's turn.
     Turn,
-    /// The source called the target, and the call was accepted.
+    /// An accepted call from the source actor to the target.
     Actor,
-    /// Somebody outside did. The source is the target.
+    /// An accepted call from a client. The target is recorded as the source.
     Outside,
 }
 
-/// What a dead letter holds beside its source and the time of its death.
+/// The contents of a dead letter. Its source and the time of the failure are stored separately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Letter {
-    /// The item as its row had it; see [`Item::decode`](super::Item::decode).
+    /// The encoded item. See [`Item::decode`](super::Item::decode).
     pub item: Bytes,
-    /// Why it was given up.
+    /// The error that caused the item to be abandoned.
     pub error: CallError,
-    /// How often it was tried, as far as the last owner of its shard knows.
+    /// The number of attempts that the shard's last owner counted.
     pub attempts: u32,
-    /// When it was due; 0 for at once.
+    /// When the item was due, or 0 for immediately.
     pub due_at: Millis,
-    /// Where it comes from.
+    /// The origin of the item.
     pub origin: Origin,
 }
 
-/// Version 1 knows letters of turns only; it is still written for them, so that earlier releases can read them.
+/// The storage format. Version 1 supports only the side effects of turns, and is still written for them so that earlier
+/// releases can read them.
 #[derive(Serialize, Deserialize)]
 enum Stored {
     V1 { item: Bytes, error: CallError, attempts: u32, due_at: Millis },
@@ -39,7 +40,7 @@ enum Stored {
 }
 
 impl Letter {
-    /// The letter for its row.
+    /// Encodes the dead letter for its row.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let (item, error) = (self.item.clone(), self.error.clone());
@@ -51,10 +52,10 @@ impl Letter {
         postcard::to_stdvec(&stored).expect("plain data always encodes").into()
     }
 
-    /// The letter of a row.
+    /// Decodes a dead letter from its row.
     ///
     /// # Errors
-    /// The decoder's words: the row was damaged, or written by a later version.
+    /// Returns the decoder's error message if the row is corrupt or was written by a later version.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let stored = postcard::from_bytes(bytes).map_err(|error| error.to_string())?;
         let (item, error, attempts, due_at, origin) = match stored {
@@ -89,6 +90,6 @@ mod tests {
             assert_eq!(Letter::decode(&written).expect("readable"), letter);
             assert_eq!(written[0], u8::from(origin != Origin::Turn), "the variant");
         }
-        assert!(Letter::decode(b"\x63junk").is_err(), "damage is never taken for a letter");
+        assert!(Letter::decode(b"\x63junk").is_err(), "corrupt data is not decoded as a dead letter");
     }
 }

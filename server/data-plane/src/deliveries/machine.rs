@@ -1,10 +1,12 @@
-//! The delivery machine of one worker: rows in, attempts out, and what their ends mean.
+//! The delivery state machine of one worker. It takes outbox rows, starts delivery attempts and handles their results.
+//! It uses no clock and no I/O.
 //!
-//! Rows wait in *lanes*, one per source and target: the head of a lane is tried until it has ended, then comes the
-//! next; lanes do not wait for each other. Freshly committed rows come by memory; what is in the store only is read in
-//! *passes* over a shard: when it is taken, when a row falls due, and when there was no room. A lane of which some row
-//! is in the store only is *absent*: later rows of it are not taken from memory, or they would overtake. Pure: no
-//! clock, no I/O.
+//! Rows wait in *target queues*, one per source and target. The head of a queue is retried until it completes, and then
+//! the next row follows. Queues do not block each other.
+//!
+//! Newly committed rows are passed in from memory. Rows that are only in the store are read in *passes* over a shard:
+//! when the shard is acquired, when a row becomes due, and after rows did not fit into memory. A queue that has a row
+//! only in the store is *absent*: its later rows are not taken from memory, because they would overtake that row.
 
 mod confirms;
 mod lanes;
@@ -39,25 +41,27 @@ use super::{
 };
 use crate::{call::Outcome, catalog::Place};
 
-/// Rows of stores that one worker has in memory.
+/// The maximum number of outbox rows that one worker holds in memory.
 pub const ROWS_HELD_MAX: usize = 16_384;
-/// Their size together, in bytes, where memory is plentiful.
+/// The maximum total size of those rows in bytes. A small memory limit lowers it.
 pub const ROWS_BYTES_MAX: usize = 64 * 1_024 * 1_024;
-/// Outputs of volatile and snapshot actors that wait in one worker's memory. Turns that would add to them fail.
+/// The maximum number of outputs of volatile and snapshot actors that wait in one worker's memory. Turns that would add
+/// more fail.
 pub const MEMORY_ROWS_MAX: usize = 65_536;
-/// Their size together, in bytes, where memory is plentiful.
+/// The maximum total size of those outputs in bytes. A small memory limit lowers it.
 pub const MEMORY_BYTES_MAX: usize = 128 * 1_024 * 1_024;
-/// Rows of one lane in memory.
+/// The maximum number of rows of one target queue in memory.
 const LANE_ROWS_MAX: usize = 256;
-/// First and longest pause before a lane's head is tried again, in milliseconds.
+/// The initial and maximum delay before the head of a queue is retried, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 5_000);
-/// Above this age attempts carry their own time instead of the item's, in milliseconds: older calls are refused.
+/// Attempts for items older than this carry the current time instead of the item's, because targets reject old calls.
+/// In milliseconds.
 const RESTAMP_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 2;
-/// Above this age a confirmation says that attempts may have carried other times. Less than the above, because the nodes
-/// that made them may have clocks of their own.
+/// Confirmations for items older than this report that attempts may have carried other times. It is less than
+/// [`RESTAMP_AGE_MS`] to allow for clock differences between the nodes that made the attempts.
 const RESTAMPED_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
-/// A row whose end is on its way to the store.
+/// A completed row whose deletion is being committed.
 #[derive(Debug)]
 struct Ending {
     place: Place,
@@ -68,34 +72,34 @@ struct Ending {
     confirm: Option<(ActorId, Confirmed)>,
 }
 
-/// What is held, counted against the bounds.
+/// The number and size of rows in memory, which count against the limits.
 #[derive(Debug, Default)]
 struct Held {
     rows: usize,
     bytes: usize,
 }
 
-/// Everything that one worker's shards have to deliver.
+/// The pending deliveries of one worker's shards.
 #[derive(Debug)]
 pub struct Deliveries {
     lanes: Lanes,
     shards: BTreeMap<Place, Shard>,
     ready: VecDeque<usize>,
-    /// Lanes whose head waits before it is tried again.
+    /// The queues whose head is waiting for a retry, by retry time.
     pauses: BTreeSet<(Tick, usize)>,
-    /// Delayed outputs without rows, by due time and number.
+    /// Delayed outputs that have no outbox row, by due time and number.
     later: BTreeMap<(Millis, u64), (LaneKey, Row)>,
-    /// Attempts under way: the lane that each is of, if that is still there.
+    /// The attempts in flight, each with its queue unless that has been dropped.
     flights: HashMap<u64, Option<usize>>,
     endings: HashMap<u64, Ending>,
     confirms: Confirms,
     stored: Held,
     memory: Held,
-    /// Bytes that rows of stores may have, and outputs that are in memory only.
+    /// The size limits in bytes for outbox rows and for memory-only outputs.
     bytes_max: (usize, usize),
     tickets: u64,
     passes: u64,
-    /// When shards must be looked at.
+    /// When the shards must next be checked for due passes.
     look_at: Tick,
     paused: bool,
     closing: bool,
@@ -127,7 +131,7 @@ impl Default for Deliveries {
 impl Deliveries {
     // === shards ===
 
-    /// The shard is this worker's from now on, in this epoch: its rows are read. `system` and `actor_type` name its actors.
+    /// Starts serving a shard in this epoch and reads its rows. `system` and `actor_type` identify the shard's actors.
     pub fn open(
         &mut self,
         place: Place,
@@ -137,7 +141,7 @@ impl Deliveries {
         fx: &mut Vec<Effect>,
     ) {
         if self.shards.get(&place).is_some_and(|shard| shard.epoch == epoch) {
-            // Claimed once more: what is in memory stays true, and the store may hold more.
+            // The shard was claimed again. The rows in memory are still valid, but the store may have more.
             return self.begin_pass(place, now, fx);
         }
         self.close(place);
@@ -145,7 +149,7 @@ impl Deliveries {
         self.begin_pass(place, now, fx);
     }
 
-    /// The shard is no longer this worker's: its rows are the next owner's.
+    /// Stops serving a shard. Its next owner delivers its rows.
     pub fn close(&mut self, place: Place) {
         if self.shards.remove(&place).is_none() {
             return;
@@ -163,22 +167,22 @@ impl Deliveries {
         });
     }
 
-    /// Nobody knows what the store has of a shard: it is read again.
+    /// Reads a shard's rows again, because it is unknown which of them were committed.
     pub fn doubt(&mut self, place: Place, now: Now, fx: &mut Vec<Effect>) {
         self.begin_pass(place, now, fx);
     }
 
-    /// Without a lease no attempt is made.
+    /// Pauses or resumes attempts. No attempts are made while the node has no lease.
     pub fn pause(&mut self, paused: bool) {
         self.paused = paused;
     }
 
-    /// The node is about to stop: rows wait for their next owner, outputs without rows are still tried.
+    /// Prepares for shutdown. Outbox rows are left to their next owner, but outputs without rows are still attempted.
     pub fn close_down(&mut self) {
         self.closing = true;
     }
 
-    /// A host came, or the cluster changed: whatever waits is tried again now.
+    /// Retries all waiting queues now, because a host has connected or the cluster has changed.
     pub fn kick(&mut self) {
         for (_, lane) in std::mem::take(&mut self.pauses) {
             self.lanes.get_mut(lane).state = State::Ready;
@@ -186,15 +190,15 @@ impl Deliveries {
         }
     }
 
-    // === what waits ===
+    // === pending rows ===
 
-    /// True if no more outputs without rows should be added.
+    /// Returns true if no more outputs without rows should be added.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.memory.rows >= MEMORY_ROWS_MAX || self.memory.bytes >= self.bytes_max.1
     }
 
-    /// True if outputs without rows wait that could be sent, or attempts are under way.
+    /// Returns true if attempts, deletions or confirmations are pending, or outputs without rows are ready to send.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         let unsaved = |lane: &usize| !self.lanes.get(*lane).key.stored;
@@ -202,7 +206,7 @@ impl Deliveries {
         waited_for || !self.confirms.is_empty() || self.ready.iter().any(unsaved)
     }
 
-    /// When [`turn`](Self::turn) is to be called at the latest.
+    /// Returns the latest time at which [`poll`](Self::poll) must be called.
     #[must_use]
     pub fn next_wake(&self, now: Now) -> Tick {
         let pause = self.pauses.first().map_or(Tick::NEVER, |(at, _)| *at);
@@ -211,7 +215,7 @@ impl Deliveries {
         pause.min(due).min(self.look_at).min(self.confirms.due())
     }
 
-    /// Takes what a turn set going: outputs with rows if `first_sequence` is set.
+    /// Adds the outputs of a turn. They have outbox rows if `first_sequence` is set.
     pub fn fresh(
         &mut self,
         place: Place,
@@ -250,7 +254,8 @@ impl Deliveries {
         }
     }
 
-    /// Goes on with what is due, as far as there is room. Called at the end of each round.
+    /// Starts the attempts, passes and confirmations that are due, within the in-flight limit. Call it at the end of
+    /// each round.
     pub fn turn(&mut self, now: Now, fx: &mut Vec<Effect>) {
         while let Some((at, lane)) = self.pauses.first().copied().filter(|(at, _)| *at <= now.tick)
         {
@@ -271,8 +276,8 @@ impl Deliveries {
         }
     }
 
-    /// Keeps a confirmation for a target of another worker or node until more have come, or for a short time. Whose the
-    /// source's shard is by then does not matter: the row is gone.
+    /// Queues a confirmation for a target on another worker or node, to be sent in a batch. It is sent even if the
+    /// source's shard moves meanwhile, because the row is already deleted.
     pub fn gather(&mut self, target: ActorId, confirmed: Confirmed, now: Now) {
         self.confirms.add(target, confirmed, now.tick);
     }
@@ -296,7 +301,7 @@ impl Deliveries {
         self.ready = kept;
     }
 
-    /// What an attempt is to be made at.
+    /// Returns the data for the attempt with this ticket.
     #[must_use]
     pub fn flight(&self, ticket: u64, now: Now) -> Option<Flight<'_>> {
         let lane = self.lanes.get((*self.flights.get(&ticket)?)?);
@@ -307,15 +312,15 @@ impl Deliveries {
         Some(Flight { source: lane.source(), item: &row.item, created_at, tries: lane.failures })
     }
 
-    // === how attempts end ===
+    // === attempt results ===
 
-    /// An attempt has ended.
+    /// Handles the result of an attempt.
     pub fn answered(&mut self, ticket: u64, outcome: &Outcome, now: Now, fx: &mut Vec<Effect>) {
         let Some(lane) = self.flights.remove(&ticket).flatten() else { return };
         let found = self.lanes.get_mut(lane);
         found.attempts += 1;
         let first_tried = *found.first_tried.get_or_insert(now.tick);
-        let row = found.rows.front().expect("an attempt is made at a row");
+        let row = found.rows.front().expect("a queue with an attempt has a head");
         let fate = match (&row.item, outcome) {
             _ if found.is_head_replaced => Fate::Delivered,
             (Item::Call(call), Err(error)) if call.is_ended_by(error) => Fate::Dead,
@@ -352,8 +357,9 @@ impl Deliveries {
         self.end_head(lane, error, now, fx);
     }
 
-    /// The actor has replaced or cancelled the timer with this sequence and request id. Its later timers must not
-    /// wait for that timer's retry. A row that is not the first of its queue needs nothing: the actor drops its call.
+    /// Drops the timer with this sequence number and request id, which the actor has replaced or cancelled, so that its
+    /// retry does not block the actor's later timers. A row that is not the head of its queue needs no action, because
+    /// the actor drops its call.
     pub fn drop_timer(
         &mut self,
         place: Place,
@@ -364,7 +370,8 @@ impl Deliveries {
     ) {
         let Some(lane) = self.lanes.of_timers(place, actor) else { return };
         let found = self.lanes.get_mut(lane);
-        // The id too, because the timer's row may be long gone, and a restored store can use its sequence again.
+        // Check the id too, because the timer's row may have been deleted long ago and a restored store can reuse its
+        // sequence number.
         let is_timer = found.rows.front().is_some_and(|row| has_id(row.item.id()));
         if is_timer && found.has_head(place, sequence) {
             found.is_head_replaced = true;
@@ -403,15 +410,15 @@ impl Deliveries {
         }
     }
 
-    /// True if a shard has so many dead letters that rows stay where they are.
+    /// Returns true if a shard has reached the limit on dead letters, so failed rows must stay in the outbox.
     pub(super) fn is_crowded(&self, place: Place) -> bool {
         self.shards.get(&place).is_some_and(|shard| shard.dead >= limits::DEAD_LETTERS_MAX)
     }
 
-    /// The head of a lane has ended: with an error if it was given up.
+    /// Completes the head of a queue. `error` is set if the delivery was abandoned.
     fn end_head(&mut self, lane: usize, error: Option<CallError>, now: Now, fx: &mut Vec<Effect>) {
         let found = self.lanes.get_mut(lane);
-        let row = found.rows.pop_front().expect("a lane is tried for its head");
+        let row = found.rows.pop_front().expect("a queue with an attempt has a head");
         let attempts = std::mem::take(&mut found.attempts);
         found.first_tried = None;
         found.failures = 0;
@@ -447,7 +454,7 @@ impl Deliveries {
         self.end_row(place, (sequence, row.bytes), dead, confirm, fx);
     }
 
-    /// Has a row's end written.
+    /// Requests the deletion of a completed row, and the insertion of its dead letter if it has one.
     fn end_row(
         &mut self,
         place: Place,
@@ -462,15 +469,15 @@ impl Deliveries {
         self.tickets += 1;
         let ticket = self.tickets;
         let is_dead = dead.is_some();
-        // A letter may be tried again: its target must still know whether it ran.
+        // A dead letter may be retried, so its target must keep the delivery marker.
         let confirm = confirm.filter(|_| !is_dead);
         let ending = Ending { place, epoch, sequence, dead: is_dead, bytes, confirm };
         self.endings.insert(ticket, ending);
         fx.push(Effect::End { ticket, place, epoch, sequence, dead });
     }
 
-    /// A row's end is durable: it is gone. `None` if nobody knows: the end is written again, and a dead letter is not, so
-    /// that the shard is read for it.
+    /// Handles the commit result of a row's deletion. `durable` is `None` if the result is unknown. A plain deletion is
+    /// then written again. A dead letter is not: the shard is read again to see whether the row still exists.
     pub fn done(&mut self, ticket: u64, durable: Option<()>, now: Now, fx: &mut Vec<Effect>) {
         let Some(ending) = self.endings.remove(&ticket) else { return };
         let Ending { place, epoch, sequence, dead, bytes, confirm } = ending;
@@ -492,7 +499,7 @@ impl Deliveries {
         }
     }
 
-    /// Lets go of a lane with what is in it, which is not among those that wait for room. An attempt under way is forgotten.
+    /// Drops a queue and its rows, and ignores its attempt in flight. The queue must not be in the ready list.
     fn drop_lane(&mut self, lane: usize) {
         let Lane { rows, state, key, .. } = self.lanes.remove(lane);
         match state {
@@ -506,25 +513,26 @@ impl Deliveries {
     }
 }
 
-/// How long a lane waits before it is tried again. The ticket spreads lanes that failed together.
+/// Returns the retry delay for a queue. The ticket adds jitter, which spreads out queues that failed together.
 fn pause_ms(attempts: u32, ticket: u64) -> u64 {
     let base = PAUSE_MS.0.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(PAUSE_MS.1);
     let spread = ticket.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40;
     base * 3 / 4 + spread % (base / 2).max(1)
 }
 
-/// When a time by the wall clock comes, as far as the clock goes on as it is.
+/// Converts a wall-clock time to the monotonic clock, assuming that the wall clock does not jump.
 fn due_tick(now: Now, due: Millis) -> Tick {
     let wait = u64::try_from(due.0.saturating_sub(now.wall.0)).unwrap_or(0);
     now.tick.plus_millis(wait)
 }
 
-/// What a row that cannot be read dies of.
+/// Returns the dead-letter error for a row that cannot be decoded.
 fn undecodable(why: &str) -> CallError {
     CallError::new(
         ErrorKind::InvalidArgument,
         format!(
-            "the row cannot be read ({why}): it was damaged, or written by a later version. It was not delivered"
+            "failed to decode the outbox row ({why}): it is corrupt or was written by a later version. It \
+                 was not delivered"
         ),
     )
 }

@@ -1,4 +1,4 @@
-//! What the end of an attempt means for its row.
+//! Classifies the outcome of a delivery attempt as delivered, retryable or dead.
 
 use callboard_types::{
     CallError, ErrorKind, Retry, error::MARK_POLICY, host_settings::RetryPolicy,
@@ -6,26 +6,27 @@ use callboard_types::{
 
 use crate::call::Outcome;
 
-/// How long an attempt at an unknown type or system is repeated, in milliseconds: a node's view may lag behind.
+/// How long a delivery to an unknown system, type or action is retried, in milliseconds. A node's cluster view may lag
+/// behind.
 pub const UNKNOWN_PATIENCE_MS: u64 = 10_000;
 
-/// What becomes of a row.
+/// The effect of an attempt's outcome on its outbox row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// The target has it: the row goes.
+    /// The target has received the delivery, so the row is deleted.
     Delivered,
-    /// It is tried again, after a pause.
+    /// The delivery is retried after a delay.
     Again,
-    /// It is tried again while views may lag behind, and dies then.
+    /// The delivery is retried for as long as cluster views may lag behind, and then becomes a dead letter.
     AgainForAWhile,
-    /// The action failed, and is tried again as it says, counted by failures of that kind.
+    /// The action failed and is retried according to its policy, which counts only failures of the action.
     ByPolicy(RetryPolicy),
-    /// It can never be delivered as it is.
+    /// The delivery can never succeed and becomes a dead letter.
     Dead,
 }
 
-/// What the end of an attempt means. An error of the action's own counts as delivered: the target ran it, and its outcome is
-/// stored.
+/// Classifies the outcome of an attempt. An error that the action returned counts as delivered, because the target ran
+/// the call and stored the outcome.
 #[must_use]
 pub fn of(outcome: &Outcome) -> Fate {
     match outcome {
@@ -53,7 +54,7 @@ fn of_error(error: &CallError) -> Fate {
         ErrorKind::UnknownType | ErrorKind::UnknownSystem | ErrorKind::UnknownAction => {
             Fate::AgainForAWhile
         }
-        // A version that can read it may come: back, or next.
+        // A rollback or an upgrade may bring a host that can read the state.
         ErrorKind::StateUnreadable => Fate::Again,
         ErrorKind::InvalidArgumentPayload => Fate::ByPolicy(RetryPolicy::default()),
         // The attempt was too old; the next one carries a later time.

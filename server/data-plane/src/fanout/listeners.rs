@@ -1,7 +1,7 @@
-//! Those who listen to channels from outside, at this node.
+//! The clients that subscribe to channels on this node.
 //!
-//! One lock around the rings: it is held for a message, never per call. A listener is told that something has come and
-//! takes it from the ring in its own time.
+//! One lock protects the rings. It is taken per message, never per call. A subscriber is notified when a message
+//! arrives and reads it from the ring at its own pace.
 
 use std::{
     collections::HashMap,
@@ -21,13 +21,13 @@ use crate::channels::{
     token::Token,
 };
 
-/// What the node remembers of channels, and who listens. Cheap to clone.
+/// The node's channel buffers and subscribed clients. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Listeners(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// Tells this process's tokens from those of others.
+    /// Distinguishes this process's resume tokens from those of other processes.
     life: u64,
     clock: ClusterClock,
     state: Mutex<State>,
@@ -42,31 +42,31 @@ struct State {
     next_id: u64,
 }
 
-/// One who listens. Leaves when it is dropped.
+/// One subscribed client. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Listener {
     shared: Arc<Shared>,
     id: u64,
     places: Vec<(Channel, u64)>,
-    /// True if messages were lost before it began, nobody knows how many.
+    /// True if an unknown number of messages was lost before the subscription started.
     lost: bool,
     news: Arc<Notify>,
     token: Token,
 }
 
-/// What a listener gets.
+/// An item that a subscriber receives.
 #[derive(Debug)]
 pub enum Item {
-    /// So many messages were lost to it; 0 if that is not known.
+    /// The subscriber missed this many messages, or an unknown number if 0.
     Missed(u64),
-    /// A message, and where the listener is after it.
+    /// A message, with the token to resume after it.
     Message(Arc<Said>, Token),
 }
 
-// === impl Listeners ===
+// === impl Subscribers ===
 
 impl Listeners {
-    /// Nobody listens yet.
+    /// Creates an empty set of subscribers.
     #[must_use]
     pub fn new(clock: ClusterClock) -> Self {
         let state = State {
@@ -80,7 +80,7 @@ impl Listeners {
         Self(Arc::new(Shared { life, clock, state, ended }))
     }
 
-    /// Takes a message. False if it is known already.
+    /// Buffers a message and notifies its subscribers. Returns false if it is a duplicate.
     pub fn hear(&self, said: &Arc<Said>) -> bool {
         let mut state = self.0.lock();
         let fresh = state.rings.hear(said, self.0.clock.now());
@@ -91,22 +91,22 @@ impl Listeners {
         fresh
     }
 
-    /// Which of these shards, as (type, number), have not passed the message on to their active actors yet. They count as
-    /// having done so from now on.
+    /// Returns the shards, as (type id, number), that have not pushed the message to their active actors yet, and marks
+    /// them as pushed.
     pub fn push(&self, said: &Said, shards: &[(u32, u32)]) -> Vec<(u32, u32)> {
         self.0.lock().rings.push(said, shards)
     }
 
-    /// The message of this id on a channel, if it is remembered.
+    /// Returns the buffered message with this id on a channel.
     #[must_use]
     pub fn find(&self, system: &str, name: &str, id: &str) -> Option<Arc<Said>> {
         self.0.lock().rings.find(&channel(system, name), id).cloned()
     }
 
-    /// Begins to listen: after what a token says, or from now on.
+    /// Subscribes to channels, starting after the resume token or with the next message.
     ///
     /// # Errors
-    /// `MailboxFull` if as many listen as may; `ShuttingDown` if the node is about to stop.
+    /// Returns `MailboxFull` if the node has too many subscribers, or `ShuttingDown` if it is stopping.
     pub fn listen(
         &self,
         system: &str,
@@ -120,7 +120,7 @@ impl Listeners {
         }
         let state = &mut *guard;
         if state.listeners >= limits::SUBSCRIBERS_MAX {
-            let text = "as many streams listen at this node as may. Try another node, or later";
+            let text = "this node has reached its limit of subscriptions. Try another node, or retry later";
             let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(1_000);
             return Err(error.with("limit", limits::SUBSCRIBERS_MAX));
         }
@@ -144,13 +144,13 @@ impl Listeners {
             state.waiting.entry(Arc::clone(&key)).or_default().push((id, Arc::clone(&news)));
             places.push((key, place));
         }
-        // Whoever breaks off before anything came goes on from the same place.
+        // A subscriber that disconnects before its first message resumes from the same position.
         let now = Token { life: self.0.life, sequence: state.rings.sequence(), at: now };
         let token = resume.unwrap_or(now);
         Ok(Listener { shared: Arc::clone(&self.0), id, places, lost, news, token })
     }
 
-    /// The node is about to stop: every stream ends.
+    /// Ends all subscriptions, because the node is stopping.
     pub fn end(&self) {
         self.0.ended.store(true, Ordering::Release);
         let state = self.0.lock();
@@ -160,23 +160,23 @@ impl Listeners {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics while it looks at rings")
+        self.state.lock().expect("no code panics while it holds the rings' lock")
     }
 }
 
-// === impl Listener ===
+// === impl Subscriber ===
 
 impl Listener {
-    /// Where it is before anything came.
+    /// Returns the resume token for the start of the subscription.
     #[must_use]
     pub fn token(&self) -> Token {
         self.token
     }
 
-    /// Waits for what comes next.
+    /// Waits for the next item.
     ///
     /// # Errors
-    /// `ShuttingDown` when the node is about to stop.
+    /// Returns `ShuttingDown` when the node is stopping.
     pub async fn next(&mut self) -> Result<Item, CallError> {
         loop {
             if self.shared.ended.load(Ordering::Acquire) {
@@ -185,12 +185,13 @@ impl Listener {
             if let Some(item) = self.take() {
                 return Ok(item);
             }
-            // What came since is remembered by the wake-up.
+            // `Notify` stores a permit, so a message that arrived since the check is not missed.
             self.news.notified().await;
         }
     }
 
-    /// The oldest message that it has not got, over all its channels, so that a token stands for everything before it.
+    /// Takes the oldest unread message across all subscribed channels, so that a resume token covers every earlier
+    /// message.
     fn take(&mut self) -> Option<Item> {
         if std::mem::take(&mut self.lost) {
             return Some(Item::Missed(0));
@@ -241,7 +242,7 @@ impl Drop for Listener {
 fn stopping() -> CallError {
     CallError::new(
         ErrorKind::ShuttingDown,
-        "the node is about to stop. Listen at another node, with the newest resume token",
+        "the node is shutting down. Subscribe at another node, with the newest resume token",
     )
 }
 

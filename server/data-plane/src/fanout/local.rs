@@ -1,5 +1,5 @@
-//! What a node does with a message that it is handed: those who listen from outside hear it, and its shards record it or
-//! pass it on.
+//! Delivers a message on this node: to its subscribed clients, and to its shards, which record it or push it to their
+//! active actors.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,19 +13,19 @@ use crate::{
     workers::{HeardHere, Message, SaidHere, Workers},
 };
 
-/// Shards by the names of their types.
+/// Shard numbers, by type name.
 pub(super) type Shards = BTreeMap<Arc<str>, Vec<u32>>;
 
-/// What became of a message at a node.
+/// The result of delivering a message to a node.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Taken {
-    /// Shards that have recorded it for good.
+    /// The shards that have durably recorded the message.
     pub recorded: Shards,
-    /// Shards that have as many messages to deliver as they may.
+    /// The shards that have reached their limit of undelivered messages.
     pub full: Shards,
 }
 
-/// This node's ears. Cheap to clone.
+/// The receiving side of the fan-out on this node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Local {
     listeners: Listeners,
@@ -34,19 +34,20 @@ pub struct Local {
 }
 
 impl Local {
-    /// Hands messages to these workers, and to those who listen.
+    /// Creates the receiving side for these subscribers and workers.
     #[must_use]
     pub fn new(listeners: Listeners, catalog: CatalogReader, workers: Workers) -> Self {
         Self { listeners, catalog, workers }
     }
 
-    /// Those who listen from outside.
+    /// Returns the subscribed clients.
     #[must_use]
     pub fn listeners(&self) -> &Listeners {
         &self.listeners
     }
 
-    /// Takes a message for these shards. Dropping the future gives up waiting, not what was handed over.
+    /// Delivers a message to local subscribers and to the given shards. Dropping the future stops the wait but does not
+    /// undo the delivery.
     pub async fn take(&self, said: &Arc<Said>, shards: &Shards) -> Taken {
         self.listeners.hear(said);
         let mut taken = Taken::default();
@@ -69,7 +70,7 @@ impl Local {
             if listens(Deliver::Every) {
                 record.extend(places);
             } else {
-                // Nobody there hears of every message any more.
+                // The type has no subscription for all actors, so there is nothing to record.
                 taken.recorded.insert(Arc::clone(name), numbers.clone());
             }
         }

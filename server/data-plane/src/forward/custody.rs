@@ -1,4 +1,4 @@
-//! Finds the owner of each call in custody, and keeps the call while there is none.
+//! The task behind the forwarding queue. It sends each call to its owner, and holds the call while there is none.
 
 use std::{
     cmp::Reverse,
@@ -23,52 +23,52 @@ use crate::{
     workers::{Message, RoutedCall, Workers},
 };
 
-/// News that one round of the loop takes at most.
+/// The maximum number of events per round of the loop.
 const ROUND_NEWS_MAX: usize = 256;
-/// A kept call is looked at again after this many milliseconds at the earliest, whatever its deadline.
+/// The minimum delay before a held call is checked again, in milliseconds, regardless of its deadline.
 const REVIEW_GRAIN_MS: u64 = 5;
-/// Times of calls that are gone that may be remembered beyond the number of kept calls.
+/// The `due` heap is compacted when its length exceeds twice the number of held calls by this much.
 const DUE_SLACK: usize = 1_024;
-/// Batches that wait for a peer's task.
+/// The capacity of a peer task's inbox, in batches.
 const PEER_INBOX_BATCHES: usize = 1_024;
 
-/// Where a call goes now.
+/// The current destination of a call.
 enum Place {
-    /// To this worker of this node.
+    /// A worker of this node.
     Here(usize),
-    /// To this other node.
+    /// Another node.
     Peer(NodeId),
-    /// Nowhere yet.
+    /// No destination is available yet.
     Nowhere,
 }
 
-/// Looks after the calls of a [`ForwardQueue`](super::ForwardQueue). Owned by the task that runs it.
+/// Routes the calls of a [`ForwardQueue`](super::ForwardQueue). Owned by the task that runs it.
 #[derive(Debug)]
 pub struct Custody {
     node: NodeId,
     inbox: mpsc::Receiver<News>,
     catalog: CatalogReader,
     workers: Workers,
-    /// Calls that nobody serves now, in the order in which they came.
+    /// The calls that have no destination yet, in arrival order.
     kept: BTreeMap<u64, Parcel>,
-    /// Numbers kept calls.
+    /// The counter that numbers held calls.
     kept_count: u64,
-    /// When which kept call must be looked at again, though nothing was agreed on. Also names some that are gone.
+    /// When each held call must be checked again if the cluster view does not change. May contain stale entries.
     due: BinaryHeap<Reverse<(Tick, u64)>>,
-    /// The version of the view by which calls were placed last.
+    /// The version of the cluster view that was last used for routing.
     version: u64,
     to_workers: Vec<Vec<RoutedCall>>,
     peers: Peers,
-    /// The peers that calls go to, with the addresses at which they were called.
+    /// The tasks of the peers that calls are sent to, with the address that each uses.
     links: HashMap<NodeId, PeerLink>,
     tasks: JoinSet<()>,
-    /// For calls that peers' tasks give back.
+    /// The channel on which peer tasks return calls.
     returns: mpsc::Sender<News>,
     answers: Answers,
     now: Tick,
 }
 
-/// The way to a peer's task.
+/// A handle to a peer's task.
 #[derive(Debug)]
 struct PeerLink {
     address: String,
@@ -105,7 +105,7 @@ impl Custody {
         }
     }
 
-    /// Runs until it is dropped. The tasks of its peers run on the same runtime, and end with it.
+    /// Runs until it is dropped. The peer tasks run on the same runtime and end with it.
     pub async fn run(mut self) {
         let mut round = Vec::with_capacity(ROUND_NEWS_MAX);
         loop {
@@ -119,7 +119,7 @@ impl Custody {
             }
             self.now = Tick::now();
             let catalog = self.catalog.load_full();
-            // Not left to the select: under load there is always more in the inbox.
+            // Check the version here too, because under load the biased select always picks the inbox.
             let version = catalog.view.version;
             let changed = std::mem::replace(&mut self.version, version) != version;
             if changed {
@@ -153,18 +153,19 @@ impl Custody {
         }
     }
 
-    /// A call from a gateway or a worker.
+    /// Handles a new call from a gateway or a worker.
     fn take(&mut self, catalog: &Catalog, mut parcel: Parcel) {
         let routed = &parcel.routed;
         let owner = routed.actor_type.view.shards.get(routed.shard as usize);
         if owner.is_some_and(|owner| owner.node == self.node && !owner.is_moving()) {
-            // Only a worker sends such a call: it cannot serve the shard although the call's view says that it should.
+            // Only a worker sends such a call: it cannot serve the shard although the call's cluster view assigns it
+            // here.
             parcel.come_back(self.now);
         }
         self.pass(catalog, parcel);
     }
 
-    /// Sends a call where it belongs now, or keeps it.
+    /// Sends a call to its current owner, or holds it.
     fn pass(&mut self, catalog: &Catalog, mut parcel: Parcel) {
         let call = &parcel.routed.call;
         if call.deadline <= self.now {
@@ -172,7 +173,7 @@ impl Custody {
         }
         if call.reply_to.outlet().is_some_and(Outlet::is_used) {
             let why =
-                |_: &Parcel| interrupted("its actor has moved, or the way to its node was lost");
+                |_: &Parcel| interrupted("its actor has moved, or the connection to its node was lost");
             return parcel.refuse(&mut self.answers, why);
         }
         let known = &parcel.routed.actor_type.view;
@@ -253,21 +254,21 @@ impl Custody {
         }
     }
 
-    /// The view changed: peers that are down, gone or elsewhere give their calls back; the others look for calls that
-    /// are no longer theirs.
+    /// Handles a change of the cluster view. The tasks of peers that are down, removed or at a new address return their
+    /// calls. The other tasks check for calls that have a new owner.
     fn look_at_peers(&mut self, catalog: &Catalog) {
         let peers = &self.peers;
         self.links.retain(|node, link| {
             let there = peers.address(&catalog.view, *node) == Some(link.address.as_str());
             if there {
-                // A full inbox means that calls wait there; their owner redirects them if they are no longer its own.
+                // If the inbox is full, the notice is dropped. The peer redirects the calls that it does not own.
                 let _ = link.inbox.try_send(ToPeer::ViewChanged);
             }
             there
         });
     }
 
-    // === calls that nobody serves now ===
+    // === calls without a destination ===
 
     fn keep(&mut self, mut parcel: Parcel) {
         if parcel.patience <= self.now {
@@ -282,7 +283,7 @@ impl Custody {
         self.kept.insert(self.kept_count, parcel);
     }
 
-    /// Looks at every kept call again: the view changed.
+    /// Reroutes every held call after a change of the cluster view.
     fn review(&mut self, catalog: &Catalog) {
         self.due.clear();
         for (_, parcel) in std::mem::take(&mut self.kept) {
@@ -290,13 +291,13 @@ impl Custody {
         }
     }
 
-    /// Looks again at the kept calls whose time has come: a pause is over, or a deadline has passed.
+    /// Reroutes the held calls whose delay or deadline has expired.
     fn review_due(&mut self, catalog: &Catalog) {
         while let Some(Reverse((at, number))) = self.due.peek().copied()
             && at <= self.now
         {
             self.due.pop();
-            // What is kept again is due later than now.
+            // A call that is held again is due later than now, so the loop ends.
             if let Some(parcel) = self.kept.remove(&number) {
                 self.pass(catalog, parcel);
             }
@@ -305,7 +306,7 @@ impl Custody {
 
     fn drop_unwanted(&mut self, unwanted: &Cancelled) {
         for link in self.links.values() {
-            // As above; nothing is lost but work.
+            // If the inbox is full, the notice is dropped, which only wastes work.
             let _ = link.inbox.try_send(ToPeer::CallersGone(Arc::clone(unwanted)));
         }
         let answers = &mut self.answers;

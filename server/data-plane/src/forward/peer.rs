@@ -1,8 +1,9 @@
-//! The stream to one peer: calls there, their ends back.
+//! The forwarding stream to one peer, which sends calls and receives their outcomes.
 //!
-//! One task per peer. Everything that waits goes into one message, up to a size; the peer's credits bound what is in
-//! flight. A call stays in the task's hands until its end has come: when the stream breaks, calls in flight are sent
-//! again with their request ids, and when the view names another owner, calls that wait go back to the custody.
+//! There is one task per peer. Waiting calls are batched into one message, up to a size limit, and the peer's credits
+//! limit the calls in flight. The task keeps each call until its outcome arrives. If the stream breaks, the calls in
+//! flight are resent with the same request ids. If the cluster view names another owner, waiting calls return to the
+//! forwarder.
 
 mod messages;
 
@@ -27,30 +28,30 @@ use crate::{
     metrics,
 };
 
-/// Bytes of calls in one message before the next one is begun.
+/// The size in bytes after which no more calls are added to a message.
 const MESSAGE_SOFT_BYTES: usize = 256 * 1024;
-/// Messages of the custody that one round takes at most.
+/// The maximum number of messages from the forwarder per round.
 const ROUND_MAX: usize = 64;
-/// Calls are looked through for passed deadlines at most this often, in milliseconds.
+/// The minimum interval between scans for expired deadlines, in milliseconds.
 const SWEEP_GRAIN_MS: u64 = 10;
-/// How long opening a stream may take.
+/// The timeout for opening a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause after a first stream that broke or was not opened, and the longest one.
+/// The initial and maximum delay before a failed stream is reopened.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
-/// What the custody tells a peer's task. When the sender is gone, every call goes back.
+/// A message from the forwarder to a peer's task. When the sender is dropped, the task returns all calls.
 #[derive(Debug)]
 pub(super) enum ToPeer {
     /// Calls to send.
     Calls(Vec<Parcel>),
-    /// Callers have gone.
+    /// Callers have cancelled or disconnected.
     CallersGone(Cancelled),
-    /// The view changed: some calls may belong elsewhere.
+    /// The cluster view changed, so some calls may have a new owner.
     ViewChanged,
 }
 
-/// A call that was sent, with what [`Parcel::sent`] was before; `None` if nobody waits for it any longer, but the peer's
-/// answer still has to come before the peer has room for another one.
+/// A call in flight, with the previous value of [`PendingForward::sent`]. `None` if the caller has stopped waiting: the
+/// call still uses a credit until the peer replies.
 type Flight = Option<(Parcel, bool)>;
 
 /// An open stream.
@@ -67,18 +68,18 @@ pub(super) struct Peer {
     inbox: mpsc::Receiver<ToPeer>,
     custody: mpsc::Sender<News>,
     waiting: VecDeque<Parcel>,
-    /// Calls that the peer has not answered, by their numbers. A number is used once per life of the task: a cancellation
-    /// that crosses the call's own end must never reach a later call.
+    /// The calls in flight, by id. Ids are never reused within a task, so a cancellation that races with a call's reply
+    /// cannot affect a later call.
     flights: BTreeMap<u64, Flight>,
     next_id: u64,
     credits: usize,
-    /// True if the peer passes on the messages of streaming actions.
+    /// True if the peer supports forwarding the messages of streaming actions.
     streams: bool,
-    /// What their readers have read, for the next message.
+    /// Window updates from stream readers, to send with the next message.
     windows: Vec<ForwardedWindow>,
-    /// Calls in flight that nobody waits for any longer, for the next message.
+    /// Cancelled calls in flight, to send with the next message.
     cancels: Vec<u64>,
-    /// Calls that belong elsewhere.
+    /// Calls to return to the forwarder.
     back: Vec<Parcel>,
     sweep_at: Tick,
     answers: Answers,
@@ -120,7 +121,7 @@ impl Peer {
         }
     }
 
-    /// Runs until the custody lets go of the peer, and gives every call back then.
+    /// Runs until the forwarder drops its sender, and then returns all calls.
     pub(super) async fn run(mut self) {
         while !self.retired {
             if let Some(link) = self.open().await {
@@ -137,8 +138,8 @@ impl Peer {
 
     // === without a stream ===
 
-    /// Opens a stream once there is something to send. `None` after a failure and the pause that follows it, and at the
-    /// end.
+    /// Opens a stream once there is a call to send. Returns `None` after a failure and its backoff, or if the task must
+    /// stop.
     async fn open(&mut self) -> Option<Link> {
         while self.waiting.is_empty() {
             self.wait_round(pending::<()>()).await;
@@ -150,7 +151,7 @@ impl Peer {
         let mut client = self.client.clone();
         let opening = async move {
             let opened = client.forward(ReceiverStream::new(requests));
-            let late = |_| Status::unavailable("the peer did not answer in time");
+            let late = |_| Status::unavailable("the peer did not respond in time");
             tokio::time::timeout(OPEN_TIMEOUT, opened).await.map_err(late)?
         };
         let opened = self.wait(opening).await?;
@@ -158,7 +159,7 @@ impl Peer {
             Ok(response) => Some(Link { calls, ends: response.into_inner() }),
             Err(status) => {
                 if self.failures == 0 {
-                    tracing::warn!(peer = %self.node, %status, "calls wait for a peer");
+                    tracing::warn!(peer = %self.node, %status, "failed to open a forwarding stream to a peer; retrying");
                 }
                 self.pause().await;
                 None
@@ -166,7 +167,7 @@ impl Peer {
         }
     }
 
-    /// Waits before the next attempt, longer after each.
+    /// Waits before the next attempt, with exponential backoff.
     async fn pause(&mut self) {
         let factor = 1_u32 << self.failures.min(8);
         self.failures = self.failures.saturating_add(1);
@@ -174,7 +175,7 @@ impl Peer {
         self.wait(pause).await;
     }
 
-    /// Goes on taking news until something has happened. `None` if the custody let go meanwhile.
+    /// Handles inbox messages until `until` completes. Returns `None` if the task must stop first.
     async fn wait<T>(&mut self, until: impl Future<Output = T>) -> Option<T> {
         let mut until = std::pin::pin!(until);
         while !self.retired {
@@ -185,7 +186,7 @@ impl Peer {
         None
     }
 
-    /// Takes news once, or sees that something has happened.
+    /// Handles one batch of inbox messages, or returns the output of `until` if that completes first.
     async fn wait_round<T>(&mut self, until: impl Future<Output = T>) -> Option<T> {
         let mut round = Vec::new();
         let sweep = tokio::time::sleep(self.sweep_at.duration_after(Tick::now()));
@@ -202,10 +203,10 @@ impl Peer {
 
     // === with a stream ===
 
-    /// Sends and receives until the stream breaks or the custody lets go.
+    /// Sends and receives until the stream breaks or the task must stop.
     async fn serve(&mut self, link: Link) -> Status {
         let Link { calls, mut ends } = link;
-        // Lives with the stream: at the peer's next life, the ids of its turns mean others.
+        // The channel lives only as long as the stream, because the peer's next incarnation reuses turn ids.
         let (read, mut windows) = mpsc::channel(limits::FORWARDS_IN_FLIGHT_MAX);
         let mut round = Vec::new();
         loop {
@@ -248,7 +249,7 @@ impl Peer {
         !self.cancels.is_empty() || !self.windows.is_empty() || (room && !self.waiting.is_empty())
     }
 
-    /// Packs what waits.
+    /// Builds the next message from the waiting calls, cancellations and window updates.
     fn message(&mut self) -> ForwardRequest {
         let version = self.catalog.load().view.version;
         let mut message = ForwardRequest {
@@ -313,7 +314,7 @@ impl Peer {
                 return self.back.push(parcel);
             }
             Some(Err(error)) if sent_before && error.retry() == Retry::Safe => {
-                // This owner did not run it; the one before may have.
+                // This owner did not run the call, but the previous one may have.
                 parcel.routed.call.begun = true;
                 let error = parcel.routed.call.refused_for(error);
                 return self.answers.refuse(parcel.routed.call.reply_to, error);
@@ -329,14 +330,14 @@ impl Peer {
                 return self.answers.answer(parcel.routed.call.reply_to, outcome);
             }
         };
-        // What lost its lease may have run the call before; the others did not.
+        // An owner that lost its lease may have run the call. The other rejections mean that it did not.
         parcel.sent = sent_before || refused == ErrorKind::LeaseLost;
         if refused == ErrorKind::LeaseLost && parcel.is_unguarded() {
             return parcel.refuse(&mut self.answers, maybe_run);
         }
         parcel.come_back(self.now);
         if refused == ErrorKind::DescriptorChanged {
-            // Without newer descriptors it would be refused again.
+            // Wait for newer descriptors, or the call would be rejected again.
             parcel.refreshed = true;
             parcel.not_before = Tick::NEVER;
         }
@@ -344,13 +345,13 @@ impl Peer {
         self.back.push(parcel);
     }
 
-    /// True if the call goes to another instance of its pool, because the one that it was sent to has no room.
+    /// Moves the call to another instance of its pool if its instance is full. Returns true if it did.
     fn moves_on(&self, parcel: &mut Parcel, error: &CallError) -> bool {
         let full = error.kind == ErrorKind::MailboxFull && error.from_actor.is_none();
         full && parcel.routed.move_seat(self.catalog.load().view.node)
     }
 
-    /// The call was passed on: its waiter goes on to the actor that answers. The custody finds that one's owner.
+    /// Follows the link of a call that was passed on. The forwarder then finds the owner of the linked actor.
     fn follow(&mut self, mut parcel: Parcel, link: call::Link) {
         let catalog = self.catalog.load_full();
         match parcel.follow(&catalog, link) {
@@ -359,8 +360,9 @@ impl Peer {
         }
     }
 
-    /// The stream is over: what was in flight goes first on the next one, in the order in which it was sent. The peer may
-    /// have run it: stored outcomes see to it that durable actors do not run it again, of others the callers are told.
+    /// Returns all calls to the forwarder after the stream has ended, with the calls in flight first and in their
+    /// original order. The peer may have run them. Stored outcomes deduplicate them for durable actors, and calls that
+    /// change other actors fail with `OutcomeUnknown`.
     fn take_back(&mut self, why: &Status) {
         self.credits = 0;
         self.cancels.clear();
@@ -371,14 +373,14 @@ impl Peer {
         for mut parcel in lost.extract_if(.., |parcel| parcel.is_unguarded()) {
             parcel.refuse(&mut self.answers, maybe_run);
         }
-        tracing::debug!(peer = %self.node, %why, calls = lost.len(), "a stream to a peer ended");
+        tracing::debug!(peer = %self.node, %why, calls = lost.len(), "forwarding stream to a peer ended");
         metrics::resent(lost.len());
-        // The view may name somebody else by now: the custody looks.
+        // The owner may have changed, so the forwarder routes the calls again.
         self.back.extend(lost);
         self.back.extend(self.waiting.drain(..));
     }
 
-    // === news ===
+    // === inbox ===
 
     fn on_news(&mut self, round: &mut Vec<ToPeer>) {
         self.now = Tick::now();
@@ -407,7 +409,7 @@ impl Peer {
         if self.waiting.len() + self.flights.len() >= limits::FORWARDS_PER_PEER_MAX {
             return parcel.refuse(&mut self.answers, full);
         }
-        // Its pause was for the place that it came back from.
+        // The delay applied only to the owner that rejected the call.
         parcel.not_before = Tick(0);
         let due = parcel.routed.call.deadline.max(self.now.plus_millis(SWEEP_GRAIN_MS));
         self.sweep_at = self.sweep_at.min(due);
@@ -422,7 +424,8 @@ impl Peer {
         owner.is_some_and(|owner| owner.node == self.node && view.shards.get(shard) == Some(owner))
     }
 
-    /// Refuses what has waited past its deadline. The owner answers in time by itself, unless it is gone.
+    /// Fails the calls whose deadline has passed. Calls in flight get a short grace period, because a live owner
+    /// replies by the deadline.
     fn sweep(&mut self) {
         let (now, mut next) = (self.now, Tick::NEVER);
         let mut is_late = |parcel: &Parcel, grace: u64| {
@@ -474,18 +477,18 @@ impl Peer {
         }
     }
 
-    /// Gives calls back that belong elsewhere.
+    /// Sends the calls that need rerouting back to the forwarder.
     async fn hand_over(&mut self) {
         if !self.back.is_empty() {
             let back = std::mem::take(&mut self.back);
-            // The custody outlives its peers, and never waits for them.
+            // This cannot deadlock: the forwarder outlives its peer tasks and never waits for them.
             let _ = self.custody.send(News::Returned(back)).await;
         }
     }
 }
 
-/// True if a call that was refused like this should be sent again, maybe elsewhere, before its caller hears of it: the
-/// peer is not the owner, is about to stop, or lost its lease; or it knows other descriptors, once.
+/// Returns true if a call that was rejected with this error should be resent instead of failed. That is the case if the
+/// peer is not the owner, is stopping or has lost its lease, and once if it has different descriptors.
 fn comes_back(parcel: &Parcel, error: &CallError) -> bool {
     if error.from_actor.is_some() {
         return false;

@@ -1,4 +1,4 @@
-//! The clients of the peers' `ForwardService`, one per peer for everything that goes there.
+//! A cache of `ForwardService` clients, with one client per peer for all traffic to it.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -12,13 +12,13 @@ use crate::budget::Budget;
 /// A client of one peer. Clones share one connection.
 pub(crate) type Client = ForwardServiceClient<PeerChannel>;
 
-/// The peers that were called so far. Cheap to clone; read without locks.
+/// The clients of all peers called so far. Cheap to clone, and read without locks.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
-    /// `None` on a node that is alone.
+    /// `None` on a standalone node.
     dialer: Option<PeerDialer>,
     known: Arc<ArcSwap<HashMap<NodeId, (String, Client)>>>,
-    /// Where their replies weigh.
+    /// The budget that the peers' replies count against.
     pub(super) memory: Budget,
 }
 
@@ -27,15 +27,14 @@ impl Peers {
         Self { dialer, known: Arc::default(), memory }
     }
 
-    /// Where this node reaches another one that serves.
+    /// Returns the peer address of a node, unless the node is down or cannot be dialled.
     pub(super) fn address<'a>(&self, view: &'a ClusterView, node: NodeId) -> Option<&'a str> {
         let found = view.node_of(node).filter(|node| node.state != NodeState::Down)?;
         let address = found.peer_address.as_str();
         (self.dialer.is_some() && !address.is_empty()).then_some(address)
     }
 
-    /// The client of a node that serves, with the address at which the view says that it is. It connects at its first
-    /// call.
+    /// Returns the address and client of a live node. The client connects on its first call.
     pub(crate) fn client(&self, view: &ClusterView, node: NodeId) -> Option<(String, Client)> {
         let dialer = self.dialer.as_ref()?;
         let address = self.address(view, node)?;

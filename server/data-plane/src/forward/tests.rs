@@ -1,5 +1,5 @@
-//! Goal: custody holds what it may and no more, and never plays ping-pong with a worker of its own node.
-//! Method: a queue and its custody without peers; the test is the worker, and says what the cluster agreed on.
+//! Tests that the forwarding queue stays within its limit and never bounces a call back and forth with a local worker.
+//! The tests use a queue without peers, play the worker, and publish the cluster views.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{
 
 const NODE: NodeId = NodeId(1);
 
-/// A custody on node 1 for a type with one shard.
+/// A forwarding queue on node 1, for a type with one shard.
 pub(super) struct Node {
     pub(super) queue: ForwardQueue,
     pub(super) custody: Option<Custody>,
@@ -43,7 +43,7 @@ fn view(version: u64, owner: ShardOwner) -> Arc<ClusterView> {
 }
 
 impl Node {
-    /// A node that knows who owns the shard.
+    /// Starts a node whose cluster view has this owner for the shard.
     pub(super) async fn start(owner: ShardOwner) -> Self {
         let (inbox, worker) = mpsc::channel(16);
         let workers = Workers::new(vec![inbox]);
@@ -64,7 +64,7 @@ impl Node {
         tokio::spawn(self.custody.take().expect("run once").run());
     }
 
-    /// A call as a gateway or a worker hands it over now.
+    /// Builds a call as a gateway or a worker would pass it to the queue.
     fn call(&self, deadline_ms: u64, reply_to: ReplyTo) -> RoutedCall {
         let call = Call {
             deadline: Tick::now().plus_millis(deadline_ms),
@@ -80,7 +80,7 @@ impl Node {
         (self.call(deadline_ms, ReplyTo::Unary(to)), outcome)
     }
 
-    /// The next calls that reach the worker.
+    /// Waits for the next calls that reach the worker.
     async fn arrived(&mut self) -> Vec<RoutedCall> {
         loop {
             if let Message::Calls(calls) = self.worker.recv().await.expect("the node runs") {
@@ -117,7 +117,7 @@ async fn a_call_of_another_node_is_never_taken_into_custody() {
     let sink = Arc::new(StreamSink { id: 1, peer: true, memory: Budget::new(u64::MAX), batches });
     let call = node.call(60_000, ReplyTo::Stream { sink, stream_id: 5, extras: None });
     node.queue.send(vec![call]);
-    let [answer] = &answers.recv().await.expect("answered")[..] else { panic!("one answer") };
+    let [answer] = &answers.recv().await.expect("answered")[..] else { panic!("expected one reply") };
     let error = answer.outcome.as_ref().expect_err("refused");
     assert_eq!((answer.stream_id, error.kind), (5, ErrorKind::NotOwner));
 }
@@ -133,7 +133,7 @@ async fn a_call_that_its_worker_cannot_serve_waits_for_news_instead_of_coming_ba
     assert!(early.is_err(), "the view names the epoch that the worker has just given up");
     node.views.send_replace(view(2, ShardOwner::new(NODE, Epoch(2))));
     let calls = node.arrived().await;
-    // On a machine that stands still meanwhile, the pause may be over before the news comes.
+    // If the machine stalls, the delay may expire before the new view arrives.
     let paused = since.plus_millis(PAUSE_MS[0]) <= Tick::now();
     assert!(calls[0].actor_type.view.shards[0].epoch == Epoch(2) || paused);
 }
@@ -157,12 +157,12 @@ async fn what_may_have_been_run_is_not_called_unrun_when_its_deadline_passes() {
     node.run();
     let (fresh, unrun) = node.unary(30);
     node.queue.send(vec![fresh]);
-    let error = unrun.await.expect("answered").expect_err("nobody served it");
+    let error = unrun.await.expect("answered").expect_err("no node served it");
     assert_eq!(error.kind, ErrorKind::NotOwner);
     let (mut left, maybe_run) = node.unary(30);
     left.call.begun = true;
     node.queue.send(vec![left]);
-    let error = maybe_run.await.expect("answered").expect_err("nobody served it");
+    let error = maybe_run.await.expect("answered").expect_err("no node served it");
     assert_eq!(error.kind, ErrorKind::DeadlineExceeded);
 }
 
@@ -182,7 +182,7 @@ async fn a_worker_learns_that_another_node_may_have_run_a_call() {
         patience: Tick::NEVER,
         ticket,
     };
-    node.queue.inbox.send(News::Returned(vec![parcel])).await.expect("custody runs");
+    node.queue.inbox.send(News::Returned(vec![parcel])).await.expect("the forwarder is running");
     assert!(node.arrived().await[0].call.begun);
 }
 

@@ -1,4 +1,4 @@
-//! Calls and their ends as peers exchange them.
+//! Converts calls and their outcomes to and from the peer protocol.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use crate::{
     convert,
 };
 
-/// Most redirects that a call may have behind it.
+/// The maximum number of redirects that a forwarded call may report.
 pub(crate) const REDIRECTS_MAX: u32 = 2;
-/// Longest request id between nodes, in bytes: those of calls made inside turns grow with their chain.
+/// The maximum length of a request id between nodes, in bytes. The ids of calls made by turns grow with their chain.
 const REQUEST_ID_BYTES_MAX: usize = limits::REQUEST_ID_BYTES_MAX + 32 * limits::CHAIN_MAX;
 
-/// A call for its owner. Payloads are shared, not copied.
+/// Converts a call for sending to its owner. Payloads are shared, not copied.
 pub(super) fn call(parcel: &Parcel, forward_id: u64, now: Tick, version: u64) -> ForwardedCall {
     let routed = &parcel.routed;
     let (call, view) = (&routed.call, &routed.actor_type.view);
@@ -68,7 +68,7 @@ fn hop_to_proto(hop: &Hop) -> pb_peer::Hop {
     pb_peer::Hop { actor: Some(convert::actor_id_to_proto(&hop.actor)), action: hop.action.clone() }
 }
 
-/// About how many bytes a call takes in a message, never much less than it does.
+/// Estimates the encoded size of a call in bytes. The estimate is never much too low.
 pub(super) fn size(call: &ForwardedCall) -> usize {
     let metadata = size_of_metadata(&call.metadata);
     let chain: usize = call.chain.iter().map(|id| id.key.len() + 300).sum();
@@ -77,13 +77,13 @@ pub(super) fn size(call: &ForwardedCall) -> usize {
     500 + call.request_id.len() + metadata + chain + hops + payload
 }
 
-/// A call from a peer, without its address.
+/// Converts a call from a peer, except for its target actor.
 ///
 /// # Errors
-/// What breaks a limit or a naming rule.
+/// Fails if the call exceeds a limit or contains an invalid name.
 pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallError> {
     let argument = convert::payload_from_proto(call.payload);
-    // What is restored or imported is a state, and was taken by its size when it was one.
+    // The argument of a restore or import is a state, which was checked against the state size limit instead.
     if !matches!(Tool::named(&call.action), Some(Tool::Restore | Tool::Import { .. })) {
         convert::check_size(argument.data.len())?;
     }
@@ -127,8 +127,8 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
     })
 }
 
-/// The end of a call for the peer that waits for it. `redirect` says where the shard is if it is not here, `messages` how
-/// many were sent for the call if those were all.
+/// Converts a call's outcome for the peer that forwarded it. `redirect` provides the shard's owner if that is another
+/// node. `messages` is the number of streamed messages, if all of them were sent.
 pub(crate) fn reply(
     forward_id: u64,
     outcome: Outcome,
@@ -160,7 +160,7 @@ pub(crate) fn reply(
     }
 }
 
-#[expect(clippy::boxed_local, reason = "it is boxed where it comes from")]
+#[expect(clippy::boxed_local, reason = "the caller already has it in a box")]
 fn link_to_proto(link: Box<Link>) -> pb_peer::Link {
     let actor = Some(convert::actor_id_to_proto(&link.actor));
     pb_peer::Link { actor, request_id: link.request_id }
@@ -172,7 +172,7 @@ fn link_from_proto(link: pb_peer::Link) -> Result<Box<Link>, CallError> {
     Ok(Box::new(Link { actor, request_id: link.request_id }))
 }
 
-/// How a call ended at its owner; `None` if the peer does not own the shard.
+/// Converts a peer's reply into an outcome. Returns `None` if the peer does not own the shard.
 pub(super) fn outcome(reply: ForwardedReply) -> Option<Outcome> {
     match reply.outcome {
         Some(Ended::Reply(payload)) => {
@@ -188,13 +188,13 @@ pub(super) fn outcome(reply: ForwardedReply) -> Option<Outcome> {
         Some(Ended::Redirect(_)) => None,
         None => Some(Err(CallError::new(
             ErrorKind::OutcomeUnknown,
-            "the actor's node answered without an outcome; the call may have been applied. Retry it \
-             with the same request id",
+            "the actor's node replied without an outcome; the call may have been applied. Retry it with the \
+                 same request id",
         ))),
     }
 }
 
-/// The shard as this node's newest catalog sees it.
+/// Builds a redirect to the shard's owner according to this node's newest catalog.
 pub(crate) fn redirect(
     catalog: &crate::catalog::Catalog,
     actor_type: &Arc<crate::catalog::TypeRuntime>,

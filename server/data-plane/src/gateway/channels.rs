@@ -1,4 +1,4 @@
-//! How channels are spoken to and listened at, from outside and by other nodes.
+//! Handles publish and subscribe requests from clients, and broadcasts from other nodes.
 
 use std::sync::Arc;
 
@@ -38,23 +38,23 @@ pub struct Channels {
 }
 
 impl Channels {
-    /// Channels over the fan-out of a node and its own ears.
+    /// Creates the channels from a node's fan-out queue and its local delivery.
     #[must_use]
     pub fn new(router: Router, queue: FanOutQueue, local: Local) -> Self {
         Self { router, queue, local }
     }
 
-    /// From now on nobody may listen here, and those who do are sent elsewhere.
+    /// Rejects new subscriptions and ends the existing ones, whose clients must reconnect to another node.
     pub fn end(&self) {
         self.local.listeners().end();
     }
 
-    // === from outside ===
+    // === from clients ===
 
-    /// Says something, and returns once everybody is sure to get it who is to get it for certain.
+    /// Publishes a message, and returns once every shard with guaranteed delivery has recorded it.
     ///
     /// # Errors
-    /// What is wrong with the message, or why it was not said to everybody in time.
+    /// Fails if the message is invalid or not permitted, or if it did not reach all of those shards in time.
     pub async fn publish(
         &self,
         visitor: &Visitor,
@@ -76,14 +76,14 @@ impl Channels {
         let job = Job { said: Arc::clone(&said), until, done: Done::Publisher(done) };
         self.queue.hand(job).map_err(|(_, error)| error)?;
         let end = end.await.map_err(|_| {
-            let text = "the node stopped before it answered; some actors may get the message. Retry it with the \
-                        same request id";
+            let text = "the node stopped before it replied; some actors may receive the message. Retry it with the same \
+                 request id";
             CallError::new(ErrorKind::OutcomeUnknown, text)
         });
         Ok(PublishResponse { request_id: said.id.clone(), types: end?? })
     }
 
-    /// A channel counts as the type `#CHANNEL`.
+    /// Checks access to a channel, which access rules treat as the type `#CHANNEL`.
     fn admit(&self, visitor: &Visitor, system: &str, channel: &str) -> Result<(), CallError> {
         let system = convert::system_or_default(system);
         self.router.admit(visitor, &Target::of_type(system, &format!("#{channel}")))
@@ -127,21 +127,22 @@ impl Channels {
         Ok(said)
     }
 
-    /// The same id with another message is a mistake of the publisher, as far as this node remembers.
+    /// Rejects a message whose id was used for a different payload. Only messages that this node still buffers are
+    /// compared.
     fn check_repetition(&self, said: &Said) -> Result<(), CallError> {
         let known = self.local.listeners().find(&said.system, &said.channel, &said.id);
         if known.is_none_or(|known| known.payload.is_equal_to(&said.payload)) {
             return Ok(());
         }
-        let text = "the request id was used for another message of this channel; nothing was said. Use a new id for \
-                    a new message";
+        let text = "the request id was used for another message of this channel; nothing was published. Use a new id \
+             for a new message";
         Err(CallError::new(ErrorKind::RequestIdReused, text))
     }
 
-    /// Listens.
+    /// Subscribes to channels.
     ///
     /// # Errors
-    /// What is wrong with the request, or why nobody may listen here now.
+    /// Fails if the request is invalid or not permitted, or if this node cannot take the subscription now.
     pub fn subscribe(
         &self,
         visitor: &Visitor,
@@ -150,7 +151,7 @@ impl Channels {
         let system = convert::system_or_default(&request.system);
         let count = request.channels.len();
         if count == 0 || count > limits::SUBSCRIBE_CHANNELS_MAX {
-            let text = "a subscription names 1 to 64 channels. Open further streams for more";
+            let text = "a subscription must have 1 to 64 channels. Open further streams for more";
             let error = CallError::new(ErrorKind::InvalidArgument, text);
             return Err(error.with("limit", limits::SUBSCRIBE_CHANNELS_MAX));
         }
@@ -179,10 +180,10 @@ impl Channels {
 
     // === from other nodes ===
 
-    /// Takes another node's message for shards of this one. The sender's view is known here.
+    /// Delivers another node's message to shards of this node. This node must already have the sender's cluster view.
     ///
     /// # Errors
-    /// What is wrong with the message.
+    /// Fails if the message is invalid.
     pub(crate) async fn take(
         &self,
         mut request: BroadcastRequest,
@@ -196,7 +197,7 @@ impl Channels {
     }
 }
 
-/// The next item of a stream, which ends with an error.
+/// Returns the next item of a subscription. The stream ends after an error.
 async fn hear(
     hearing: Option<(Listener, StreamPermits)>,
     as_text: bool,
@@ -212,31 +213,33 @@ async fn hear(
     Some((Ok(SubscribeResponse { item: Some(item) }), Some((listener, permits))))
 }
 
-/// Shards remember ids for longer than this; a publisher that comes back later may say a message twice.
+/// Rejects a message from the future, or one so old that shards may have forgotten its id, in which case a retry could
+/// publish it twice.
 fn check_age(created_at: Millis, wall: Millis) -> Result<(), CallError> {
     let known = created_at.0 != 0;
     if known && created_at < wall.plus(-limits::OUTCOME_WINDOW_MS) {
-        let text = "the message was created before the time for which ids of messages are surely kept, so it can no \
-                    longer be told whether it was said. It was not said now";
+        let text = "the message is older than the retention window for message ids, so it is unknown whether an earlier \
+             attempt published it. This attempt published nothing";
         let error = CallError::new(ErrorKind::RequestExpired, text);
         return Err(error.with("window_ms", limits::OUTCOME_WINDOW_MS));
     }
     if known && created_at > wall.plus(limits::CREATED_AHEAD_MS) {
-        let text = "the message's created_at lies in the future; it was not said. Set the publisher's clock right";
+        let text = "the message's created_at is in the future; it was not published. Correct the publisher's clock";
         let error = CallError::new(ErrorKind::RequestExpired, text);
         return Err(error.with("ahead_max_ms", limits::CREATED_AHEAD_MS));
     }
     Ok(())
 }
 
-/// Checks that every action that listens can read the message, so that a publisher hears of a wrong one.
+/// Checks that every subscribed action can decode the message, so that the publisher gets an error for an invalid one.
 fn fits(catalog: &Catalog, said: &Said) -> Result<(), CallError> {
     for found in catalog.types().iter().filter(|found| found.view.system == said.system) {
         let all = found.definition.settings.subscriptions.iter();
         for listens in all.filter(|listens| *listens.channel == *said.channel) {
             transcode::heard(found, &listens.action, &said.payload).map_err(|error| {
                 let text = format!(
-                    "action {} of type {} listens to the channel and cannot read the message, so nothing was said: {}",
+                    "action {} of type {} subscribes to the channel and cannot read the message, so nothing \
+                         was published: {}",
                     listens.action, found.view.name, error.message
                 );
                 CallError::new(error.kind, text)

@@ -1,26 +1,28 @@
-//! The request id and the creation time of a call from outside.
+//! Determines the request id and creation time of a call from a client.
 
 use callboard_types::{CallError, Millis, limits, outside_request_id};
 
 use crate::{convert, router::behind};
 
-/// How far the time that an id holds and that of its call lie apart at most if the id was drawn for the call.
+/// The maximum difference between an id's timestamp and its call's time for the id to count as generated for that call.
 const DRAWN_WITHIN_MS: u64 = limits::CREATED_AHEAD_MS.unsigned_abs();
 
-/// The same for a call that is repeated. Its first attempt took the id's time to be that of the call, or did not: by the
-/// smaller bound a repetition never does so alone, however long one of them was on its way.
+/// The same bound for a retry. It is smaller so that a retry uses the id's timestamp only if the first attempt did too,
+/// however long either was in transit.
 const DRAWN_WITHIN_AGAIN_MS: u64 = DRAWN_WITHIN_MS / 4;
 
-/// The request id and creation time of a call, by when its caller says that it made it, and how long ago that is: the latter
-/// counts, because clocks of callers may be wrong. An id that the gateway makes up is new by itself; for one that the
-/// caller chose without saying when, the time is unknown, unless the id holds it.
+/// Returns the request id and creation time of a call.
+///
+/// The caller may send a creation time and an age. The age takes precedence, because the caller's clock may be wrong.
+/// An id that the gateway generates is always new. If the caller chose the id and sent no time, the time is unknown (0)
+/// unless the id contains it.
 pub(super) fn identity(
     given: String,
     (created_at_ms, age_ms): (i64, Option<u64>),
     wall: Millis,
 ) -> Result<(String, Millis), CallError> {
     if age_ms.is_some() && wall == Millis(0) {
-        // Counted back from an unknown time, every call would look expired.
+        // Without the cluster time, every call would look expired.
         return Err(behind());
     }
     let by_age = |age: u64| wall.plus(i64::try_from(age).map_or(i64::MIN, |age| -age));
@@ -39,9 +41,9 @@ pub(super) fn identity(
     Ok((outside_request_id(given), if said.0 == 0 || made_for_this { drawn } else { said }))
 }
 
-/// The time of a call whose key is a UUIDv7 that may be of any age. It never equals the key's own time, so that every
-/// attempt is looked up by its key. It is after the key's time if possible, so that a retry which goes by that time finds
-/// the outcome.
+/// Returns the time for a call whose idempotency key is a UUIDv7 of any age. The time never equals the key's own
+/// timestamp, so that every attempt is looked up by its key. It is later than that timestamp if possible, so that a
+/// retry that uses the timestamp finds the outcome.
 fn time_of_key(drawn: Millis, wall: Millis) -> Millis {
     let after = drawn.plus(1);
     let is_accepted = after.0.abs_diff(wall.0) < DRAWN_WITHIN_MS;
@@ -64,7 +66,7 @@ mod tests {
         for id in [own.as_str(), "order-17", ""] {
             let asked = (WALL.0 - HOURS, Some(2_000));
             assert_eq!(time(id, asked.0, asked.1), WALL.plus(-2_000), "{id}");
-            assert_eq!(time(id, asked.0, None), WALL.plus(-HOURS), "{id}: it does not say it");
+            assert_eq!(time(id, asked.0, None), WALL.plus(-HOURS), "{id}: no age was sent");
         }
         let right = crate::call::draw_id(WALL.plus(-2_010));
         assert_eq!(time(&right, WALL.0 - 2_010, Some(2_000)), WALL.plus(-2_010), "that of the id");

@@ -1,4 +1,4 @@
-//! Calls that are to be made later: they become schedules that fire once.
+//! Turns delayed calls into schedules that fire once.
 
 use callboard_types::{CallError, DueCursor, ErrorKind, Millis, Occurrence, Tick};
 
@@ -8,18 +8,20 @@ use crate::{
     router::behind,
 };
 
-/// When a call is to be made that is not to be made now.
+/// The due time of a delayed call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Due {
     at: Millis,
-    /// The delay that the caller asked for, in milliseconds; 0 if it named the time.
+    /// The delay that the caller requested in milliseconds, or 0 if it specified a time.
     delay_ms: u64,
 }
 
-/// When a call is due, if not now. `latest` is the latest that the time can be, so that no delay is over early.
+/// Returns when a call is due, or `None` if it is not delayed. `latest` is an upper bound on the cluster time, so that
+/// no delay expires early.
 ///
 /// # Errors
-/// `InvalidArgument` if it says so twice; `LeaseLost` if this node cannot count a delay yet.
+/// Returns `InvalidArgument` if both a delay and a time are set, or `LeaseLost` if this node does not have the cluster
+/// time yet.
 pub(super) fn due_at(
     delay_ms: u64,
     due_at_ms: i64,
@@ -27,7 +29,7 @@ pub(super) fn due_at(
 ) -> Result<Option<Due>, CallError> {
     match (delay_ms, due_at_ms) {
         (0, 0) => Ok(None),
-        // This node was not told the time yet, so it has no lease either.
+        // This node does not have the cluster time yet, so it has no lease either.
         (_, 0) if latest == Millis(0) => Err(behind()),
         (delay_ms, 0) => {
             let at = latest.plus(i64::try_from(delay_ms).unwrap_or(i64::MAX));
@@ -42,7 +44,7 @@ pub(super) fn due_at(
 }
 
 impl Gateway {
-    /// Makes a call later. Returns the name of its schedule, and what the caller is told; accepted is accepted for good.
+    /// Durably schedules a delayed call. Returns the schedule's name and the reply for the caller.
     pub(crate) async fn make_later(
         &self,
         checked: Checked,
@@ -50,7 +52,7 @@ impl Gateway {
     ) -> Result<(String, Reply), CallError> {
         let routed = checked.routed;
         let view = &routed.actor_type.view;
-        // An instance of a pool is chosen when the call is made.
+        // The pool instance is chosen when the schedule fires.
         let target = match routed.call.seat {
             Some(_) => view.actor_id(&view.name),
             None => view.actor_id(&routed.key),
@@ -78,8 +80,8 @@ impl Gateway {
 fn late() -> CallError {
     CallError::new(
         ErrorKind::DeadlineExceeded,
-        "the deadline passed before the cluster agreed on the call; it may still be made when it is due. A retry with the \
-         same request id is safe",
+        "the deadline passed before the cluster committed the delayed call; it may still be made when it is \
+             due. A retry with the same request id is safe",
     )
 }
 

@@ -20,7 +20,7 @@ use crate::{
 };
 
 impl Gateway {
-    /// Brings actors into memory, and says of each what came of it.
+    /// Activates actors and returns a result for each.
     pub(crate) async fn activate_all(
         &self,
         visitor: &Visitor,
@@ -77,7 +77,7 @@ impl Gateway {
     /// Reads the committed state of an actor.
     ///
     /// # Errors
-    /// Why it may not be read, or cannot be.
+    /// Fails if the caller may not read the state, the actor's name is invalid, or the store or owner is unavailable.
     pub async fn read_state(
         &self,
         visitor: &Visitor,
@@ -111,7 +111,7 @@ impl Gateway {
         Ok(show_state(&route, state, record.revision.0, tags, shown))
     }
 
-    /// The state of an actor that is only in memory: its owner's.
+    /// Reads the state of a volatile actor from its owner's memory.
     async fn read_volatile(
         &self,
         route: Route,
@@ -133,7 +133,7 @@ fn show_state(
     tags: HashMap<String, String>,
     (as_json, as_text): (bool, bool),
 ) -> GetStateResponse {
-    // A state that contradicts its own content type is still handed out as it is.
+    // A state that does not match its content type is still returned, but not as JSON.
     let shown = state.as_ref().filter(|_| as_json);
     let json = shown.and_then(|state| transcode::value(&route.actor_type, state).ok().flatten());
     let shown = state.as_ref().filter(|_| as_text);

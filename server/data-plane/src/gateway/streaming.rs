@@ -1,4 +1,4 @@
-//! Calls whose caller reads messages one by one.
+//! Calls whose caller reads a stream of messages.
 
 use std::{mem::take, sync::atomic::Ordering};
 
@@ -21,14 +21,15 @@ use crate::{
     worker::shutting_down,
 };
 
-/// A turn hears of what was read in steps of so many bytes. Less than its window, or it would wait for ever.
+/// The number of bytes that a reader consumes between window updates. It must be less than the window, or the turn
+/// would block forever.
 const READ_STEP_BYTES: u32 = limits::TURN_WINDOW_BYTES / 4;
 
 impl Gateway {
-    /// Makes one call, and hands out what its action answers as it comes. Dropping that ends the call.
+    /// Makes a call and returns the stream of its messages. Dropping the stream cancels the call.
     ///
     /// # Errors
-    /// Why it was refused at the gateway. What the actor's owner refuses is the first item.
+    /// Fails if the gateway rejects the call. A rejection by the actor's owner is the stream's first item.
     pub async fn stream(
         &self,
         visitor: &Visitor,
@@ -40,7 +41,7 @@ impl Gateway {
         let checked = self.check(visitor, &self.router.catalog(), request, self.now())?;
         let Checked { queue, worker, mut routed, json_for, due, concealed } = checked;
         if due.is_some() || routed.call.asynchronous {
-            let text = "a call that is asynchronous or for later has no messages to read; it was not run. Make it with Invoke";
+            let text = "an asynchronous or delayed call has no messages to read; it was not run. Use Invoke instead";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         if self.refuses.load(Ordering::Acquire) {
@@ -75,10 +76,10 @@ impl Gateway {
     }
 }
 
-/// A caller's side of one call.
+/// The caller's side of one streaming call.
 struct Reading {
     router: Router,
-    /// The worker that has the call if this node runs it.
+    /// The worker that serves the call if it runs on this node.
     worker: usize,
     request_id: String,
     json_for: Option<JsonFor>,
@@ -86,18 +87,18 @@ struct Reading {
     messages: Messages,
     end: mpsc::Receiver<Vec<StreamAnswer>>,
     stage: Stage,
-    /// True once a message was handed out.
+    /// True once a message was returned to the caller.
     begun: bool,
-    /// What was read of the window since the turn last heard of it.
+    /// The bytes read since the last window update.
     read: u32,
     _permits: StreamPermits,
 }
 
 enum Stage {
     Running,
-    /// The call has ended; messages may still wait.
+    /// The call has completed, but messages may still be buffered.
     Answered(StreamAnswer),
-    /// The one reply of an action that does not stream was handed out, and this is the end.
+    /// The single reply of a non-streaming action was returned, and this final item follows.
     Replied(InvokeResponse),
     Over,
 }
@@ -127,7 +128,7 @@ impl Reading {
         }
     }
 
-    /// Lets the turn send as much as was read.
+    /// Credits a message that was read back to the turn's window.
     async fn give_back(&mut self, message: &Yielded) {
         let turn_id = message.turn_id;
         // A call to a pool may have gone to another instance.
@@ -138,7 +139,7 @@ impl Reading {
         }
         let bytes = take(&mut self.read);
         match &message.via {
-            // If the stream to the peer has ended, so has the call.
+            // Ignore a send error: if the stream to the peer has ended, so has the call.
             Some(peer) => _ = peer.send(ForwardedWindow { turn_id, bytes }).await,
             None => self.router.workers().read(turn_id, bytes).await,
         }
@@ -163,8 +164,8 @@ impl Reading {
             return respond(reply, request_id, self.json_for.as_ref()).map(Item::Message);
         }
         if !answer.extras.and_then(|extras| extras.outlet).is_some_and(|outlet| outlet.complete) {
-            let text = "a call with this request id has been applied, and is not run again; the messages of a streaming \
-                        action are not kept. Read the actor's state, or call with a new request id";
+            let text = "a call with this request id was already applied and is not run again; the messages of a \
+                 streaming action are not stored. Read the actor's state, or call with a new request id";
             return Err(
                 CallError::new(ErrorKind::MessagesNotKept, text).with("revision", reply.revision.0)
             );
@@ -172,13 +173,14 @@ impl Reading {
         respond(Reply { payload: Payload::default(), ..reply }, request_id, None).map(Item::End)
     }
 
-    /// Clients repeat a call by themselves after most errors of the platform, which would give them its messages twice.
+    /// Converts an error for a stream reader. Clients automatically retry after most platform errors, which would
+    /// duplicate messages, so these become `StreamInterrupted` once a message was returned.
     fn explain(&self, error: CallError) -> CallError {
         let error = Concealed::apply(self.concealed.as_ref(), error);
         match error.kind {
             _ if error.from_actor.is_some() || error.retry() == Retry::Never => error,
             ErrorKind::DeadlineExceeded | ErrorKind::StreamInterrupted => error,
-            // Not by this caller, who is still here.
+            // This caller is still connected, so the cancellation came from elsewhere.
             ErrorKind::Cancelled => interrupted("a node or a host that serves it is stopping"),
             _ if self.begun => interrupted(error.reason()).retry_after(error.retry_after_ms),
             _ => error,

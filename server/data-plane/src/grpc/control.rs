@@ -1,7 +1,7 @@
-//! `callboard.control.v1`, the services about single actors and host sessions.
+//! The `callboard.control.v1` services for individual actors and host sessions.
 //!
-//! `GetActor` asks the actor's owner. `ListActors` reads the store, which all nodes share, and asks each what it has
-//! in memory.
+//! `GetActor` queries the actor's owner. `ListActors` reads the shared store, and queries every node for its active
+//! actors.
 
 mod list;
 pub(super) mod pending;
@@ -34,12 +34,12 @@ use crate::{
     router::{Asks, Route, Router},
 };
 
-/// Actors of a page, if the caller does not say.
+/// The default number of actors per page.
 const PAGE_DEFAULT: usize = 100;
-/// Most actors of a page.
+/// The maximum number of actors per page.
 const PAGE_MAX: usize = 1_000;
 
-/// The two services. Cheap to clone.
+/// The implementation of the actor, host and data services. Cheap to clone.
 #[derive(Clone)]
 pub struct Actors {
     pub(super) router: Router,
@@ -55,7 +55,8 @@ impl std::fmt::Debug for Actors {
 }
 
 impl Actors {
-    /// The services over router and store, what `looker` sees of actors, and what `surveyor` sees of nodes.
+    /// Creates the services. The inspector reads individual actors at their owners, and the stats collector queries all
+    /// nodes.
     #[must_use]
     pub fn new(
         router: Router,
@@ -66,7 +67,7 @@ impl Actors {
         Self { router, store, looker, surveyor }
     }
 
-    /// Checks that whoever makes the request may do that with the actor.
+    /// Checks that the caller may perform the request on the actor.
     fn admit<T>(&self, request: &Request<T>, actor: Option<&pb::ActorId>) -> Result<(), Status> {
         let none = pb::ActorId::default();
         let target = convert::target_of(actor.unwrap_or(&none));
@@ -75,7 +76,7 @@ impl Actors {
 
     async fn describe(&self, id: pb::ActorId, timer: &str) -> Result<Actor, CallError> {
         let catalog = Arc::clone(&self.router.catalog());
-        // Operators may look at a certain instance of a pool.
+        // Operators may inspect a specific instance of a pool.
         let asks =
             if id.key.is_empty() { Asks::Caller { asynchronous: false } } else { Asks::Node };
         let route = self.router.route_for(asks, &catalog, id)?;
@@ -107,7 +108,7 @@ impl Actors {
     }
 }
 
-/// An actor's name and place.
+/// Builds an actor's description with its id and shard owner.
 fn actor(route: &Route) -> Actor {
     let owner = route.owner();
     Actor {
@@ -117,7 +118,7 @@ fn actor(route: &Route) -> Actor {
     }
 }
 
-/// How many items of a list a page has.
+/// Returns the page size to use for a requested size, where 0 means the default.
 pub(super) fn page_size(asked: u32) -> usize {
     match asked as usize {
         0 => PAGE_DEFAULT,
@@ -237,8 +238,8 @@ impl HostsService for Actors {
             let (system, name) = offered.split_once('/').unwrap_or_default();
             visitor.sees(&access, &Target::of_type(system, name))
         };
-        // A host that offers types of several systems is shown to whoever may look at all of them, and one that offers none
-        // to whoever may look at the cluster.
+        // A host is visible to callers that may view all of its types. A host without types is visible to callers that
+        // may view the cluster.
         let mut hosts = all.hosts;
         hosts.retain(|host| {
             host.types.iter().all(sees)

@@ -1,4 +1,5 @@
-//! What hosts say, as this plane understands it. See [`crate::convert`] for what others send and take, too.
+//! Converts host protocol messages into the data plane's types. See [`crate::convert`] for the conversions that other
+//! services share.
 
 mod workflow;
 
@@ -35,8 +36,8 @@ pub(super) fn tags_from_proto(tags: HashMap<String, String>) -> Bytes {
     postcard::to_stdvec(&pairs).expect("plain data always encodes").into()
 }
 
-/// A host's answer to a turn. An answer without an outcome breaks the protocol, and fails the turn. What it sets going gets
-/// ids that were drawn now.
+/// Converts a host's turn result, and generates the request ids of its side effects. A result without an outcome
+/// violates the protocol and fails the turn.
 #[must_use]
 pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
     let outcome = match result.outcome {
@@ -45,7 +46,7 @@ pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
         Some(turn_result::Outcome::Cancelled(_)) => None,
         None => Some(Err(CallError::new(
             ErrorKind::InvalidHostAnswer,
-            "the host answered the turn without an outcome; nothing was applied. Update its SDK",
+            "the host returned a turn result without an outcome; nothing was applied. Update its SDK",
         ))),
     };
     TurnEnd {
@@ -53,7 +54,8 @@ pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
         state: result.state.map(|state| StateBlob {
             content_type: state.content_type,
             type_url: state.type_url,
-            // A slice of its message would keep the whole message in memory for as long as the actor lives.
+            // Copy the state, because a slice would keep the whole message in memory for as long as the actor is
+            // active.
             data: Bytes::copy_from_slice(&state.data),
         }),
         tags: result.tags.map(|tags| tags_from_proto(tags.values)),
@@ -63,7 +65,7 @@ pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
     }
 }
 
-/// A message of a streaming action.
+/// Converts a message of a streaming action.
 #[must_use]
 pub fn yielded(message: TurnMessage, memory: &Budget) -> Yielded {
     Yielded::new(
@@ -74,10 +76,11 @@ pub fn yielded(message: TurnMessage, memory: &Budget) -> Yielded {
     )
 }
 
-/// Why a turn has no reply. What a host says beside not having understood it is the action's answer; an error of the
-/// platform, as from a call that the action made, is one that the action did not catch.
+/// Converts the error of a failed turn. Unless the host did not understand the turn, the error is attributed to the
+/// action. A platform error, for example from a call that the action made, counts as an uncaught exception.
 fn host_error(mut error: pb::CallError) -> CallError {
-    // What another actor attached to an error that this one throws again was meant for this one, not for its caller.
+    // If this actor rethrows another actor's error, the attached reply metadata was meant for this actor and not for
+    // its caller.
     error.reply_metadata.clear();
     error.metadata.retain(|name, _| !name.starts_with(MARK_REPLY));
     // A retry would produce the same value, so a size limit is not treated as a crash.
@@ -95,10 +98,10 @@ fn host_error(mut error: pb::CallError) -> CallError {
     status::from_proto(pb::CallError { from_actor: true, crashed: true, ..error })
 }
 
-/// A call that a turn makes.
+/// Converts a call that a turn makes.
 ///
 /// # Errors
-/// What is wrong with its target or its argument.
+/// Fails if the target, action, argument, metadata or request id is invalid.
 pub fn session_call(call: TurnCall) -> Result<SessionCall, CallError> {
     let target = target(&call.target.unwrap_or_default())?;
     check_size(call.payload.as_ref().map_or(0, |payload| payload.data.len()))?;
@@ -119,7 +122,8 @@ pub fn session_call(call: TurnCall) -> Result<SessionCall, CallError> {
     })
 }
 
-/// An actor that a turn names. One without a system or a key stays without: the worker knows the turn's actor and the types.
+/// Parses the target of a turn's call. An empty system or key stays empty, and the worker fills it in from the calling
+/// actor and the catalog.
 fn target(from: &pb::ActorId) -> Result<ActorId, CallError> {
     let key = if from.key.is_empty() { &from.r#type } else { &from.key };
     let mut target = ActorId::parse(system_or_default(&from.system), &from.r#type, key)?;
@@ -132,10 +136,10 @@ fn target(from: &pb::ActorId) -> Result<ActorId, CallError> {
     Ok(target)
 }
 
-/// A definition as a host registers it, with every default filled in.
+/// Converts a type definition from a host, and fills in the defaults.
 ///
 /// # Errors
-/// `InvalidArgument` for kinds, durabilities or action lists that this server does not know how to read.
+/// Returns `InvalidArgument` for an unknown kind or durability, or for invalid actions or settings.
 pub fn definition(from: pb::ActorTypeDefinition) -> Result<TypeDefinition, CallError> {
     let mut to = TypeDefinition::new(&from.name);
     let unknown = |what: &str, number: i32| {
@@ -176,11 +180,11 @@ pub fn definition(from: pb::ActorTypeDefinition) -> Result<TypeDefinition, CallE
     let or = |given: u64, default: u64| if given == 0 { default } else { given };
     to.idle_timeout_ms = or(from.idle_timeout_ms, to.idle_timeout_ms);
     if from.outcomes_ms > limits::OUTCOME_WINDOW_MAX_MS.unsigned_abs() {
-        let message = format!("type {}: outcomes are remembered for 7 days at most", from.name);
+        let message = format!("type {}: outcomes can be retained for at most 7 days", from.name);
         return Err(CallError::new(ErrorKind::InvalidArgument, message));
     }
     to.snapshot_interval_ms = match to.durability {
-        // See the field.
+        // For durable types, this field holds the outcome retention.
         Durability::Durable => or(from.outcomes_ms, to.snapshot_interval_ms),
         _ => or(from.snapshot_interval_ms, to.snapshot_interval_ms),
     };
@@ -225,10 +229,10 @@ fn annotations(from: &pb::ActorTypeDefinition) -> Result<Annotations, CallError>
     Ok(to)
 }
 
-/// How a host wants a type to be run.
+/// Converts the runtime settings that a host declares for a type.
 ///
 /// # Errors
-/// `InvalidArgument` names the action whose retries are out of range.
+/// Returns `InvalidArgument` if an action's retry policy is out of range.
 pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, CallError> {
     let mut to = HostSettings { state_version: from.state_version, ..HostSettings::default() };
     for action in &from.actions {
@@ -243,7 +247,8 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
             && reasons.len() <= limits::RETRY_REASONS_MAX;
         if !fits {
             let message = format!(
-                "type {}: the retries of action {} are out of range: at most {} attempts, pauses of a day and {} reasons",
+                "type {}: the retries of action {} are out of range: the limits are {} attempts, pauses of \
+                     one day, and {} reasons",
                 from.name,
                 action.name,
                 limits::RETRY_ATTEMPTS_MAX,
@@ -270,7 +275,7 @@ fn retry_policy(from: &pb::RetryPolicy) -> RetryPolicy {
     }
 }
 
-/// The settings of a definition, with every default filled in.
+/// Converts the settings of a definition, and fills in the defaults.
 fn settings(from: &pb::ActorTypeDefinition, kind: Kind) -> Result<TypeSettings, CallError> {
     let timer = |timer: &pb::TimerDefinition| Timer {
         action: timer.action.clone(),

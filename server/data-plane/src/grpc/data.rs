@@ -1,4 +1,5 @@
-//! `callboard.control.v1.DataService`: actors in bulk. Reads go to the store; changes are calls to the actors' owners.
+//! `callboard.control.v1.DataService`: bulk export, import and purge. Reads go to the store. Changes are sent as calls
+//! to the actors' owners.
 
 mod export;
 
@@ -79,7 +80,7 @@ impl Actors {
         self.one_actor(Some(id))
     }
 
-    /// Carries out a tool with many actors. Each worker gets its calls at once, so that they share loads and commits.
+    /// Runs a tool on many actors. Each worker receives its calls in one batch, so that they share loads and commits.
     async fn use_on_all(
         &self,
         tool: Tool,
@@ -113,14 +114,14 @@ impl Actors {
     }
 }
 
-/// Maps the items of a batch. An error says which one it is about.
+/// Maps the items of a batch. An error includes the index of the failing item.
 fn try_each<T, U>(
     items: Vec<T>,
     map: impl Fn(T) -> Result<U, CallError>,
 ) -> Result<Vec<U>, CallError> {
     let limit = limits::BULK_ACTORS_MAX;
     if items.len() > limit {
-        let text = format!("a batch has at most {limit} actors; nothing was done");
+        let text = format!("a batch may have at most {limit} actors; nothing was done");
         return Err(CallError::new(ErrorKind::InvalidArgument, text).with("limit", limit));
     }
     let items = items.into_iter().enumerate();

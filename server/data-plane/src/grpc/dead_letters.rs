@@ -1,4 +1,4 @@
-//! `callboard.control.v1.DeadLettersService`: what could not be delivered, over the store that all nodes share.
+//! `callboard.control.v1.DeadLettersService`: lists, retries and drops the dead letters in the shared store.
 
 mod batch;
 mod filter;
@@ -39,7 +39,7 @@ use crate::{
     workers::RoutedCall,
 };
 
-/// How long a retried letter may take until its target has accepted it.
+/// The timeout for a target to accept a retried dead letter.
 const ACCEPT_WITHIN: Duration = Duration::from_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
 
 /// The service of one node. Cheap to clone.
@@ -57,13 +57,13 @@ impl std::fmt::Debug for DeadLetters {
 }
 
 impl DeadLetters {
-    /// A service over router and store, and the fan-out for messages.
+    /// Creates the service. The fan-out queue is used to retry channel messages.
     #[must_use]
     pub fn new(router: Router, store: Arc<dyn StateStore>, said: FanOutQueue) -> Self {
         Self { router, store, said }
     }
 
-    /// Checks that the caller may access the letters of a system or source type, and starts to read them.
+    /// Checks that the caller may access the dead letters of a system or source type, and starts a scan of them.
     fn scan(
         &self,
         visitor: &Visitor,
@@ -141,7 +141,7 @@ impl DeadLetters {
         })
     }
 
-    /// Delivers a letter again. It goes once its target has accepted it, or every shard that listens has recorded it.
+    /// Retries a dead letter. It is deleted once its target has accepted it, or every subscribed shard has recorded it.
     async fn retry(&self, visitor: &Visitor, id: &str) -> Result<(), CallError> {
         if !self.router.clock().is_set() {
             return Err(behind());
@@ -164,8 +164,8 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Makes the call of a letter again. A target that ran it already knows its request id; if its turn was discarded, the
-    /// error is what that id stands for, and the call got another id.
+    /// Retries the call of a dead letter. A target that already ran the call deduplicates it by its request id. If the
+    /// turn was discarded, that id has a stored error, so the call must already have a new id.
     async fn call_again(
         &self,
         source: &ActorId,
@@ -175,13 +175,13 @@ impl DeadLetters {
         let (to, outcome) = oneshot::channel();
         let catalog = Arc::clone(&self.router.catalog());
         let actor_type = catalog.require(&item.target.system, &item.target.actor_type)?;
-        // That of a delayed call may have been JSON that did not fit the action then.
+        // The argument of a delayed call may still be JSON, because it did not match the action at the time.
         let argument = transcode::heard(actor_type, &item.action, &item.argument)?;
         let item = CallItem { argument, ..item };
         let key = item.target.key.to_string();
         let attempt = item.attempt(source, self.router.clock().now(), ReplyTo::Unary(to));
         let deadline = Tick::now().plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
-        // No row stands for it any longer, so nobody would confirm it.
+        // The call has no outbox row any more, so it must not leave a delivery marker that would never be confirmed.
         let mut call = Call { asynchronous: true, delivery: false, deadline, ..attempt };
         if origin == Origin::Outside {
             call.lineage = None;
@@ -190,23 +190,24 @@ impl DeadLetters {
         let routed = aimed.map_err(|refused| refused.1)?;
         self.router.send(self.router.queue_for(&routed), vec![routed]).await;
         match tokio::time::timeout(ACCEPT_WITHIN, outcome).await {
-            // An error of the action's own is the outcome of a call that has run.
+            // An error from the action means that the call has run.
             Ok(Ok(outcome)) if verdict::of(&outcome) == Fate::Delivered => Ok(()),
             Ok(Ok(outcome)) => outcome.map(drop),
             Ok(Err(_)) | Err(_) => {
                 let text =
-                    "the target did not accept the call in time; the letter is kept. Retry it";
+                    "the target did not accept the call in time; the dead letter is kept. Retry it";
                 Err(CallError::new(ErrorKind::DeadlineExceeded, text))
             }
         }
     }
 
-    /// Says the message of a letter again, under its own id: shards that recorded it already do not record it a second time.
+    /// Republishes the message of a dead letter with its original id, so that shards that already recorded it do not
+    /// record it again.
     async fn say_again(&self, source: ActorId, item: BroadcastItem) -> Result<(), CallError> {
         let now = self.router.clock().now();
         if item.created_at.plus(limits::DELIVERED_WINDOW_MS) < now {
-            let text = "the message is so old that shards which had it may have forgotten its id, and their actors would \
-                        hear it twice; the letter is kept. Drop it, or publish the message anew";
+            let text = "the message is so old that shards may have forgotten its id, and their actors could receive it \
+                 twice; the dead letter is kept. Drop it, or publish it as a new message";
             let error = CallError::new(ErrorKind::RequestExpired, text);
             return Err(error.with("window_ms", limits::DELIVERED_WINDOW_MS));
         }
@@ -217,7 +218,7 @@ impl DeadLetters {
             payload: item.payload,
             metadata: item.metadata,
             source: Some(source),
-            // Actors that are to have it get as long for it as they would for a new one.
+            // Use the current time, so that the message has as long to be delivered as a new one.
             published_at: now,
         };
         let (done, end) = oneshot::channel();
@@ -225,13 +226,13 @@ impl DeadLetters {
         let job = Job { said: Arc::new(said), until, done: Done::Publisher(done) };
         self.said.hand(job).map_err(|(_, error)| error)?;
         let end = end.await.map_err(|_| {
-            let text = "the node stopped before it answered; the letter is kept. Retry it";
+            let text = "the node stopped before it replied; the dead letter is kept. Retry it";
             CallError::new(ErrorKind::OutcomeUnknown, text)
         });
         end?.map(drop)
     }
 
-    /// The letter, if whoever asks may do that with what its source left behind.
+    /// Loads a dead letter, and checks that the caller may access its source actor.
     async fn find(&self, visitor: &Visitor, id: &str) -> Result<DeadLetterRow, CallError> {
         check_field("id", id, limits::REQUEST_ID_BYTES_MAX)?;
         let row = self.store.dead_letter(id).await.map_err(|error| not_read(&error))?;
@@ -249,9 +250,10 @@ impl DeadLetters {
     }
 }
 
-/// The call of a letter as it is made again. The new id is made from the letter's, so that a repeated retry is one call.
+/// Returns the call for retrying a dead letter. If it needs a new request id, that is derived from the dead letter's
+/// id, so that repeated retries are deduplicated.
 fn again(item: CallItem, error: &CallError, origin: Origin, letter: &str) -> CallItem {
-    // Of an accepted call the error is stored, whatever it is.
+    // An accepted call always has its error stored under its id.
     let discarded = origin != Origin::Turn
         || item.is_ended_by(error)
         || matches!(
@@ -266,7 +268,8 @@ fn again(item: CallItem, error: &CallError, origin: Origin, letter: &str) -> Cal
     if discarded { CallItem { request_id: format!("retry-{letter}"), ..item } } else { item }
 }
 
-/// A letter for operators. One that cannot be read is shown with its names only, so that it can be dropped.
+/// Converts a dead letter for operators. One that cannot be decoded is shown with only its id and source, so that it
+/// can be dropped.
 fn shown(row: DeadLetterRow) -> DeadLetter {
     let mut letter = DeadLetter {
         id: row.id,

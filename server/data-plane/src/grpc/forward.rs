@@ -1,7 +1,7 @@
-//! `callboard.peer.v1.ForwardService`: takes the calls of other nodes' callers to the actors of this node.
+//! `callboard.peer.v1.ForwardService`: receives the calls that other nodes forward to this node's actors.
 //!
-//! Served behind [`callboard_transport::peer::PeerGuard`] only. A forwarded call is never forwarded again: if the shard is
-//! not here, the sender hears where it is, as far as this node knows.
+//! The service must be served behind [`callboard_transport::peer::PeerGuard`]. A forwarded call is never forwarded
+//! again. If the shard is not on this node, the sender gets a redirect based on this node's cluster view.
 
 mod ends;
 
@@ -39,7 +39,7 @@ use crate::{
     workers::{Message, RoutedCall},
 };
 
-/// How long a call waits until this node's view is as new as its sender's.
+/// How long a call waits for this node's cluster view to catch up with the sender's.
 const VIEW_WAIT: Duration = Duration::from_millis(500);
 
 /// The service of one node. Cheap to clone.
@@ -49,12 +49,12 @@ pub struct Forwarding {
     looker: Looker,
     surveyor: Surveyor,
     channels: Channels,
-    /// Numbers the streams of this process.
+    /// The counter that generates the ids of this process's streams.
     sinks: Arc<AtomicU64>,
     streams: Streams,
 }
 
-/// How many streams each peer has open. Looked at when one comes or goes, never per call.
+/// The number of open streams per peer. It is accessed when a stream opens or closes, never per call.
 type Streams = Arc<Mutex<HashMap<NodeId, usize>>>;
 
 /// One open stream of a peer.
@@ -66,11 +66,10 @@ struct OpenStream {
 
 impl OpenStream {
     fn count(peer: NodeId, streams: &Streams) -> Result<Self, CallError> {
-        let mut open = streams.lock().expect("counting does not panic");
+        let mut open = streams.lock().expect("no code panics while it holds the stream counts");
         let count = open.entry(peer).or_default();
         if *count >= limits::FORWARD_STREAMS_MAX {
-            let text = "the peer has as many streams open as it may; close one, or wait until broken \
-                        ones are noticed";
+            let text = "the peer has reached its limit of open streams; close one, or wait until broken streams are detected";
             let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(500);
             return Err(error.with("limit", limits::FORWARD_STREAMS_MAX));
         }
@@ -81,7 +80,7 @@ impl OpenStream {
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
-        let mut open = self.streams.lock().expect("counting does not panic");
+        let mut open = self.streams.lock().expect("no code panics while it holds the stream counts");
         if let Some(count) = open.get_mut(&self.peer) {
             *count -= 1;
         }
@@ -89,7 +88,7 @@ impl Drop for OpenStream {
 }
 
 impl Forwarding {
-    /// A service over the router. `sinks` numbers streams, uniquely in the process.
+    /// Creates the service. `sinks` generates stream ids that are unique within the process.
     #[must_use]
     pub fn new(
         router: Router,
@@ -101,7 +100,7 @@ impl Forwarding {
         Self { router, looker, surveyor, channels, sinks, streams: Streams::default() }
     }
 
-    /// What asks the others.
+    /// Returns the inspector, which queries other nodes.
     pub(crate) fn looker(&self) -> &Looker {
         &self.looker
     }
@@ -121,16 +120,17 @@ impl Forwarding {
     }
 }
 
-/// Refuses requests that did not come through the guard.
+/// Returns the peer that sent a request. Rejects requests that did not pass through the peer guard.
 fn sender<T>(request: &Request<T>) -> Result<NodeId, Status> {
     let peer = request.extensions().get::<PeerNode>();
     peer.map(|peer| peer.0).ok_or_else(|| {
-        let text = "calls are taken from nodes of this cluster only, after a handshake";
+        let text = "only nodes of this cluster that have completed the handshake may forward calls";
         to_status(&CallError::new(ErrorKind::PeerRefused, text))
     })
 }
 
-/// Waits for a version of the view. `missed` remembers a version that did not come, so that only its first call waits.
+/// Waits for a version of the cluster view, and returns false on timeout. `missed` records the version that timed out,
+/// so that only the first call for it waits.
 async fn has_view(mut catalog: CatalogReader, version: u64, missed: &mut u64) -> bool {
     if catalog.load().view.version >= version {
         return true;
@@ -148,7 +148,7 @@ async fn has_view(mut catalog: CatalogReader, version: u64, missed: &mut u64) ->
 fn behind() -> CallError {
     CallError::new(
         ErrorKind::NotOwner,
-        "the node does not know yet what the sender knows of the cluster; the call was not run. Retry it",
+        "this node's cluster view is older than the sender's; the call was not run. Retry it",
     )
     .retry_after(50)
 }
@@ -164,7 +164,7 @@ impl ForwardService for Forwarding {
     ) -> Result<Response<SurveyResponse>, Status> {
         sender(&request)?;
         let about = request.into_inner().about;
-        let about = about.ok_or_else(|| Status::unimplemented("a later release asks that"))?;
+        let about = about.ok_or_else(|| Status::unimplemented("this query requires a later release"))?;
         Ok(Response::new(self.surveyor.here(about).await))
     }
 
@@ -185,7 +185,7 @@ impl ForwardService for Forwarding {
     ) -> Result<Response<BroadcastResponse>, Status> {
         sender(&request)?;
         let request = request.into_inner();
-        // What the view does not show yet is handed over again.
+        // Continue even on timeout: the sender retries the shards that this node's view does not show yet.
         has_view(self.router.catalog_reader(), request.view_version, &mut 0).await;
         let taken = self.channels.take(request).await;
         taken.map(Response::new).map_err(|error| to_status(&error))
@@ -213,7 +213,7 @@ impl ForwardService for Forwarding {
         let calls = request.into_inner();
         let task = tokio::spawn(async move {
             if let Err(error) = reader.run(calls).await {
-                tracing::error!(%peer, %error, "a peer broke the protocol; its stream ends");
+                tracing::error!(%peer, %error, "peer violated the protocol; closing its stream");
                 let _ = broken.send(to_status(&error));
             }
         });
@@ -256,24 +256,24 @@ struct Reader {
     router: Router,
     sink: Arc<StreamSink>,
     in_flight: Arc<AtomicUsize>,
-    /// Takes the messages of all streaming actions that the peer called.
+    /// The channel for the messages of all streaming actions that the peer called.
     outlets: mpsc::UnboundedSender<(u64, Yielded)>,
-    /// A version of the view that did not come in time.
+    /// The last version of the cluster view that did not arrive in time.
     missed: u64,
 }
 
 impl Reader {
-    /// Reads until the peer goes away.
+    /// Reads until the peer disconnects.
     ///
     /// # Errors
-    /// What breaks the protocol.
+    /// Fails if the peer violates the protocol.
     async fn run(mut self, mut calls: Streaming<ForwardRequest>) -> Result<(), CallError> {
         let mut queues: Vec<Vec<RoutedCall>> = Vec::new();
         queues.resize_with(self.router.workers().count(), Vec::new);
         while let Ok(Some(request)) = calls.message().await {
             if !request.cancelled.is_empty() {
                 if request.cancelled.len() > limits::FORWARDS_IN_FLIGHT_MAX {
-                    return Err(breach("the peer cancels more calls than it can have in flight"));
+                    return Err(breach("the peer cancelled more calls than it can have in flight"));
                 }
                 let calls: HashSet<(u64, u64)> =
                     request.cancelled.iter().map(|id| (self.sink.id, *id)).collect();
@@ -290,7 +290,7 @@ impl Reader {
                 }
             }
         }
-        // The stream of answers ends when the peer drops it; until then calls in flight go on.
+        // The response stream ends when the peer drops it. Until then, the calls in flight continue.
         Ok(())
     }
 
@@ -312,7 +312,7 @@ impl Reader {
         for call in calls {
             if call.actor.is_none() || call.redirects > wire::REDIRECTS_MAX || call.timeout_ms == 0
             {
-                return Err(breach("a forwarded call names no actor, or breaks a limit"));
+                return Err(breach("a forwarded call has no actor, or exceeds a limit"));
             }
             let stream_id = call.forward_id;
             match self.check(&catalog, call, now) {
@@ -354,11 +354,11 @@ impl Reader {
         if !hash.is_empty() && **hash != *route.actor_type.view.descriptor_hash {
             let error = CallError::new(
                 ErrorKind::DescriptorChanged,
-                "the type's descriptors changed while the call was on its way; it was not run. Retry it",
+                "the type's descriptors changed while the call was in transit; it was not run. Retry it",
             );
             return Err(error.into());
         }
-        // Its node keeps the call; it is told to come again.
+        // If memory is full, the sender gets a retryable error.
         self.router.budget().admit()?;
         let mut call = wire::from_wire(call, now)?;
         call.argument.data = self.router.budget().hold(Part::Calls, call.argument.data);
@@ -367,7 +367,7 @@ impl Reader {
     }
 }
 
-/// Why a call was not run, and what its answer needs.
+/// The reason why a call was rejected, with the extras for its reply.
 struct Refusal {
     error: CallError,
     extras: Option<Box<StreamExtras>>,
@@ -383,23 +383,23 @@ fn breach(message: &str) -> CallError {
     CallError::new(ErrorKind::InvalidArgument, message)
 }
 
-/// The ends of a peer's calls, as its response stream.
+/// The response stream to a peer, which carries the outcomes of its calls.
 #[derive(Debug)]
 pub struct Ends {
     router: Router,
     answers: mpsc::Receiver<Vec<StreamAnswer>>,
     messages: Messages,
-    /// Messages that go before the answers that were taken.
+    /// Streamed messages that must be sent before the outcomes in `taken`.
     ahead: VecDeque<(u64, Yielded)>,
     in_flight: Arc<AtomicUsize>,
     taken: Vec<Vec<StreamAnswer>>,
-    /// Answers that did not fit into the last message.
+    /// Outcomes that did not fit into the last message.
     rest: Vec<StreamAnswer>,
-    /// True once the peer has its credits.
+    /// True once the peer has been sent its credits.
     welcomed: bool,
-    /// Says how the peer broke the protocol, if it does.
+    /// Receives the error if the peer violates the protocol.
     breach: Option<oneshot::Receiver<Status>>,
     _open: OpenStream,
-    /// Ends the reading task when the peer is gone.
+    /// Aborts the reading task when the peer disconnects.
     _reader: tokio_util::task::AbortOnDropHandle<()>,
 }

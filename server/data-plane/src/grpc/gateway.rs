@@ -1,4 +1,4 @@
-//! `callboard.gateway.v1`: the [`Gateway`] for gRPC clients that name actors and actions in strings.
+//! `callboard.gateway.v1`: the [`Gateway`] for gRPC clients that identify actors and actions by strings.
 
 mod stream;
 
@@ -110,8 +110,8 @@ fn messages<T>(items: impl Stream<Item = Result<T, CallError>> + Send + 'static)
     Box::pin(items.map_err(|error| to_status(&error)))
 }
 
-/// Instrumented gRPC clients send trace context as headers. What the call says itself counts first, and a call that has
-/// no room for it is not refused for that.
+/// Copies the trace context that instrumented gRPC clients send as headers into the call's metadata. A context in the
+/// metadata takes precedence. The headers are ignored if they would exceed the metadata limit.
 fn join_trace(headers: &tonic::metadata::MetadataMap, metadata: &mut crate::call::Metadata) {
     use crate::insight::{TRACE_CONTEXT, TRACEPARENT};
     if !headers.contains_key(TRACEPARENT) || metadata.contains_key(TRACEPARENT) {
@@ -128,7 +128,8 @@ fn join_trace(headers: &tonic::metadata::MetadataMap, metadata: &mut crate::call
     }
 }
 
-/// The caller's deadline as gRPC writes it: up to eight digits and a unit. Anything else counts as none.
+/// Parses the `grpc-timeout` header, which has up to eight digits and a unit. Returns `None` if it is missing or
+/// malformed.
 fn grpc_timeout(metadata: &tonic::metadata::MetadataMap) -> Option<Duration> {
     let text = metadata.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

@@ -1,7 +1,7 @@
-//! `callboard.host.v1`: the session of a host.
+//! `callboard.host.v1`: host sessions.
 //!
-//! One task reads the stream; frames to the host are queued by workers and leave in batches. A session ends when the
-//! host closes its half, breaks the protocol, leaves a Ping unanswered, or its link is closed by a worker.
+//! One task reads the host's stream. Workers queue frames for the host, which are sent in batches. A session ends when
+//! the host closes its half, violates the protocol or fails to respond to pings, or when a worker closes its link.
 
 mod reach;
 mod reader;
@@ -44,32 +44,32 @@ use crate::{
     session::{HostInfo, SessionLink},
 };
 
-/// The protocol that this node speaks.
+/// The host protocol version of this node, as (major, minor).
 const PROTOCOL: (u32, u32) = (1, 1);
-/// How long a host may take to say Hello.
+/// The timeout for a host to send its Hello frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of frames in one stream message before the next one is begun.
+/// The size in bytes after which no more frames are added to a stream message.
 const MESSAGE_SOFT_BYTES: usize = 512 * 1024;
-/// Batches that one message takes at most.
+/// The maximum number of batches per message.
 const MESSAGE_BATCHES: usize = 64;
 
-/// A session and the types that it offers, for people who ask.
+/// A session and the types that it hosts.
 #[derive(Clone, Debug)]
 pub struct SessionEntry {
     /// The session.
     pub link: Arc<SessionLink>,
-    /// What it offers, as (system, type).
+    /// The hosted types, as (system, type).
     pub types: Vec<(String, String)>,
-    /// The schema of each, by type id.
+    /// The schema of each hosted type, by type id.
     schemas: Arc<HashMap<u32, Arc<schemas::HostSchema>>>,
 }
 
-/// The sessions of a node. Read without locks; changed when a host comes, registers or goes.
+/// The sessions of a node. They are read without locks, and updated when a host connects, registers or disconnects.
 #[derive(Clone, Debug, Default)]
 pub struct Sessions(Arc<ArcSwap<HashMap<u64, SessionEntry>>>);
 
 impl Sessions {
-    /// All sessions.
+    /// Returns all sessions.
     #[must_use]
     pub fn all(&self) -> Arc<HashMap<u64, SessionEntry>> {
         self.0.load_full()
@@ -83,7 +83,7 @@ impl Sessions {
         });
     }
 
-    /// Tells every host that the node is about to leave, and stops giving it turns.
+    /// Notifies every host that the node is draining.
     pub fn announce_draining(&self, grace: Duration) {
         let grace_ms = u32::try_from(grace.as_millis()).unwrap_or(u32::MAX);
         for entry in self.all().values() {
@@ -92,7 +92,7 @@ impl Sessions {
         }
     }
 
-    /// Tells every host which nodes there are, whenever that changes. Runs until it is dropped.
+    /// Sends the list of nodes to every host whenever it changes. Runs until it is dropped.
     pub(crate) async fn announce_nodes(self, mut catalog: CatalogReader) {
         let mut known = addresses(&catalog.load().view);
         loop {
@@ -112,12 +112,12 @@ impl Sessions {
     pub fn close_all(&self) {
         for entry in self.all().values() {
             entry.link.close();
-            // Wakes the stream, which sees that it is over.
+            // An empty batch wakes the stream, which then sees that the link is closed.
             entry.link.send(Vec::new());
         }
     }
 
-    /// How many sessions offer a type.
+    /// Returns the number of sessions that host a type.
     #[must_use]
     pub fn hosts_of(&self, system: &str, actor_type: &str) -> u32 {
         let offers =
@@ -134,11 +134,11 @@ pub struct Hosts {
     directory: Arc<dyn Directory>,
     sessions: Sessions,
     ids: Arc<AtomicU64>,
-    /// Places for work on descriptors.
+    /// Permits that limit concurrent work on descriptors.
     registering: Arc<Semaphore>,
-    /// How often a host is asked for a sign of life.
+    /// The interval between pings to a host.
     ping: Duration,
-    /// How this node names itself to hosts.
+    /// The server version that is reported to hosts.
     version: &'static str,
 }
 
@@ -149,7 +149,8 @@ impl std::fmt::Debug for Hosts {
 }
 
 impl Hosts {
-    /// A host service. A host that leaves two pings unanswered is cut off; `version` is what it is told of this node.
+    /// Creates the host service. A host that misses two pings is disconnected. `version` is the server version to
+    /// report to hosts.
     #[must_use]
     pub fn new(
         router: Router,
@@ -167,7 +168,7 @@ impl Hosts {
         frames: &mut Streaming<ConnectRequest>,
     ) -> Result<(Hello, Vec<HostFrame>), CallError> {
         let first = tokio::time::timeout(HELLO_TIMEOUT, frames.message()).await;
-        let first = first.map_err(|_| protocol("the host did not say Hello in time"))?;
+        let first = first.map_err(|_| protocol("the host did not send Hello in time"))?;
         let first = first.map_err(|status| protocol(status.message()))?;
         let mut rest = first.map(|first| first.frames).unwrap_or_default().into_iter();
         let Some(host_frame::Frame::Hello(hello)) = rest.next().and_then(|first| first.frame)
@@ -178,8 +179,8 @@ impl Hosts {
             return Err(CallError::new(
                 ErrorKind::ProtocolVersion,
                 format!(
-                    "the host speaks version {}.{} of the protocol, this node {}.{}; use an SDK with \
-                     major version {}",
+                    "the host uses version {}.{} of the protocol, but this node uses {}.{}; use an SDK with \
+                         major version {}",
                     hello.protocol_major, hello.protocol_minor, PROTOCOL.0, PROTOCOL.1, PROTOCOL.0
                 ),
             ));
@@ -209,7 +210,7 @@ impl Hosts {
     }
 }
 
-/// The nodes that hosts connect to: those that serve or still finish what they have.
+/// Returns the nodes that hosts should connect to: all that are up or draining.
 fn addresses(view: &ClusterView) -> Vec<NodeAddress> {
     let serving = view.nodes.iter().filter(|node| node.state != NodeState::Down);
     serving.map(|node| NodeAddress { node_id: node.id.0, address: node.address.clone() }).collect()
@@ -224,7 +225,7 @@ fn bound(limit: usize) -> u32 {
     u32::try_from(limit).expect("limits fit 32 bits")
 }
 
-/// A break of the protocol by the host.
+/// Returns the error for a protocol violation by the host.
 fn protocol(message: impl Into<String>) -> CallError {
     CallError::new(ErrorKind::InvalidArgument, message)
 }
@@ -247,7 +248,8 @@ impl HostService for Hosts {
         let welcome = self.welcome(id, nodes.clone());
         link.send(vec![NodeFrame { frame: Some(Frame::Welcome(welcome)) }]);
         let reader = reader::Reader::new(self.clone(), visitor, Arc::clone(&link));
-        // From here on the session hears of changes; one may have come since the Welcome was written.
+        // The session receives topology updates from here on. The topology may have changed since the Welcome was
+        // built.
         let view = Arc::clone(&self.router.catalog().view);
         if addresses(&view) != nodes {
             link.send(vec![topology(&view)]);
@@ -277,7 +279,7 @@ fn host_info(hello: &Hello, remote: Option<SocketAddr>) -> HostInfo {
     }
 }
 
-/// The frames to a host, as its response stream. Dropping it ends the session.
+/// The response stream to a host. Dropping it ends the session.
 #[derive(Debug)]
 pub struct Frames {
     link: Arc<SessionLink>,
@@ -286,7 +288,7 @@ pub struct Frames {
     /// Frames that did not fit into the last message.
     rest: Vec<NodeFrame>,
     reader: tokio_util::task::AbortOnDropHandle<()>,
-    /// True once the reader ended: the host closed its side.
+    /// True once the reader has ended because the host closed its side.
     ended: bool,
 }
 
@@ -317,8 +319,8 @@ impl Frames {
     }
 }
 
-/// About how many bytes a frame takes, never much less than it does. A single run can be big (a state and arguments, of
-/// 3 MiB at most together), a call's result too; either goes alone then, below the limit of 4 MiB.
+/// Estimates the size of a frame in bytes. The estimate is never much too low. A run (at most 3 MiB of state and
+/// arguments) or a call result can be large. Such a frame is sent alone, which keeps it below the 4 MiB message limit.
 fn frame_bytes(frame: &NodeFrame) -> usize {
     match &frame.frame {
         Some(Frame::Run(run)) => {
@@ -351,7 +353,8 @@ impl Stream for Frames {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         if this.rest.is_empty() {
-            // The end of the host's side must wake this one: often nothing more is sent that would.
+            // Poll the reader so that the host closing its side wakes this stream. Often no further frame would wake
+            // it.
             this.ended = this.ended || Pin::new(&mut this.reader).poll(cx).is_ready();
             if this.ended && this.batches.is_empty() {
                 return Poll::Ready(None);

@@ -1,4 +1,5 @@
-//! `InsightService` of `callboard.control.v1`: counters, failures and live traces, as far as the caller may see them.
+//! `InsightService` of `callboard.control.v1`: counters, failures and live traces, filtered by the caller's
+//! permissions.
 
 mod trace;
 
@@ -20,16 +21,17 @@ use tonic::{Request, Response, Status};
 use super::{convert, survey::Surveyor};
 use crate::insight::{self, BOUNDS_MICROS};
 
-/// Failures of an answer, if the caller does not say.
+/// The default number of failures in a response.
 const FAILURES_DEFAULT: u32 = 20;
 
-/// When the host's answer came, in Unix microseconds.
+/// Returns when the host's result arrived, in Unix microseconds.
 pub(super) fn ended_at(turn: &EndedTurn) -> i64 {
     turn.arrived_at_micros.saturating_add_unsigned(turn.wait_micros + turn.host_micros)
 }
 
 impl Surveyor {
-    /// Checks a request about a system, a type of it, or one actor. What is not named in full is filtered afterwards.
+    /// Authorises a request for a system, a type or one actor. The results of a broader request are filtered
+    /// afterwards.
     fn admit(&self, visitor: &Visitor, [system, name, key]: [&str; 3]) -> Result<(), CallError> {
         let catalog = self.router.catalog();
         match (name, key) {
@@ -41,7 +43,7 @@ impl Surveyor {
         catalog.require(system, name).map(drop).map_err(|it| self.router.unless_behind(it))
     }
 
-    /// True if somebody may see a turn, by the rules as they are now.
+    /// Returns true if the current access rules let the caller see a turn.
     fn shows(&self, visitor: &Visitor, turn: &EndedTurn) -> bool {
         let access = &self.router.catalog().view.access;
         turn.actor.as_ref().is_some_and(|actor| visitor.sees(access, &convert::target_of(actor)))

@@ -1,4 +1,4 @@
-//! What is stored of a type that is to be removed.
+//! Checks and cleans up the stored data of a type that is being removed.
 
 use callboard_statestore::Error;
 use callboard_types::{CallError, Durability, ErrorKind, Millis, ShardId, actor_id::check_name};
@@ -6,10 +6,10 @@ use callboard_types::{CallError, Durability, ErrorKind, Millis, ShardId, actor_i
 use super::control::Actors;
 
 impl Actors {
-    /// Refuses if hosts offer a type here, or anything of it is stored that its removal would strand.
+    /// Checks that no host serves a type and that its removal would not orphan any stored data.
     ///
     /// # Errors
-    /// `IncompatibleType` names what is there; `StoreUnavailable`.
+    /// Returns `IncompatibleType` with the reason if the type is in use, or `StoreUnavailable`.
     pub async fn check_unused(
         &self,
         system: &str,
@@ -24,7 +24,7 @@ impl Actors {
         let stored =
             self.store.list(system, name, "", "", 1).await.map_err(|error| later(&error))?;
         if let Some(one) = stored.first() {
-            return Err(used(name, &format!("an actor of it is stored, \"{}\"", one.id.key)));
+            return Err(used(name, &format!("it still has a stored actor, \"{}\"", one.id.key)));
         }
         let catalog = self.router.catalog_reader().load_full();
         let known = catalog.type_of(system, name);
@@ -34,7 +34,7 @@ impl Actors {
         });
         if unsaved {
             let what =
-                "actors of it are in memory and may not be saved yet; wait for their idle timeout";
+                "some of its actors are in memory and may not be saved yet; wait for their idle timeout";
             return Err(used(name, what));
         }
         for number in (0_u32..).take(shards) {
@@ -46,16 +46,16 @@ impl Actors {
             let until = Millis(i64::MAX);
             let outbox = self.store.outbox(&shard, (Millis(0), 0), until, 1).await;
             if !outbox.map_err(|error| later(&error))?.is_empty() {
-                return Err(used(name, "something that it set going was not delivered yet"));
+                return Err(used(name, "one of its side effects has not been delivered yet"));
             }
         }
         Ok(())
     }
 
-    /// A type is gone: nothing keeps outcomes for it any more.
+    /// Deletes the shard records of a removed type, so that outcomes are not retained for it.
     ///
     /// # Errors
-    /// `StoreUnavailable`; it may be tried again.
+    /// Returns `StoreUnavailable`, after which the call can be retried.
     pub async fn forget_type(&self, system: &str, name: &str) -> Result<(), CallError> {
         self.store.forget_shards(system, name).await.map_err(|error| later(&error))
     }

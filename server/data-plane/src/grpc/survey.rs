@@ -1,4 +1,5 @@
-//! Asks the workers of this node, and all other nodes, what is going on. Whoever calls has checked who may see it.
+//! Queries statistics from this node's workers and from all other nodes. The caller of this module must check
+//! permissions.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,10 +19,10 @@ use crate::{
     workers::Message,
 };
 
-/// How long a node has to answer. One that has just died is silent for a lease before anybody knows.
+/// The timeout for a node's response. A node that has just died is not detected until its lease expires.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Cheap to clone.
+/// Collects statistics and live traces from workers and nodes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Surveyor {
     pub(super) router: Router,
@@ -36,14 +37,14 @@ impl Surveyor {
         Self { router, peers, sessions, traces: Arc::new(Semaphore::new(limits::TRACES_MAX)) }
     }
 
-    /// The counters of this node alone; none if a worker does not answer.
+    /// Returns the counters of this node only, or none if a worker does not respond in time.
     pub async fn own_activity(&self) -> Vec<TypeActivity> {
         let asked = self.here(About::Activity(GetActivityRequest::default()));
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, asked).await;
         answer.map(|answer| answer.types).unwrap_or_default()
     }
 
-    /// What this node knows.
+    /// Runs a query on this node.
     pub(super) async fn here(&self, about: About) -> SurveyResponse {
         let mut all = SurveyResponse::default();
         if let About::Hosts(_) = about {
@@ -67,13 +68,13 @@ impl Surveyor {
             }
         }
         all.types = insight::add_up(all.types);
-        // So that it fits a message.
+        // Keep only the newest failures, so that the response fits into a message.
         all.failures.sort_by_key(|turn| std::cmp::Reverse(super::insight::ended_at(turn)));
         all.failures.truncate(limits::FAILURES_LISTED_MAX as usize);
         all
     }
 
-    /// What all nodes know, and those that did not answer.
+    /// Runs a query on all nodes. Also returns the ids of the nodes that did not respond.
     pub(super) async fn everywhere(&self, about: About) -> (SurveyResponse, Vec<u64>) {
         let request = SurveyRequest { about: Some(about.clone()) };
         let others = self.others().into_iter().map(|(node, client)| {
@@ -94,7 +95,7 @@ impl Surveyor {
         (all, silent)
     }
 
-    /// The other nodes that may own actors.
+    /// Returns the other nodes that may own actors.
     pub(super) fn others(&self) -> Vec<(NodeId, Option<Client>)> {
         let view = Arc::clone(&self.router.catalog().view);
         let living = view.nodes.iter().filter(|node| node.state != NodeState::Down);
@@ -110,7 +111,7 @@ fn join_into(all: &mut SurveyResponse, share: SurveyResponse) {
     all.hosts.extend(share.hosts);
 }
 
-/// Keeps one page of the actors that were found so far, and asks for none behind it from here on.
+/// Keeps one page of the actors found so far, and narrows the query to exclude keys beyond that page.
 fn narrow(all: &mut SurveyResponse, about: &mut Arc<About>) {
     let About::Actors(search) = Arc::make_mut(about) else { return };
     let Some(asked) = &search.list else { return };

@@ -1,4 +1,4 @@
-//! What operators do with single actors: the part of `ActorsService` that changes them or reads their past.
+//! The `ActorsService` methods that change a single actor or read its history.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::{
     transcode,
 };
 
-/// How long a cancelled outbox row gets to leave the store before it is looked for again.
+/// The interval at which the store is polled until a cancelled outbox row is deleted.
 const WITHDRAW_POLL: std::time::Duration = std::time::Duration::from_millis(25);
 
 fn not_due(due_at: Millis, latest: Millis) -> Result<(), CallError> {
@@ -41,7 +41,7 @@ fn not_due(due_at: Millis, latest: Millis) -> Result<(), CallError> {
 }
 
 impl Actors {
-    /// Carries out a tool at the actor's owner, wherever that is.
+    /// Runs a tool at the actor's owner.
     pub(super) async fn use_tool(
         &self,
         id: Option<pb::ActorId>,
@@ -52,11 +52,11 @@ impl Actors {
         self.ask(route, |request_id, now, to| tool.call(argument, request_id, now, to)).await
     }
 
-    /// Cancels a call for good, at the actor's owner. True if it was there.
+    /// Permanently cancels a call at the actor's owner. Returns true if the call was found.
     pub(super) async fn cancel(&self, request: CancelCallRequest) -> Result<bool, CallError> {
         let id = request.actor.unwrap_or_default();
         let catalog = Arc::clone(&self.router.catalog());
-        // Jobs run in pools as well: there the instance is named.
+        // The call may run in a pool, in which case the key names the instance.
         let route = || self.router.route_for(Asks::Node, &catalog, id.clone());
         let request_id = &request.request_id;
         let reply =
@@ -64,7 +64,7 @@ impl Actors {
         if !reply.payload.data.is_empty() || request_id.is_empty() {
             return Ok(!reply.payload.data.is_empty());
         }
-        // The store tells whether the row is gone. If it went before it was due, it was not delivered.
+        // Poll the store until the row is deleted. A row that was deleted before it was due was not delivered.
         let (mut due, until) =
             (None, Tick::now().plus_millis(callboard_types::limits::CALL_TIMEOUT_DEFAULT_MS));
         loop {
@@ -95,7 +95,7 @@ impl Actors {
         }
     }
 
-    /// Makes a call of Callboard's own to an actor, wherever it is.
+    /// Makes an internal call to an actor at its owner.
     async fn ask(
         &self,
         route: Route,
@@ -114,7 +114,7 @@ impl Actors {
         let catalog = Arc::clone(&self.router.catalog());
         let route = self.router.route(&catalog, id.unwrap_or_default())?;
         if route.seat.is_some() {
-            let text = "instances of a pool are Callboard's and have no state; nothing was done";
+            let text = "pool instances are managed by Callboard and have no state; nothing was done";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         Ok(route)
@@ -154,7 +154,7 @@ impl Actors {
             type_url: state.type_url,
             data: state.data,
         });
-        // A state that contradicts its own content type is still handed out as it is.
+        // A state that does not match its content type is still returned, but not as JSON.
         let readable = state.as_ref().filter(|_| request.as_json);
         let json = readable.and_then(|state| transcode::value(&route.actor_type, state).ok());
         Ok(GetRevisionResponse {
@@ -182,14 +182,15 @@ impl Actors {
 
     async fn past(&self, route: &Route, at: Option<HistoryAt>) -> Result<HistoryRow, CallError> {
         let Some(at) = at else {
-            let text = "say a revision or a time; nothing was done";
+            let text = "specify a revision or a time; nothing was done";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         };
         let rows = self.store.history(&route.actor_id(), at, 1).await;
         let rows = rows.map_err(|error| not_read(&error))?;
         rows.into_iter().next().ok_or_else(|| {
             let text = format!(
-                "no state of {} is kept for that revision or time. The type's history settings say what is kept",
+                "no state of {} is kept for that revision or time. The type's history settings determine \
+                     which states are kept",
                 route.actor_id()
             );
             CallError::new(ErrorKind::UnknownRevision, text)
@@ -198,7 +199,8 @@ impl Actors {
 }
 
 pub(super) fn stopped() -> CallError {
-    let text = "the node stopped before it answered; what was asked for may have been done. Look, and ask again";
+    let text = "the node stopped before it replied; the operation may have been applied. Check its result, and retry if \
+         necessary";
     CallError::new(ErrorKind::OutcomeUnknown, text)
 }
 

@@ -1,6 +1,6 @@
-//! W3C trace context, and the spans of a turn in it.
+//! W3C trace context, and the spans of a turn.
 //!
-//! The ids of a turn's spans follow from its call, so nothing is kept between handing a turn out and its end.
+//! A turn's span ids are derived from its call, so no state is kept while the turn runs.
 
 use callboard_proto::control::v1::EndedTurn;
 use callboard_types::limits;
@@ -12,12 +12,12 @@ use crate::{
     metrics,
 };
 
-/// The entry of a call's metadata that names its trace and the span that made it.
+/// The metadata key that identifies a call's trace and parent span.
 pub const TRACEPARENT: &str = "traceparent";
-/// All entries that carry trace context.
+/// All metadata keys that carry trace context.
 pub const TRACE_CONTEXT: [&str; 2] = [TRACEPARENT, "tracestate"];
 
-/// What a `traceparent` says.
+/// A parsed `traceparent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Context {
     trace: u128,
@@ -44,45 +44,46 @@ fn sampled(trace: u128, span: u64) -> String {
     format!("00-{trace:032x}-{span:016x}-01")
 }
 
-/// The span with which a trace begins that a node began.
+/// Returns the root span id of a trace that a node started.
 fn root_of(trace: u128) -> u64 {
     xxh3_64(&trace.to_be_bytes()) | 1
 }
 
-/// The id of a call's trace; empty if it is in none.
+/// Returns the id of a call's trace, or an empty string if it has none.
 #[must_use]
 pub fn trace_id_of(call: &Call) -> String {
     Context::of(&call.metadata).map(|it| format!("{:032x}", it.trace)).unwrap_or_default()
 }
 
-/// The parts of a turn, each a span of its own.
+/// The phases of a turn, each of which has its own span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// In the mailbox.
+    /// Waiting in the mailbox.
     Wait,
-    /// At the host.
+    /// Running on the host.
     Host,
-    /// Until it is durable.
+    /// Waiting for the commit.
     Commit,
 }
 
-/// Where a turn stands in its trace.
+/// The position of a turn in its trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpanIds {
-    /// The trace.
+    /// The trace id.
     pub trace: u128,
-    /// The span that made the call; `None` if the trace begins here.
+    /// The span that made the call, or `None` if the trace starts with this turn.
     pub parent: Option<u64>,
     /// The span of the whole turn.
     pub turn: u64,
 }
 
 impl SpanIds {
-    /// Of an attempt at a call to the actor of a type and key; `None` unless its trace is sampled.
+    /// Derives the span ids for an attempt of a call to `actor`, given as [type, key]. Returns `None` unless the call's
+    /// trace is sampled.
     #[must_use]
     pub fn of(call: &Call, attempt: u32, actor: [&str; 2]) -> Option<Self> {
         let Context { trace, span, .. } = Context::of(&call.metadata).filter(|it| it.sampled)?;
-        // A call that is passed on takes its metadata along.
+        // A call that was passed on inherits its metadata, so only the first attempt of the original call is the root.
         if span == root_of(trace) && attempt <= 1 && call.hops.is_none() {
             return Some(Self { trace, parent: None, turn: span });
         }
@@ -94,13 +95,13 @@ impl SpanIds {
         Some(Self { trace, parent: Some(span), turn: hash.digest() | 1 })
     }
 
-    /// The span of a part.
+    /// Returns the span id of a phase.
     #[must_use]
     pub fn part(&self, part: Part) -> u64 {
         xxh3_64_with_seed(&[part as u8], self.turn) | 1
     }
 
-    /// The `traceparent` of whatever the host does in the turn.
+    /// Returns the `traceparent` for the host's work in the turn.
     #[must_use]
     pub fn for_host(&self) -> String {
         sampled(self.trace, self.part(Part::Host))
@@ -110,18 +111,18 @@ impl SpanIds {
 /// A turn of a sampled trace.
 #[derive(Debug)]
 pub struct SampledTurn {
-    /// Its spans.
+    /// The turn's span ids.
     pub ids: SpanIds,
     /// False for effects, messages and accepted calls.
     pub awaited: bool,
-    /// What happened.
+    /// The turn's details.
     pub turn: EndedTurn,
 }
 
-/// A worker's way to the exporter of spans.
+/// A worker's trace sampler and its channel to the span exporter.
 #[derive(Debug)]
 pub struct Sampler {
-    /// A draw below it begins a trace.
+    /// A random number below this value starts a trace.
     threshold: u64,
     seed: u64,
     draws: u64,
@@ -129,7 +130,7 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    /// Begins traces for a share, from 0 to 1, of the calls that are in none.
+    /// Creates a sampler that starts traces for a fraction, from 0 to 1, of the calls that have none.
     #[must_use]
     pub fn new(share: f64, to: mpsc::Sender<SampledTurn>) -> Self {
         let seed = xxh3_64(uuid::Uuid::now_v7().as_bytes());
@@ -141,7 +142,8 @@ impl Sampler {
         xxh3_64_with_seed(&self.draws.to_le_bytes(), self.seed)
     }
 
-    /// Lets a call begin a trace, if it is its turn. One that a turn waits for does not: it would be a trace of a part.
+    /// Starts a trace for the call if it is sampled. A call that a turn waits for or passes on never starts one,
+    /// because the trace would cover only part of a request.
     pub fn consider(&mut self, call: &mut Call) {
         if self.draw() >= self.threshold
             || call.lineage.as_ref().is_some_and(|lineage| !lineage.chain.is_empty())
@@ -159,7 +161,7 @@ impl Sampler {
         }
     }
 
-    /// Hands a turn to the exporter. Nobody waits for a slow collector.
+    /// Sends a turn to the exporter, or drops it if the exporter's queue is full.
     pub fn send(&self, turn: SampledTurn) {
         if self.to.try_send(turn).is_err() {
             metrics::otlp_dropped("traces", 1);

@@ -1,11 +1,11 @@
-//! Histograms of times that one thread counts in, and that add up over workers and nodes.
+//! Latency histograms that a single thread updates, and that can be merged across workers and nodes.
 
 use std::collections::BTreeMap;
 
 use callboard_proto::control::v1::{ActionActivity, Timing, TypeActivity};
 
-/// Upper bounds of the buckets: from a call on loopback to a long job. Nodes of different releases add theirs up, so they
-/// never change.
+/// The upper bounds of the buckets, ranging from a loopback call to a long job. They must never change, because
+/// histograms from nodes of different releases are merged.
 pub const BOUNDS_MICROS: [u64; 17] = [
     100,
     250,
@@ -26,7 +26,7 @@ pub const BOUNDS_MICROS: [u64; 17] = [
     600_000_000,
 ];
 
-/// How many times fell into each bucket.
+/// The number of samples in each bucket.
 #[derive(Clone, Debug, Default)]
 pub struct Histogram {
     buckets: [u64; BOUNDS_MICROS.len() + 1],
@@ -34,13 +34,13 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Counts a time.
+    /// Records a duration.
     pub fn record(&mut self, micros: u64) {
         self.buckets[BOUNDS_MICROS.partition_point(|bound| *bound < micros)] += 1;
         self.sum_micros = self.sum_micros.saturating_add(micros);
     }
 
-    /// For the wire.
+    /// Converts the histogram to its protocol form.
     #[must_use]
     pub fn to_proto(&self) -> Timing {
         let count = self.buckets.iter().sum();
@@ -49,7 +49,7 @@ impl Histogram {
     }
 }
 
-/// One entry for each type, by system and name, from the shares of workers and nodes.
+/// Merges the statistics from workers and nodes into one entry per type, sorted by system and name.
 #[must_use]
 pub fn add_up(shares: impl IntoIterator<Item = TypeActivity>) -> Vec<TypeActivity> {
     let mut types = BTreeMap::<_, (TypeActivity, BTreeMap<String, ActionActivity>)>::new();

@@ -1,4 +1,4 @@
-//! A live trace at a node that owns actors: which turns it wants, and the limits that hold there.
+//! A live trace on a node that owns actors: its filter and its limits.
 
 use std::sync::{
     Arc,
@@ -13,17 +13,17 @@ use crate::convert::system_or_default;
 
 const SECOND_US: u64 = 1_000_000;
 
-/// A request with every default filled in.
+/// Validates a trace request and fills in the defaults.
 ///
 /// # Errors
-/// `InvalidArgument` names the limit that it is over.
+/// Returns `InvalidArgument` if a value exceeds its limit.
 pub fn check_trace(asked: TraceTurnsRequest) -> Result<TraceTurnsRequest, CallError> {
     fn within<T>(name: &str, asked: T, default: T, most: T) -> Result<T, CallError>
     where
         T: Default + Ord + std::fmt::Display,
     {
         if asked > most {
-            let text = format!("the {name} of a trace is {most} at most, not {asked}");
+            let text = format!("the {name} of a trace must be at most {most}, not {asked}");
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("limit", most));
         }
         Ok(if asked == T::default() { default } else { asked })
@@ -41,29 +41,30 @@ pub fn check_trace(asked: TraceTurnsRequest) -> Result<TraceTurnsRequest, CallEr
     })
 }
 
-/// The workers' end of a trace.
+/// The workers' side of a live trace.
 #[derive(Debug)]
 pub struct Watch {
-    /// What is wanted, as [`check_trace`] made it.
+    /// The request, as [`check_trace`] returned it.
     pub asked: TraceTurnsRequest,
     ends: Tick,
     left: AtomicU32,
-    /// When the turns that were taken would all have passed at the rate. It may be a second ahead.
+    /// The rate limiter's state: the time up to which admitted turns have used the rate. It may be up to a second
+    /// ahead.
     paid_until: AtomicU64,
     dropped: Arc<AtomicU64>,
     turns: mpsc::Sender<EndedTurn>,
 }
 
-/// The reader's end. The trace ends with it.
+/// The reader's side of a live trace. Dropping it ends the trace.
 #[derive(Debug)]
 pub struct Watched {
-    /// What workers saw.
+    /// The turns that workers recorded.
     pub turns: mpsc::Receiver<EndedTurn>,
     dropped: Arc<AtomicU64>,
 }
 
 impl Watch {
-    /// Begins a trace.
+    /// Starts a trace.
     #[must_use]
     pub fn begin(asked: TraceTurnsRequest, now: Tick) -> (Arc<Self>, Watched) {
         let values = if asked.values { 4 * asked.value_bytes as usize } else { 0 };
@@ -81,13 +82,13 @@ impl Watch {
         (Arc::new(watch), Watched { turns: seen, dropped })
     }
 
-    /// True once it wants nothing more.
+    /// Returns true once the trace has expired, reached its count or lost its reader.
     #[must_use]
     pub fn is_over(&self, now: Tick) -> bool {
         now >= self.ends || self.left.load(Relaxed) == 0 || self.turns.is_closed()
     }
 
-    /// True if it asks for such a turn, however long it takes.
+    /// Returns true if a turn matches the trace's filter, ignoring its duration.
     #[must_use]
     pub fn is_about(&self, [system, actor_type, key, action]: [&str; 4], failed: bool) -> bool {
         let asked = &self.asked;
@@ -98,7 +99,7 @@ impl Watch {
             && (asked.action.is_empty() || asked.action == action)
     }
 
-    /// Takes a place in the rate for a turn, or counts it as dropped.
+    /// Applies the rate limit to a turn. Returns false and counts the turn as dropped if it exceeds the rate.
     pub fn admit(&self, now: Tick) -> bool {
         let price = SECOND_US / u64::from(self.asked.rate);
         let pay = |until: u64| Some(until.max(now.0) + price).filter(|at| *at <= now.0 + SECOND_US);
@@ -109,7 +110,7 @@ impl Watch {
         admitted
     }
 
-    /// Hands over a turn that was admitted. Nobody waits for a slow reader.
+    /// Sends an admitted turn to the reader, or drops it if the reader's queue is full.
     pub fn send(&self, turn: EndedTurn) {
         let Ok(place) = self.turns.try_reserve() else {
             self.dropped.fetch_add(1, Relaxed);
@@ -122,7 +123,7 @@ impl Watch {
 }
 
 impl Watched {
-    /// How many turns were left out since this was asked last.
+    /// Returns the number of turns dropped since the previous call.
     #[must_use]
     pub fn take_dropped(&self) -> u64 {
         self.dropped.swap(0, Relaxed)

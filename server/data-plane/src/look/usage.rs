@@ -1,4 +1,4 @@
-//! What systems use of other nodes: a quota holds for all of them together.
+//! Reads the quota usage of systems on other nodes, because a quota applies to the whole cluster.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -9,13 +9,15 @@ use futures::future::join_all;
 use super::Looker;
 use crate::{catalog::Catalog, forward::Client, quotas::Elsewhere};
 
-/// How long the others have to answer.
+/// The timeout for another node's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// Of more nodes, each goes by its equal part of a quota: what they had to tell each other would grow with their square.
+/// In larger clusters, each node uses an equal share of a quota, because the cost of exchanging usage grows
+/// quadratically.
 const TELLING_NODES_MAX: usize = 32;
 
 impl Looker {
-    /// What systems with a quota use of all other nodes together; `None` unless every one of them says it.
+    /// Returns the total usage on all other nodes of the systems that have a quota, or `None` unless every node
+    /// responds.
     pub(crate) async fn usage_elsewhere(&self) -> Option<Elsewhere> {
         let catalog = self.router.catalog_reader().load_full();
         let asked = self.others(&catalog.view)?.into_iter().map(|mut client| async move {
@@ -47,7 +49,7 @@ impl Looker {
         others.iter().map(|node| Some(self.peers.client(view, node.id)?.1)).collect()
     }
 
-    /// What systems with a quota use of the whole cluster, as far as that is known.
+    /// Returns the cluster-wide usage of the systems that have a quota, as far as it is known.
     pub async fn usage(&self) -> HashMap<Arc<str>, Amounts> {
         let elsewhere = self.usage_elsewhere().await;
         let catalog = self.router.catalog_reader().load_full();
@@ -70,7 +72,7 @@ impl Looker {
     }
 }
 
-/// What this node tells the others.
+/// Returns this node's usage for reporting to other nodes.
 pub(crate) fn told(catalog: &Catalog) -> ReadUsageResponse {
     let systems = catalog.systems().limited().map(|(system, usage)| {
         let used = usage.shown();

@@ -1,4 +1,5 @@
-//! Looks after the numbers that no call keeps: calls of the last second, what other nodes use, and what is in the store.
+//! Periodically updates the quota usage that calls do not update themselves: the calls of the last second, the usage on
+//! other nodes, and the stored data.
 
 use std::time::Duration;
 
@@ -11,15 +12,15 @@ use crate::{
     quotas::{Elsewhere, Usage},
 };
 
-/// Actors that are read at a time: loads of other systems wait no longer than for these.
+/// The number of actors per store read. Other systems' loads wait for at most one such read.
 const PAGE: usize = 250;
-/// Between the beginnings of two counts of the store.
+/// The interval between the starts of two counts of the store.
 const COUNT_EVERY: Duration = Duration::from_secs(2);
-/// Counting takes at most one part in so many of the time.
+/// Counting uses at most 1/`COUNT_SHARE` of the store reader's time.
 const COUNT_SHARE: u32 = 10;
 
 impl Looker {
-    /// Looks after the usage of systems that have a quota. Runs until it is dropped.
+    /// Monitors the usage of the systems that have a quota. Runs until it is dropped.
     pub(crate) async fn watch_usage(self) {
         let catalog = self.router.catalog_reader();
         tokio::join!(watch_calls(&catalog, &self), watch_store(&catalog, &*self.store));
@@ -52,7 +53,7 @@ async fn watch_store(catalog: &CatalogReader, store: &dyn StateStore) {
         for (system, usage) in known.systems().limited().filter(|(_, usage)| usage.limits_stored())
         {
             if let Err(error) = count(&known, store, system, usage).await {
-                tracing::debug!(%error, %system, "what the system has stored is not counted now");
+                tracing::debug!(%error, %system, "failed to count the system's stored actors");
             }
         }
         drop(known);

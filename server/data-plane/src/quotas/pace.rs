@@ -1,19 +1,20 @@
-//! Calls at an even pace, with bursts of a second: a token bucket that is one number.
+//! A rate limiter that allows bursts of one second: a token bucket stored as a single timestamp.
 //!
-//! Each call fills a stretch of time, as long as the limit gives it. The number says up to when the time is filled; a call
-//! fits if that is not too far ahead of now. An idle second leaves room for a second's worth of calls at once.
+//! Each call advances the timestamp by the interval that the rate allows per call. A call is admitted if the timestamp
+//! stays close enough to the current time. After an idle second, a full second's worth of calls is admitted at once.
 
-/// Nanoseconds of a second: how far ahead new calls may fill the time.
+/// One second in nanoseconds, which is how far new calls may advance the timestamp beyond the current time.
 pub(super) const SECOND: u64 = 1_000_000_000;
-/// How far ahead it is filled at most, by calls that are never refused.
+/// How far calls that are never rejected may advance the timestamp beyond the current time.
 const FILLED_MAX: u64 = 10 * SECOND;
 
-/// How long a stretch each call fills, in nanoseconds; 0 without a limit.
+/// The interval per call in nanoseconds, or 0 if there is no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pace(u64);
 
 impl Pace {
-    /// A node's part of so many calls per second: what the others leave, if that is known, and an equal part in any case.
+    /// Returns a node's share of a rate: the part that the other nodes leave unused if that is known, and at least an
+    /// equal share.
     pub(super) fn of(per_second: Option<u64>, others: Option<u64>, nodes: u64) -> Self {
         let Some(limit) = per_second else { return Self(0) };
         let equal = nodes * SECOND / limit.max(1);
@@ -21,24 +22,24 @@ impl Pace {
         Self(SECOND.checked_div(left).map_or(equal, |all| all.min(equal)))
     }
 
-    /// Fills the time with one more call, at most `ahead` of now.
+    /// Advances the timestamp by one call, to at most `ahead` beyond `now`.
     ///
     /// # Errors
-    /// How long it is until there is room.
+    /// Returns the time until the call would be admitted.
     pub(super) fn take(self, filled: u64, now: u64, ahead: u64) -> Result<u64, u64> {
         let next = filled.max(now) + self.0;
-        // A single call fits however slow the pace is.
+        // A single call is always admitted, however low the rate is.
         let room = now + ahead.max(self.0);
         if next <= room { Ok(next) } else { Err(next - room) }
     }
 
-    /// Fills the time with a call that is not refused.
+    /// Advances the timestamp for a call that cannot be rejected.
     pub(super) fn charge(self, filled: u64, now: u64) -> u64 {
         (filled.max(now) + self.0).min((now + FILLED_MAX).max(filled))
     }
 
-    /// When the next of those is to come who were refused, the earliest at `from`: one after the other, so that they do not
-    /// all come at once, and within a second, because some never come.
+    /// Returns the retry time for the next rejected caller, no earlier than `from`. Retries are staggered so that they
+    /// do not arrive together, but by at most a second, because some callers never retry.
     pub(super) fn line_up(self, turn: u64, from: u64) -> u64 {
         (turn.max(from) + self.0).min(from + SECOND)
     }
@@ -48,7 +49,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// How many of the calls get in that come every `gap` nanoseconds for `seconds`.
+    /// Returns how many calls are admitted if one arrives every `gap` nanoseconds for `seconds`.
     fn let_in(pace: Pace, ahead: u64, gap: u64, seconds: u64) -> u64 {
         let (mut filled, mut count) = (0, 0);
         for now in (100 * SECOND..(100 + seconds) * SECOND).step_by(gap as usize) {
@@ -92,7 +93,7 @@ mod tests {
         let wait = pace.take(filled, now, SECOND).expect_err("it is full");
         pace.take(filled, now + wait - 1, SECOND).expect_err("not yet");
         pace.take(filled, now + wait, SECOND).expect("now");
-        assert!(pace.take(filled, now, 2 * SECOND).is_ok(), "what was accepted goes first");
+        assert!(pace.take(filled, now, 2 * SECOND).is_ok(), "accepted work has priority");
     }
 
     #[test]

@@ -53,7 +53,7 @@ fn of_nodes_each_gets_what_the_others_leave() {
         let permits: Vec<_> = (0..most + 1).map_while(|_| usage.let_in(NOW).ok()).collect();
         permits.len()
     };
-    assert_eq!(permits(4), 2, "an equal part, while nobody knows better");
+    assert_eq!(permits(4), 2, "an equal share while the other nodes' usage is unknown");
     let others = |calls| Some(Amounts { concurrent_calls: Some(calls), ..Amounts::default() });
     for (taken, left) in [(0, 4), (1, 3), (3, 2), (9, 2)] {
         usage.set_others(others(taken));
@@ -67,7 +67,7 @@ fn usage_is_kept_from_view_to_view_and_a_system_without_a_quota_is_not_counted()
     let first = Systems::next(&Systems::default(), &view(limits, 1));
     let permit = first.of("shop").expect("there").let_in(NOW).expect("free");
     let second = Systems::next(&first, &view(limits, 3));
-    second.of("shop").expect("there").let_in(NOW).expect_err("the place is taken");
+    second.of("shop").expect("there").let_in(NOW).expect_err("the permit is still held");
     assert!(second.of("default").expect("there").let_in(NOW).is_ok_and(|permit| permit.is_none()));
     let mut none = view(limits, 1);
     none.quotas = Arc::default();

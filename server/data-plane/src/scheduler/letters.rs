@@ -1,4 +1,5 @@
-//! Dead letters of calls that were to be made later, once, and that nobody could take: their schedules are gone with them.
+//! Creates dead letters for delayed calls that could not be delivered. Their one-shot schedules are deleted, so the
+//! calls would otherwise be lost.
 
 use callboard_statestore::DeadLetterRow;
 use callboard_types::{CallError, DueCursor, Millis, Occurrence, OccurrenceEnd};
@@ -14,10 +15,12 @@ use crate::{
     ports::Schedules,
 };
 
-/// Occurrences of one schedule that can be due at one moment: its own, and those that were triggered.
+/// The maximum number of occurrences of one schedule that can be due at the same time: the regular one and manually
+/// triggered ones.
 const AT_ONCE_MAX: usize = 32;
 
-/// The letters that ends leave. `due` says when their occurrences were, and how often they were tried.
+/// Returns the dead letters for these results. `due` returns the due time and number of attempts of a result's
+/// occurrence.
 pub(super) fn of(
     schedules: &dyn Schedules,
     ends: &[OccurrenceEnd],
@@ -26,7 +29,7 @@ pub(super) fn of(
     let letters = ends.iter().filter_map(|end| {
         let error = end.error.as_ref().filter(|error| is_dead(error))?;
         let (due, attempts) = due(end)?;
-        // The occurrence is there until its end is agreed on.
+        // The occurrence exists until its result is committed.
         let after = DueCursor { due, schedule: end.schedule.checked_sub(1)? };
         let shown = schedules.due(after, due, AT_ONCE_MAX);
         let is_it = |one: &Occurrence| {
@@ -39,19 +42,19 @@ pub(super) fn of(
     letters.collect()
 }
 
-/// True unless the action ran, or refused by an error of its own.
+/// Returns true unless the action ran and returned the error itself.
 fn is_dead(error: &CallError) -> bool {
     verdict::of(&Err(error.clone())) != Fate::Delivered
 }
 
 fn letter(one: Occurrence, error: CallError, attempts: u32, died_at: Millis) -> DeadLetterRow {
     let (target, action) = (&one.target, &one.action);
-    tracing::warn!(%target, %action, %error, "a delayed call was given up; it is a dead letter now");
-    // The same each time that the cluster is told of the end. Request ids are their callers', who may use one for many
-    // actors.
+    tracing::warn!(%target, %action, %error, "failed to deliver a delayed call; stored it as a dead letter");
+    // Derive the id from the occurrence, so that it is the same each time the result is reported. The request id is not
+    // unique: a caller may use it for many actors.
     let place = [one.at.schedule, one.generation, one.number].map(u64::to_le_bytes);
     let drawn: [u8; 16] = xxh3_128(place.as_flattened()).to_le_bytes();
-    let drawn = drawn.first_chunk().expect("ten of sixteen");
+    let drawn = drawn.first_chunk().expect("the hash has at least ten bytes");
     let millis = u64::try_from(died_at.0).unwrap_or_default();
     let id = uuid::Builder::from_unix_timestamp_millis(millis, drawn).into_uuid().to_string();
     let (source, request_id) = (one.target.clone(), one.request_id());
@@ -97,6 +100,6 @@ mod tests {
         };
         let (one, other) = (letter_of(7, "a"), letter_of(8, "b"));
         assert_ne!(one.id, other.id);
-        assert_eq!(one.id, letter_of(7, "a").id, "told again, it is the same letter");
+        assert_eq!(one.id, letter_of(7, "a").id, "a repeated report creates the same dead letter");
     }
 }

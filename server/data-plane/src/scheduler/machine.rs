@@ -1,8 +1,9 @@
-//! Which occurrences are fired, tried again, ended and forgotten.
+//! Decides which occurrences are fired, retried, completed and forgotten. A pure state machine with no clock and no
+//! I/O.
 //!
-//! What is due is read in *passes* over the node's copy of the schedules, in order of due times. An occurrence stays due
-//! there until the cluster has agreed on its end, so the machine knows each that it has taken until a pass no longer shows
-//! it. Between passes only what falls due anew is read. Pure: no clock, no I/O.
+//! Due occurrences are read in *passes* over the node's replica of the schedules, in order of due time. An occurrence
+//! stays due in the replica until the cluster has committed its result, so the machine tracks each one that it has
+//! fired until a pass stops returning it. Between passes, only newly due occurrences are read.
 
 use std::collections::HashMap;
 
@@ -14,23 +15,25 @@ use callboard_types::{
 
 use crate::deliveries::verdict::UNKNOWN_PATIENCE_MS;
 
-/// Calls under way at a time; further occurrences wait where they are.
+/// The maximum number of calls in flight. Further occurrences stay due until there is capacity.
 pub(super) const FIRINGS_MAX: usize = 16_384;
-/// Ends that wait to be agreed on; with more, nothing new is fired.
+/// The maximum number of uncommitted results. Nothing new is fired while it is reached.
 pub(super) const ENDS_MAX: usize = 16_384;
-/// First and longest pause before an occurrence is tried again, in milliseconds.
+/// The initial and maximum delay before an occurrence is retried, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 5_000);
-/// The pause before an occurrence of an unknown type or system is looked at again, in milliseconds.
+/// The delay before an occurrence with an unknown type or system is checked again, in milliseconds.
 const UNKNOWN_PAUSE_MS: u64 = 1_000;
-/// How long an end that was agreed on may still be shown as due before it is taken for another one, in milliseconds.
+/// How long an occurrence with a committed result may still appear as due before it is treated as a new one, in
+/// milliseconds.
 const LAG_MAX_MS: u64 = 10_000;
-/// Attempts that are younger than this carry the due time as their creation time, whichever node makes them; older ones
-/// carry their own, because older calls are refused. In milliseconds.
+/// Attempts up to this age use the due time as their creation time, on every node. Older attempts use the current time,
+/// because targets reject old calls. In milliseconds.
 const RESTAMP_AGE_MS: i64 = callboard_types::limits::OUTCOME_WINDOW_MS / 2;
-/// Above this age the confirmation says that attempts may have carried other times: nodes have clocks of their own.
+/// Above this age, the confirmation reports that attempts may have carried other times. It is lower than
+/// [`RESTAMP_AGE_MS`] to allow for clock differences between nodes.
 const RESTAMPED_AGE_MS: i64 = callboard_types::limits::OUTCOME_WINDOW_MS / 4;
 
-/// Names a firing.
+/// Identifies a firing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct Name {
     schedule: u64,
@@ -50,16 +53,16 @@ impl From<&OccurrenceEnd> for Name {
     }
 }
 
-/// How far a firing is.
+/// The progress of a firing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Its call is under way.
+    /// The call is in flight.
     Flying,
-    /// Its call failed for now. The pass after this tick fires it again, if it is still due then.
+    /// The call failed temporarily. The first pass after this tick fires it again if it is still due.
     Pausing(Tick),
-    /// It has ended, and nobody else knows yet.
+    /// The firing has completed, but its result is not committed yet.
     Ended,
-    /// Its end is agreed on, since this tick. This node's copy may still show it as due.
+    /// The result was committed at this tick. This node's replica may still show the occurrence as due.
     Agreed(Tick),
 }
 
@@ -68,9 +71,9 @@ struct Firing {
     stage: Stage,
     due: Millis,
     attempts: u32,
-    /// How often the action failed.
+    /// The number of times that the action has failed.
     failures: u32,
-    /// When nobody knew its action for the first time.
+    /// When an attempt first failed because the action was unknown.
     unknown_since: Option<Tick>,
     fired_at: Millis,
     /// The target and the request id, for the confirmation.
@@ -78,50 +81,50 @@ struct Firing {
     request_id: String,
     /// True if attempts may have carried different creation times.
     restamped: bool,
-    /// The pass that showed it last.
+    /// The last pass that returned the occurrence.
     seen: u64,
 }
 
-/// What an occurrence is to this node.
+/// This node's responsibility for an occurrence.
 #[derive(Debug)]
 pub(super) enum Place {
-    /// This node fires it.
+    /// This node fires the occurrence.
     Mine,
-    /// Another node does, or nobody can now.
+    /// Another node fires the occurrence, or no node can at the moment.
     NotMine,
-    /// Its type or system is not known here, or not yet: it is looked at again.
+    /// The type or system is not known on this node yet, so the occurrence is checked again later.
     Unknown,
-    /// It can never be fired, and this node says so.
+    /// The occurrence can never be fired, and this node reports the error.
     Hopeless(CallError),
 }
 
 /// An occurrence to fire now.
 #[derive(Debug)]
 pub(super) struct Fire {
-    /// Goes back to [`Firings::answered`].
+    /// The id to pass to [`Firings::on_result`].
     pub(super) ticket: u64,
     /// The occurrence.
     pub(super) occurrence: Occurrence,
     /// The creation time of the call.
     pub(super) created_at: Millis,
-    /// How often its action failed before.
+    /// The number of earlier failures of the action.
     pub(super) tries: u32,
 }
 
-/// The end of an attempt.
+/// The result of an attempt.
 #[derive(Debug)]
 pub(super) enum Ending {
-    /// The occurrence has ended, well or not.
+    /// The occurrence has completed, with an error if it failed.
     Over(Option<CallError>),
-    /// Nothing is decided: it is tried again.
+    /// The attempt failed temporarily and is retried.
     Again,
-    /// Nobody knows the action now: it is tried again for as long as a delivery would be.
+    /// The action is unknown. The attempt is retried for as long as a delivery would be.
     Unknown(Option<CallError>),
-    /// The action failed, and is tried again as it says.
+    /// The action failed and is retried according to its policy.
     Failed(RetryPolicy, Option<CallError>),
 }
 
-/// A delivery whose occurrence is gone, for its target.
+/// A firing whose result is committed, to be confirmed to its target.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Gone {
     pub(super) target: ActorId,
@@ -129,50 +132,50 @@ pub(super) struct Gone {
     pub(super) restamped: bool,
 }
 
-/// The time of one step.
+/// The current time for one step of the state machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now {
     pub(super) tick: Tick,
     pub(super) wall: Millis,
 }
 
-/// Every firing of one node.
+/// All firings of one node.
 #[derive(Debug, Default)]
 pub(super) struct Firings {
     known: HashMap<Name, Firing>,
     tickets: HashMap<u64, Name>,
     ticket: u64,
     ends: Vec<OccurrenceEnd>,
-    /// Ends that are on their way to the cluster.
+    /// The number of results that are being reported to the cluster.
     telling: usize,
-    /// Where the walk stands.
+    /// The position of the scan over due occurrences.
     after: DueCursor,
-    /// Counts passes; the walk is in this one until it comes to the end.
+    /// The number of the current pass.
     pass: u64,
-    /// When the pass began, while it lasts.
+    /// When the current pass started, or `None` if it has finished.
     passing: Option<Tick>,
-    /// True if what lies behind the walk may have changed.
+    /// True if occurrences before the scan's position may have changed.
     stale: bool,
-    /// The newest wall clock.
+    /// The latest wall-clock time seen.
     wall: Millis,
-    /// When the first pause ends, or earlier.
+    /// A lower bound on when the first retry delay ends.
     pause_ends: Option<Tick>,
-    /// When occurrences of unknown types and systems are looked at again.
+    /// When occurrences with unknown types or systems are checked again.
     unknown_until: Option<Tick>,
 }
 
 impl Firings {
-    /// Something changed behind the walk: everything that is due is to be looked at again.
+    /// Requests a new pass over all due occurrences, because earlier ones may have changed.
     pub(super) fn look_again(&mut self) {
         self.stale = true;
     }
 
-    /// True if a pass is to begin.
+    /// Returns true if a new pass is needed.
     pub(super) fn is_stale(&self) -> bool {
         self.stale
     }
 
-    /// Begins a pass.
+    /// Starts a pass.
     pub(super) fn begin_pass(&mut self, now: Now) {
         self.stale = false;
         self.pass += 1;
@@ -181,7 +184,7 @@ impl Firings {
         self.after = DueCursor::default();
     }
 
-    /// Where the walk goes on, and how many occurrences it may take.
+    /// Returns the position of the next page and its maximum size.
     pub(super) fn next_page(&self, most: usize) -> (DueCursor, usize) {
         let ends = self.ends.len() + self.telling;
         let flying = FIRINGS_MAX.saturating_sub(self.tickets.len());
@@ -189,17 +192,17 @@ impl Firings {
         (self.after, room.min(most))
     }
 
-    /// True while a pass waits for room.
+    /// Returns true while a pass is unfinished because it is waiting for capacity.
     pub(super) fn is_passing(&self) -> bool {
         self.passing.is_some()
     }
 
-    /// True if the cluster is to be told of ends.
+    /// Returns true if there are results to report to the cluster.
     pub(super) fn has_ends(&self) -> bool {
         !self.ends.is_empty()
     }
 
-    /// Takes what is due next, as it was asked for, and says what to fire. `last` if there was no more.
+    /// Handles the next page of due occurrences and returns the ones to fire. `last` is true for the final page.
     pub(super) fn walk(
         &mut self,
         now: Now,
@@ -208,7 +211,7 @@ impl Firings {
         place: impl Fn(&Occurrence) -> Place,
     ) -> Vec<Fire> {
         if now.wall < self.wall {
-            // The clock was set back: what was walked past is not due any more.
+            // The clock was set back, so occurrences that the scan has passed may not be due yet.
             self.stale = true;
         }
         self.wall = now.wall;
@@ -266,7 +269,7 @@ impl Firings {
         self.ends.push(firing.end(name, Some(error)));
     }
 
-    /// The walk has come to the end of what is due: what the pass did not show is gone.
+    /// Finishes a pass, and forgets the idle firings that it did not return.
     fn end_pass(&mut self, now: Now) {
         let Some(began) = self.passing.take() else { return };
         let pass = self.pass;
@@ -278,7 +281,7 @@ impl Firings {
                 true
             }
             Stage::Pausing(_) => false,
-            // Whoever sees an agreed end as due for so long sees another one under its name.
+            // An occurrence that still appears as due this long after its commit is a new one with the same id.
             Stage::Agreed(since) => {
                 let lags = since.plus_millis(LAG_MAX_MS) > now.tick;
                 lags && (firing.seen == pass || since >= began)
@@ -287,7 +290,7 @@ impl Firings {
         self.pause_ends = pause_ends;
     }
 
-    /// An attempt has ended. `jitter` is any number, to spread the next ones.
+    /// Handles the result of an attempt. `jitter` is an arbitrary number that spreads out retries.
     pub(super) fn answered(&mut self, now: Now, ticket: u64, ending: Ending, jitter: u64) {
         let Some(name) = self.tickets.remove(&ticket) else { return };
         let Some(firing) = self.known.get_mut(&name) else { return };
@@ -329,18 +332,19 @@ impl Firings {
         }
     }
 
-    /// When a pause ends; a pass then fires what it was for.
+    /// Returns when the next retry delay ends. A pass then fires the waiting occurrence.
     pub(super) fn next_pause(&self) -> Tick {
         let unknown = self.unknown_until.unwrap_or(Tick::NEVER);
         self.pause_ends.unwrap_or(Tick::NEVER).min(unknown)
     }
 
-    /// The newest time that it was told.
+    /// Returns the latest wall-clock time seen.
     pub(super) fn latest(&self) -> Millis {
         self.wall
     }
 
-    /// Ends to tell the cluster; they come back to [`agreed`](Self::agreed) or [`not_agreed`](Self::not_agreed).
+    /// Takes results to report to the cluster. Pass them back to [`on_committed`](Self::on_committed) or
+    /// [`on_commit_failed`](Self::on_commit_failed).
     pub(super) fn take_ends(&mut self, most: usize) -> Vec<OccurrenceEnd> {
         let count = self.ends.len().min(most);
         let ends: Vec<OccurrenceEnd> = self.ends.drain(..count).collect();
@@ -348,22 +352,22 @@ impl Firings {
         ends
     }
 
-    /// When the occurrence of an end was due, and how often it was tried.
+    /// Returns the due time and number of attempts of a result's occurrence.
     pub(super) fn due_of(&self, end: &OccurrenceEnd) -> Option<(Millis, u32)> {
         self.known.get(&Name::from(end)).map(|firing| (firing.due, firing.attempts))
     }
 
-    /// The cluster could not be told: it is told again.
+    /// Requeues results that could not be committed.
     pub(super) fn not_agreed(&mut self, mut ends: Vec<OccurrenceEnd>) {
         self.telling -= ends.len();
         ends.append(&mut self.ends);
         self.ends = ends;
     }
 
-    /// The cluster agreed on ends. Targets may forget what they remember for them.
+    /// Records that results were committed. Returns the firings to confirm to their targets.
     pub(super) fn agreed(&mut self, now: Now, ends: &[OccurrenceEnd]) -> Vec<Gone> {
         self.telling -= ends.len();
-        // The next pass forgets them, once the node's copy does.
+        // A later pass forgets them once the node's replica has dropped them.
         self.stale = true;
         let mut gone = Vec::with_capacity(ends.len());
         for end in ends {
@@ -380,7 +384,7 @@ impl Firings {
         gone
     }
 
-    /// How long the oldest occurrence that this node has taken has been due without an end, in milliseconds.
+    /// Returns how long the oldest firing without a committed result has been due, in milliseconds.
     pub(super) fn oldest_ms(&self, now: Now) -> i64 {
         let open = self.known.values().filter(|firing| !matches!(firing.stage, Stage::Agreed(_)));
         open.map(|firing| now.wall.0.saturating_sub(firing.due.0)).max().unwrap_or(0)

@@ -1,4 +1,4 @@
-//! Occurrences as the node's copy of the cluster has their targets.
+//! Tests of how the scheduler matches occurrences with their targets in the catalog.
 
 use std::sync::OnceLock;
 
@@ -39,7 +39,7 @@ fn occurrence(json: &str) -> Occurrence {
     }
 }
 
-/// A message `acme.Add` with an amount.
+/// Returns the descriptors of a message `acme.Add` with an `amount` field.
 fn descriptors() -> Arc<[u8]> {
     let amount = FieldDescriptorProto {
         name: Some("amount".into()),
@@ -122,7 +122,7 @@ fn an_unknown_type_is_hopeless_only_once_views_cannot_lag_any_more() {
     assert!(matches!(at(DUE.plus(UNKNOWN_PATIENCE + 1)), Place::Hopeless(_)));
 }
 
-/// The only schedule of a quiet cluster, which falls due right after the first look at it.
+/// The only schedule of an idle cluster, which becomes due right after the first check.
 #[derive(Debug, Default)]
 struct JustMissed(OnceLock<Millis>);
 
@@ -146,7 +146,7 @@ impl Schedules for JustMissed {
     }
 
     async fn once(&self, _: String, _: Occurrence, _: u64) -> Result<String, CallError> {
-        unreachable!("nobody calls")
+        unreachable!("no delayed call is made")
     }
 }
 
@@ -161,10 +161,10 @@ async fn what_falls_due_between_a_look_and_the_sleep_is_not_slept_through() {
     let mut scheduler = Scheduler::new(router, Lease::unlimited(), schedules.clone(), store);
 
     scheduler.fire().await;
-    while scheduler.now().wall < *schedules.0.get().expect("it has looked") {
+    while scheduler.now().wall < *schedules.0.get().expect("the scheduler has checked") {
         tokio::task::yield_now().await;
     }
     assert_eq!(scheduler.sleep(false), Duration::ZERO);
     scheduler.fire().await;
-    assert!(scheduler.sleep(false) > Duration::ZERO, "what was looked at does not keep it awake");
+    assert!(scheduler.sleep(false) > Duration::ZERO, "an occurrence that was already checked does not prevent sleeping");
 }

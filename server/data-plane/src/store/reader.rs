@@ -1,5 +1,5 @@
-//! Reads for workers, in groups: rows of activations, spilled outcomes, claims with their inboxes, and the low-water
-//! time with the clearing away that it allows.
+//! Performs store reads for the workers, in batches: actor rows, spilled outcomes, and shard claims with their inboxes.
+//! It also raises the low-water mark and deletes the data that expires as a result.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,34 +22,34 @@ use crate::{
     workers::{ClaimedShard, LoadedRow, Message, Slot, StoredCall, WalkFound, WalkNews, Workers},
 };
 
-/// Pause before a failed read is repeated, in milliseconds.
+/// The delay before a failed read is retried, in milliseconds.
 const RETRY_MS: u64 = 100;
-/// Longest pause before a read that the store rejected is repeated, in milliseconds.
+/// The maximum delay before a read that the store rejected is retried, in milliseconds.
 const REJECTED_RETRY_MAX_MS: u64 = 10_000;
-/// Pause between loads while the memory is full, in milliseconds.
+/// The delay between loads while memory is full, in milliseconds.
 const ROOM_PAUSE_MS: u64 = 5;
-/// Places of accepted calls that one read takes.
+/// The number of inbox index entries per read.
 const INDEX_PAGE: usize = 5_000;
-/// Outbox rows that one read takes.
+/// The number of outbox rows per read.
 const OUTBOX_PAGE: usize = 500;
-/// Inboxes that are read side by side.
+/// The maximum number of inboxes that are read concurrently.
 const INBOXES_AT_A_TIME: usize = 16;
 
-/// Something to be read.
+/// A job for a store reader.
 #[derive(Debug)]
 pub enum ReadJob {
-    /// The row of an activation.
+    /// Load an actor's row.
     Load {
         /// The activation.
         slot: Slot,
-        /// Its actor.
+        /// The actor.
         id: ActorId,
     },
-    /// An outcome that is no longer in memory.
+    /// Look up a spilled outcome.
     LookUp {
         /// The activation.
         slot: Slot,
-        /// Its actor.
+        /// The actor.
         id: ActorId,
         /// The call's request id.
         request_id: String,
@@ -60,84 +60,84 @@ pub enum ReadJob {
     Claim {
         /// The type.
         type_id: u32,
-        /// Tells the worker's claims apart; comes back with the answer.
+        /// The worker's id for the claim, which is returned with the result.
         number: u64,
         /// The shards.
         claims: Vec<ShardClaim>,
     },
-    /// Accepted calls of a shard.
+    /// Read a shard's accepted calls.
     Inbox(InboxRead),
-    /// A page of the rows of a shard's outbox.
+    /// Read a page of a shard's outbox rows.
     Outbox(OutboxRead),
-    /// Read what the walk of a message needs.
+    /// Read a page for a broadcast scan.
     Walk {
-        /// Which walker asks; comes back with the answer.
+        /// The id of the scanner, which is returned with the result.
         walker: u64,
-        /// Its shard.
+        /// The scanner's shard.
         shard: ShardId,
-        /// What it asks for.
+        /// The page to read.
         read: WalkRead,
     },
-    /// Raise the low-water time of shards, then clear away what lies below.
+    /// Raise the low-water mark of shards, then delete the data below it.
     RaiseLowWater {
         /// The shards.
         claims: Vec<ShardClaim>,
-        /// The time.
+        /// The new low-water mark.
         to: Millis,
     },
 }
 
-/// Which accepted calls of a shard are asked for.
+/// A request for a shard's accepted calls.
 #[derive(Debug)]
 pub struct InboxRead {
     /// The shard, as (type id, number).
     pub place: (u32, u32),
-    /// Its name.
+    /// The shard's id in the store.
     pub shard: ShardId,
-    /// The epoch in which it is served; comes back with the answer.
+    /// The epoch in which the shard is served, which is returned with the result.
     pub epoch: Epoch,
-    /// Calls above this place.
+    /// Read calls after this sequence number.
     pub after: u64,
-    /// At most so many.
+    /// The maximum number of calls.
     pub limit: usize,
-    /// About how many bytes they have; comes back with the answer.
+    /// The approximate size of the calls in bytes, which is returned with the result.
     pub bytes: u64,
 }
 
-/// What a pass over the outbox of a shard asks for.
+/// A request for a page of a pass over a shard's outbox.
 #[derive(Debug)]
 pub struct OutboxRead {
     /// The shard, as (type id, number).
     pub place: (u32, u32),
-    /// Its name.
+    /// The shard's id in the store.
     pub shard: ShardId,
-    /// The pass that asks; comes back with the answer.
+    /// The number of the pass, which is returned with the result.
     pub number: u64,
-    /// Rows above this (due time, place).
+    /// Read rows after this (due time, sequence number).
     pub after: (Millis, u64),
-    /// Rows due at this time or before.
+    /// Read rows that are due at or before this time.
     pub until: Millis,
 }
 
-/// What the walk of a message over the actors of a shard needs.
+/// A read for a shard's broadcast scan.
 #[derive(Debug)]
 pub enum WalkRead {
-    /// Messages above this sequence.
+    /// Read the messages after this sequence number.
     Rows(u64),
-    /// Keys above this one, for the walk of this number.
+    /// Read the actor keys after this one, for the scan with this number.
     Keys(u64, String),
 }
 
-/// A worker's way to the readers.
+/// A worker's queue to the store readers.
 #[derive(Clone, Debug)]
 pub struct ReadQueue {
     reads: mpsc::Sender<(usize, Vec<ReadJob>)>,
-    /// Work that can take long and that nobody waits for.
+    /// Background jobs, which can be slow and which no call waits for.
     chores: mpsc::Sender<(usize, Vec<ReadJob>)>,
 }
 
 impl ReadQueue {
-    /// A queue that leads to two readers: one for what calls wait for, one for chores.
+    /// Creates a queue to two readers: one for reads that calls wait for, and one for background jobs.
     #[must_use]
     pub fn new(
         reads: mpsc::Sender<(usize, Vec<ReadJob>)>,
@@ -146,7 +146,7 @@ impl ReadQueue {
         Self { reads, chores }
     }
 
-    /// Hands over jobs if there is room; they stay with the worker otherwise, for its next round.
+    /// Submits jobs if the queue has capacity. Otherwise they stay in `jobs` for the worker's next round.
     pub fn send(&self, worker: usize, jobs: &mut Vec<ReadJob>) {
         let is_chore = |job: &mut ReadJob| matches!(job, ReadJob::RaiseLowWater { .. });
         let chores: Vec<ReadJob> = jobs.extract_if(.., is_chore).collect();
@@ -162,13 +162,13 @@ impl ReadQueue {
     }
 }
 
-/// The readers' task.
+/// The task of a store reader.
 pub struct Reader {
     reads: Reads,
     jobs: mpsc::Receiver<(usize, Vec<ReadJob>)>,
 }
 
-/// Reads of whatever kind, each until it is done.
+/// Executes reads of every kind, and retries each until it succeeds.
 struct Reads {
     store: Arc<dyn StateStore>,
     workers: Workers,
@@ -188,7 +188,7 @@ struct Sorted {
 }
 
 impl Reader {
-    /// A reader of the jobs that come over a channel.
+    /// Creates a reader for the jobs from a channel.
     #[must_use]
     pub fn new(
         store: Arc<dyn StateStore>,
@@ -200,10 +200,11 @@ impl Reader {
         Self { reads: Reads { store, workers, budget, fatal }, jobs }
     }
 
-    /// Runs until every queue is gone, or the store failed for good.
+    /// Runs until all queue handles are dropped or the store fails permanently.
     ///
-    /// Look-ups gather while others are under way, so that they go in groups. Claims and walks go beside them: a takeover
-    /// of many shards must not hold up the actors of others. There are never more than the shards that are claimed or walk.
+    /// Lookups accumulate while earlier ones are in progress, so that they are batched. Claims and scans run
+    /// concurrently with them, because a takeover of many shards must not delay other actors. Their number is bounded
+    /// by the number of shards being claimed or scanned.
     pub async fn run(self) {
         let Self { reads, mut jobs } = self;
         let mut taken = Vec::new();
@@ -259,7 +260,8 @@ impl Reads {
             self.load(now).await?;
             loads = later;
             if most == 0 {
-                // One by one, while others leave: somebody waits for each.
+                // Memory is full, but a call waits for each load. Load them one at a time while other actors are
+                // evicted.
                 tokio::time::sleep(Duration::from_millis(ROOM_PAUSE_MS)).await;
             }
         }
@@ -268,11 +270,12 @@ impl Reads {
         }
         for (claims, to) in sorted.low_water {
             self.until_done(|| self.store.raise_low_water(&claims, to)).await?;
-            // A backup keeps tables from being emptied for as long as it takes, and claims must not wait for that.
+            // A running backup blocks the expiry of tables. Do not retry until it ends, because claims must not wait
+            // for it.
             let expire = || async move {
                 match self.store.expire().await {
                     Err(Error::Unavailable(why)) => {
-                        tracing::debug!(why, "outcomes expire later");
+                        tracing::debug!(why, "failed to expire outcomes; will retry later");
                         Ok(false)
                     }
                     done => done,
@@ -335,7 +338,7 @@ impl Reads {
         Some(())
     }
 
-    /// A page of a pass, and on the last one when the next row falls due.
+    /// Reads a page of an outbox pass. The last page includes the next due time.
     async fn outbox(&self, worker: usize, read: OutboxRead) -> Option<()> {
         let OutboxRead { place, shard, number, after, until } = read;
         let rows = self.until_done(|| self.store.outbox(&shard, after, until, OUTBOX_PAGE)).await?;
@@ -355,7 +358,7 @@ impl Reads {
         Some(())
     }
 
-    /// One page for a walk. There is at most one such read per shard.
+    /// Reads one page for a broadcast scan. There is at most one such read per shard.
     async fn walk(&self, worker: usize, walker: u64, shard: ShardId, read: WalkRead) -> Option<()> {
         let found = match read {
             WalkRead::Rows(after) => {
@@ -399,7 +402,7 @@ impl Reads {
         for ((worker, slot, id, request_id, at), packs) in look_ups.into_iter().zip(packs) {
             let found = packs.and_then(|packs| LookedUp::in_packs(&packs, &request_id, at));
             if let Err(error) = &found {
-                tracing::error!(actor = %id, %error, "unreadable outcomes");
+                tracing::error!(actor = %id, %error, "failed to read stored outcomes");
             }
             let answer = vec![(slot, request_id, found)];
             self.workers.send(worker, Message::LookedUp(answer)).await;
@@ -407,7 +410,7 @@ impl Reads {
         Some(())
     }
 
-    /// Reads things in one go, or, if the store rejects one of them, each by itself. One answer per thing, in order.
+    /// Reads items in one batch, or individually if the store rejects the batch. Returns one result per item, in order.
     async fn each<'a, Q, T, F>(
         &'a self,
         asked: &'a [Q],
@@ -423,13 +426,13 @@ impl Reads {
         for one in asked.chunks(1) {
             let found = self.until_answered(|| read(one)).await?;
             all.push(found.and_then(|found| {
-                found.into_iter().next().ok_or_else(|| "the store gave no answer".to_owned())
+                found.into_iter().next().ok_or_else(|| "the store returned no result".to_owned())
             }));
         }
         Some(all)
     }
 
-    /// Repeats a read until the store has done it; `None` if it failed for good.
+    /// Retries a read until it succeeds. Returns `None` if the store has failed permanently.
     async fn until_done<T, F>(&self, mut read: impl FnMut() -> F) -> Option<T>
     where
         F: Future<Output = Result<T, Error>>,
@@ -438,15 +441,15 @@ impl Reads {
         loop {
             match self.until_answered(&mut read).await? {
                 Ok(value) => return Some(value),
-                // Whatever is wrong there, somebody has to mend it.
-                Err(why) => tracing::error!(why, "the store rejects a read, which is repeated"),
+                // An operator has to fix the cause.
+                Err(why) => tracing::error!(why, "the store rejected a read; retrying"),
             }
             tokio::time::sleep(Duration::from_millis(pause)).await;
             pause = (pause * 2).min(REJECTED_RETRY_MAX_MS);
         }
     }
 
-    /// Repeats a read until the store answers, if only that it rejects it; `None` if it failed for good.
+    /// Retries a read until the store completes or rejects it. Returns `None` if the store has failed permanently.
     async fn until_answered<T, F>(&self, mut read: impl FnMut() -> F) -> Option<Result<T, String>>
     where
         F: Future<Output = Result<T, Error>>,
@@ -460,7 +463,7 @@ impl Reads {
                     self.fatal.send_replace(Some(error.to_string()));
                     return None;
                 }
-                Err(error) => tracing::warn!(%error, "a read failed and is repeated"),
+                Err(error) => tracing::warn!(%error, "failed to read from the store; retrying"),
             }
             tokio::time::sleep(Duration::from_millis(RETRY_MS)).await;
         }

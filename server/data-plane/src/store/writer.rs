@@ -1,9 +1,9 @@
-//! The commit writer: takes whatever waits into one transaction, and tells the workers what became of it.
+//! The commit writer, which groups pending writes into transactions and reports the results to the workers.
 //!
-//! A batch that could not be written is repeated until it is: its turns are not lost, and nothing overtakes it. After a
-//! commit whose outcome is unknown, the shards are claimed again, which waits out or excludes the old transaction, and
-//! the touched actors start over from their rows. A discarded commit takes along those that were computed on top of it,
-//! up to the word of the worker that the actor has started over.
+//! A failed batch is retried until it is written, so its turns are not lost and nothing overtakes it. After a commit
+//! with an unknown outcome, its shards are claimed again, which waits for or excludes the old transaction, and the
+//! affected actors reload their rows. When a commit is discarded, so are the later commits that were computed on top of
+//! it, until the worker reports that the actor has restarted.
 
 mod causes;
 mod failures;
@@ -37,10 +37,9 @@ use crate::{
     workers::{Message, Slot, Workers, Written},
 };
 
-/// Jobs that are taken into one transaction in any case, if they wait: below that a transaction costs more than it
-/// shares.
+/// A transaction takes at least this many jobs if they are waiting. A smaller one has too much overhead per job.
 const GROUP_JOBS_MIN: usize = 64;
-/// Messages of jobs that are taken from the queue at a time.
+/// The maximum number of job batches that are received from the queue at a time.
 const QUEUE_TAKES: usize = 64;
 
 #[derive(Debug)]
@@ -49,11 +48,11 @@ enum Payload {
     Inbox(Box<InboxInsert>),
     Done(Box<OutboxDone>),
     Broadcast(Box<BroadcastChange>),
-    /// Nothing to write: what comes next was computed after the last verdict.
+    /// A marker with nothing to write: the activation's later commits were computed after its restart.
     StartedOver,
 }
 
-/// Something to be committed for one activation.
+/// A write to commit for one activation.
 #[derive(Debug)]
 pub struct WriteJob {
     slot: Slot,
@@ -62,46 +61,46 @@ pub struct WriteJob {
 }
 
 impl WriteJob {
-    /// Turns of an actor.
+    /// Creates a job that commits an actor's turns.
     #[must_use]
     pub fn turns(slot: Slot, up_to: u64, commit: ActorCommit) -> Self {
         Self { slot, what: Written::Turns(up_to), payload: Payload::Actor(Box::new(commit)) }
     }
 
-    /// The state of a snapshot actor.
+    /// Creates a job that saves the state of a snapshot actor.
     #[must_use]
     pub fn snapshot(slot: Slot, commit: ActorCommit) -> Self {
         Self { slot, what: Written::Snapshot, payload: Payload::Actor(Box::new(commit)) }
     }
 
-    /// An accepted call.
+    /// Creates a job that inserts an accepted call.
     #[must_use]
     pub fn accept(slot: Slot, row: InboxInsert) -> Self {
         let what = Written::Accepted(row.sequence);
         Self { slot, what, payload: Payload::Inbox(Box::new(row)) }
     }
 
-    /// The end of an outbox row. `ticket` comes back as [`Written::Delivered`].
+    /// Creates a job that deletes a completed outbox row. `ticket` is returned as [`WriteKind::Delivered`].
     #[must_use]
     pub fn delivered(ticket: u64, done: OutboxDone) -> Self {
         let what = Written::Delivered(ticket);
         Self { slot: Slot::NONE, what, payload: Payload::Done(Box::new(done)) }
     }
 
-    /// A step in the delivery of a message to a shard's subscribers. `ticket` comes back as [`Written::Broadcast`].
+    /// Creates a job that records a step of a shard's broadcast scan. `ticket` is returned as [`WriteKind::Broadcast`].
     #[must_use]
     pub fn broadcast(ticket: u64, change: BroadcastChange) -> Self {
         let what = Written::Broadcast(ticket);
         Self { slot: Slot::NONE, what, payload: Payload::Broadcast(Box::new(change)) }
     }
 
-    /// Says that an activation has taken note of a discarded commit. Owed for every commit that was not made.
+    /// Creates the marker that an activation has restarted. The worker must send one after every discarded commit.
     #[must_use]
     pub fn started_over(slot: Slot) -> Self {
         Self { slot, what: Written::Turns(0), payload: Payload::StartedOver }
     }
 
-    /// Whom it is for; nobody if there is nothing to write.
+    /// Returns the actor whose row or inbox the job writes, if any.
     fn actor(&self) -> Option<&ActorId> {
         match &self.payload {
             Payload::Actor(commit) => Some(&commit.id),
@@ -110,7 +109,7 @@ impl WriteJob {
         }
     }
 
-    /// The shard that it is for; none if there is nothing to write.
+    /// Returns the shard that the job writes to, if any.
     fn shard(&self) -> Option<ShardId> {
         match &self.payload {
             Payload::Actor(commit) => Some(shard_of(&commit.id, commit.shard)),
@@ -143,9 +142,9 @@ impl WriteJob {
 #[derive(Debug, Default)]
 struct Shared {
     waiting: AtomicUsize,
-    /// A bit per lane whose commits fail; lanes beyond the last bit share it.
+    /// One bit per write partition whose commits are failing. Partitions beyond the last bit share that bit.
     down: AtomicU64,
-    /// Commits that have failed and are still being repeated. An outage lasts until there is none.
+    /// The number of failed commits that are still being retried. An outage lasts until this is zero.
     failing: AtomicUsize,
     /// The causes of the current or last outage. Only the writer's task changes them.
     causes: ArcSwap<Causes>,
@@ -153,7 +152,8 @@ struct Shared {
 }
 
 impl Shared {
-    /// Says whether the commits of a lane fail. One lane says nothing about the others: they may use other connections.
+    /// Marks a write partition as failing or healthy. Partitions are tracked separately because they may use different
+    /// connections.
     fn set_down(&self, lane: usize, down: bool) {
         let bit = 1 << lane.min(63);
         if down {
@@ -164,7 +164,7 @@ impl Shared {
     }
 }
 
-/// A worker's way to the writer.
+/// A worker's queue to the commit writer.
 #[derive(Clone, Debug)]
 pub struct WriteQueue {
     jobs: mpsc::Sender<(usize, Vec<WriteJob>)>,
@@ -172,7 +172,8 @@ pub struct WriteQueue {
 }
 
 impl WriteQueue {
-    /// Hands over jobs, oldest first, as far as there is room. The worker is told when there is room again.
+    /// Submits all jobs if the queue has capacity. Otherwise they stay in `jobs`, and the worker is notified when there
+    /// is capacity again.
     pub fn send(&self, worker: usize, jobs: &mut VecDeque<WriteJob>) {
         if jobs.is_empty() {
             return;
@@ -186,7 +187,7 @@ impl WriteQueue {
         }
     }
 
-    /// True if the writer has as many commits waiting as it may, `unsent` included.
+    /// Returns true if the waiting commits, plus `unsent`, have reached the limit.
     #[must_use]
     pub fn is_full(&self, unsent: usize) -> bool {
         let waiting = self.shared.waiting.load(Ordering::Relaxed) + unsent;
@@ -197,13 +198,13 @@ impl WriteQueue {
         full
     }
 
-    /// True while commits fail, in whichever lane.
+    /// Returns true while commits fail in any write partition.
     #[must_use]
     pub fn is_down(&self) -> bool {
         self.shared.down.load(Ordering::Relaxed) != 0
     }
 
-    /// The latest cause of failed commits, followed by the earlier causes of the same outage.
+    /// Returns the latest cause of failed commits, followed by the earlier causes of the same outage.
     #[must_use]
     pub fn cause(&self) -> Arc<String> {
         Arc::new(self.shared.causes.load().to_string())
@@ -216,13 +217,14 @@ pub struct Writer {
     workers: Workers,
     jobs: mpsc::Receiver<(usize, Vec<WriteJob>)>,
     lanes: Vec<Lane>,
-    /// Actors of the transactions under way; their later jobs wait, so that nothing overtakes.
+    /// The actors in the transactions in progress. Their later jobs wait, so that they stay in order.
     under_way: HashSet<ActorId>,
-    /// Activations whose last commit was discarded and that have not started over: what they commit is discarded, too.
+    /// The activations whose last commit was discarded and that have not restarted yet. Their further commits are
+    /// discarded too.
     discarded: HashSet<(usize, Slot)>,
 }
 
-/// Gets a batch committed, whatever it takes.
+/// Commits a batch, with retries and recovery from unknown outcomes.
 struct Committer {
     store: Arc<dyn StateStore>,
     node: NodeId,
@@ -230,17 +232,17 @@ struct Committer {
     fatal: watch::Sender<Option<String>>,
 }
 
-/// The jobs of shards that the store commits one after the other; other lanes go on beside it.
+/// The jobs of shards that the store commits sequentially. Different write partitions commit concurrently.
 #[derive(Debug, Default)]
 struct Lane {
     waiting: VecDeque<(usize, WriteJob)>,
-    /// Transactions that have begun.
+    /// The number of transactions in progress.
     under_way: usize,
 }
 
 impl Lane {
-    /// One transaction begins as soon as anything waits. A second one lines up behind it once it is worth it, so that the
-    /// store never waits for this task; until then jobs gather.
+    /// Returns true if another transaction should start. The first starts as soon as a job is waiting. A second is
+    /// queued behind it once enough jobs have accumulated, so that the store never waits for this task.
     fn may_begin(&self) -> bool {
         match self.under_way {
             0 => !self.waiting.is_empty(),
@@ -250,12 +252,12 @@ impl Lane {
     }
 }
 
-/// A transaction of a lane that has ended; no verdicts if the store failed for good.
+/// A finished transaction with its write partition and results. The results are `None` if the store has failed
+/// permanently.
 type Ended = (usize, Group, Option<Vec<Option<Verdict>>>);
 
 impl Writer {
-    /// A writer and the queue that leads to it. `fatal` is set when the store can no longer be trusted; the node stops
-    /// then.
+    /// Creates a writer and its queue. `fatal` is set if the store fails permanently, which stops the node.
     pub fn new(
         store: Arc<dyn StateStore>,
         node: NodeId,
@@ -279,7 +281,7 @@ impl Writer {
         (build, queue)
     }
 
-    /// Runs until every queue is gone, or the store failed for good.
+    /// Runs until all queue handles are dropped or the store fails permanently.
     pub async fn run(mut self) {
         let mut taken = Vec::new();
         let mut open = true;
@@ -334,10 +336,11 @@ impl Writer {
         shard.map_or(0, |shard| self.committer.store.lane(&shard) % self.lanes.len())
     }
 
-    /// Takes jobs from the front of a lane into one transaction. Consecutive commits of an actor become one row.
+    /// Groups jobs from the front of a write partition into one transaction. Consecutive commits of an actor are merged
+    /// into one row.
     fn next_group(&mut self, lane: usize) -> Group {
-        // Taking everything would make callers, hosts and store take turns: all calls would wait in one transaction, and
-        // then the store would wait for all of their successors. Half keeps both sides busy.
+        // Take only half of the jobs. Otherwise all calls would wait in one transaction, and the store would then be
+        // idle until their successors arrive. Half keeps both the hosts and the store busy.
         let mut waiting = std::mem::take(&mut self.lanes[lane].waiting);
         let most = (waiting.len() / 2).max(GROUP_JOBS_MIN);
         let mut group = Group::default();
@@ -384,7 +387,7 @@ impl Writer {
         }
     }
 
-    /// Commits on top of a discarded one must not be made: what they left out is nowhere.
+    /// Drops the waiting commits that were computed on top of a discarded one, because they omit its changes.
     fn discard_later(&mut self, lane: usize, group: &Group, verdicts: &[Option<Verdict>]) {
         let places: HashSet<(usize, Slot)> = group.discarded(verdicts).collect();
         if places.is_empty() {
@@ -419,8 +422,8 @@ impl Committer {
         (lane, group, verdicts)
     }
 
-    /// Repeats a batch until the store took it. `None` verdicts mean that nobody knows; `None` as a whole that the
-    /// store failed for good.
+    /// Retries a batch until it has a result for each item. An item's result is `None` if it is unknown. Returns `None`
+    /// if the store has failed permanently.
     async fn commit_until_known(
         &self,
         lane: usize,
@@ -434,11 +437,11 @@ impl Committer {
                     return Some(verdicts.into_iter().map(Some).collect());
                 }
                 Err(Error::Unavailable(why)) => {
-                    tracing::warn!(%why, failures = failures.count + 1, "a commit failed and is repeated");
+                    tracing::warn!(%why, failures = failures.count + 1, "failed to commit; retrying");
                     failures.one_more(&why).await;
                 }
                 Err(Error::OutcomeUnknown(why)) => {
-                    tracing::warn!(%why, "the outcome of a commit is unknown; its actors start over");
+                    tracing::warn!(%why, "the outcome of a commit is unknown; reloading its actors");
                     let lost = self.claim_again(batch, failures).await?;
                     return Some(verdicts_unknown(batch, &lost));
                 }
@@ -454,7 +457,7 @@ impl Committer {
         }
     }
 
-    /// Finds out which items the store does not take, and commits the others.
+    /// Bisects a rejected batch to find the items that the store rejects, and commits the others.
     async fn commit_in_parts(
         &self,
         lane: usize,
@@ -473,8 +476,8 @@ impl Committer {
         Some(verdicts)
     }
 
-    /// Takes the fence rows of a batch again, which waits out or excludes the transaction that nobody knows about. Returns
-    /// the shards that are another epoch's by now. Nothing is read before.
+    /// Claims a batch's shards again, which waits for or excludes the transaction whose outcome is unknown. No row may
+    /// be read before that. Returns the shards that another epoch has taken over.
     async fn claim_again(
         &self,
         batch: &CommitBatch,
@@ -505,7 +508,7 @@ impl Committer {
                 }
                 Err(error) => {
                     tracing::warn!(%error, failures = failures.count + 1,
-                        "claiming shards again after a lost commit");
+                        "failed to reclaim shards after a commit with an unknown outcome; retrying");
                     if let Error::Unavailable(why) = &error {
                         failures.add_cause(why);
                     }
@@ -523,8 +526,8 @@ impl Committer {
     }
 }
 
-/// What is known after the fence rows were taken again: items of shards that were lost are the next owner's to decide,
-/// the others can be read.
+/// Returns the results of a batch with an unknown outcome after its shards were claimed again. Items of lost shards are
+/// left to the next owner. The others are unknown and can be read back.
 fn verdicts_unknown(batch: &CommitBatch, lost: &HashMap<ShardId, Epoch>) -> Vec<Option<Verdict>> {
     let of = |shard: &ShardId| {
         let stored = *lost.get(shard)?;

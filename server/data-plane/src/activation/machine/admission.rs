@@ -1,4 +1,5 @@
-//! How calls come in: checked for age, joined with repetitions in flight, answered from stored outcomes, or queued.
+//! Admits calls to an activation. A call is checked for age, and then joined with a duplicate in flight, completed from
+//! a stored outcome, or queued.
 
 use callboard_statestore::ActorRecord;
 use callboard_types::{
@@ -21,20 +22,20 @@ use crate::{
     deliveries::outcome_call,
 };
 
-/// What became of a call that was handed to the activation.
+/// The result of passing a call to the activation.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It waits, or was answered at once.
+    /// The call was queued or joined, or its outcome was sent immediately.
     Taken,
-    /// Its durable acceptance needs this: see [`Effect::Accept`].
+    /// The call was rejected without being queued.
     Refused,
 }
 
 impl Activation {
-    /// Takes a call. Repetitions of a known call get its outcome or join it.
+    /// Admits a call. A duplicate of a known call receives the stored outcome, or joins the call in flight.
     ///
-    /// `sequence` is the place in the shard's inbox that an asynchronous call of a durable type would get; `replayed`
-    /// says that it has that place already.
+    /// `sequence` is the inbox sequence number to use if this is an asynchronous call to a durable type. `replayed` is
+    /// true if the call already has an inbox row with that number.
     pub fn on_call(
         &mut self,
         env: Env<'_>,
@@ -117,7 +118,7 @@ impl Activation {
         Admission::Taken
     }
 
-    /// Checks that the mailbox has room for a call, and that the call would not overtake the one that it must follow.
+    /// Checks that the mailbox has capacity for a call, and that the call would not overtake its predecessor.
     fn check_place(&mut self, env: Env<'_>, after: u64, stays: bool) -> Result<(), CallError> {
         if self.depth() + env.behind >= env.definition.mailbox_limit as usize {
             return Err(mailbox_full(env.definition));
@@ -126,18 +127,20 @@ impl Activation {
             return Ok(());
         }
         let held = self.busy.as_mut().map(|busy| busy.items_mut().rev());
-        // A predecessor that is about to leave for the store would run after a call that remains in the mailbox.
+        // A predecessor that is about to move to the backlog would run after a call that remains in the mailbox.
         let runs_first = |item: &mut Queued| item.id_hash == after && (stays || !item.stays);
         if held.is_some_and(|mut held| held.any(runs_first)) {
             return Ok(());
         }
-        let text = "the call must run after an earlier call that the actor has not accepted; it was not run. Retry it after \
-                    that call";
+        let text = "the call must run after an earlier call that the actor has not accepted; it was not run. Retry it \
+             after that call";
         Err(CallError::new(ErrorKind::OutOfOrder, text))
     }
 
-    /// What holds for deliveries only, each of which a row stands for: it comes again, so it need not wait here for a host,
-    /// and it finds the end of an earlier attempt that is not stored.
+    /// Applies the checks that are specific to deliveries, and returns the call if it should be queued.
+    ///
+    /// The sender retries a delivery from its outbox row, so a delivery does not wait here for a host. A retry receives
+    /// the cached outcome of an earlier attempt if that outcome is not stored.
     fn check_delivery(
         &mut self,
         env: Env<'_>,
@@ -162,7 +165,8 @@ impl Activation {
             let text = "no host of the actor's type is connected to its node; the call was not run";
             CallError::new(ErrorKind::NoHost, text)
         } else {
-            let text = "as many deliveries to this actor wait for their senders' confirmation as may; the call was not run";
+            let text = "this actor has reached the limit of deliveries that await their senders' confirmation; the call \
+                 was not run";
             CallError::new(ErrorKind::MailboxFull, text).with("limit", MARKS_MAX)
         };
         let error = call.refused_for(error);
@@ -170,7 +174,7 @@ impl Activation {
         None
     }
 
-    /// Lets a call that is in flight already join; gives the call back if it is not.
+    /// Joins a call with a duplicate that is in flight. Returns the call if there is no such duplicate.
     fn join(&mut self, call: Call, hash: u64, print: u64, fx: &mut Vec<Effect>) -> Option<Call> {
         let Some(busy) = self.busy.as_mut() else {
             return Some(call);
@@ -201,7 +205,8 @@ impl Activation {
         None
     }
 
-    /// Finds the call of a row among those in flight. False if it is not there and must be run.
+    /// Matches a replayed inbox row with a call in flight. Returns false if there is no match, so the replayed call
+    /// must run.
     fn join_row(&mut self, call: &Call, hash: u64, sequence: u64) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
         let same = |item: &Queued| {
@@ -209,7 +214,7 @@ impl Activation {
         };
         if busy.settled.iter().any(|turn| same(&turn.item) && turn.item.sequence != Some(sequence))
         {
-            // Its outcome is on its way to the store; the row goes with the commit after it, at the earliest.
+            // The call's outcome is being committed. The row is deleted no earlier than that commit.
             self.stale_rows.push(sequence);
             return true;
         }
@@ -219,7 +224,7 @@ impl Activation {
             // A second row of the same accepted call.
             Some(_) => self.stale_rows.push(sequence),
             None => {
-                // Callers wait for the call, and by its row it must be run even if they give up.
+                // Callers already wait for the call. Because it has an inbox row, it must run even if they time out.
                 let waiter = std::mem::replace(&mut item.call.reply_to, ReplyTo::Nobody);
                 let deadline = std::mem::replace(&mut item.call.deadline, Tick::NEVER);
                 item.joined.push((waiter, deadline));
@@ -231,7 +236,8 @@ impl Activation {
         true
     }
 
-    /// Answers a call whose outcome is known; otherwise gives it back and says for which time the store must be asked.
+    /// Replies to a call whose outcome is known. Otherwise returns the call, with the creation time to look up in the
+    /// store if a lookup is needed.
     fn check_known(
         &mut self,
         env: Env<'_>,
@@ -240,7 +246,7 @@ impl Activation {
         fx: &mut Vec<Effect>,
     ) -> Option<(Call, Option<Millis>)> {
         if self.is_loading() {
-            // Looked at again when the row is there: see `on_loaded`.
+            // `on_loaded` checks the call again once the row is loaded.
             return Some((call, None));
         }
         match known(&self.outcomes, &call) {
@@ -259,10 +265,10 @@ impl Activation {
         }
     }
 
-    /// Takes up the row. Calls that waited are checked against its outcomes.
+    /// Initialises the activation from its row, and checks the waiting calls against the stored outcomes.
     ///
     /// # Errors
-    /// The decoder's words if the row cannot be read; the activation must not be used then.
+    /// Returns the decoder's error message if the row cannot be decoded. The activation must not be used after that.
     pub fn on_loaded(
         &mut self,
         env: Env<'_>,
@@ -297,7 +303,8 @@ impl Activation {
                     Known::Marked(mark) => {
                         let ran = StoredOutcome::of_mark(&item.call.request_id, mark);
                         for (to, deadline) in std::mem::take(&mut item.askers) {
-                            // The mark says that it ran, and the store how it ended.
+                            // The delivery marker only proves that the call ran. The outcome has to come from the
+                            // store.
                             let asks = outcome_call(to, deadline, ran.request_id.clone());
                             self.keep_waiting(asks, false, fx);
                         }
@@ -315,7 +322,7 @@ impl Activation {
         Ok(())
     }
 
-    /// Takes the store's answer to [`Effect::LookUp`]; an error means that what is stored cannot be read.
+    /// Handles the result of an [`Effect::LookUp`]. An error means that the stored outcomes cannot be decoded.
     pub fn on_looked_up(
         &mut self,
         env: Env<'_>,
@@ -361,8 +368,8 @@ impl Activation {
         self.rest(env, fx);
     }
 
-    /// Answers everybody who waits for a call that was answered in an earlier life. An inbox row that is still there
-    /// goes with the next commit.
+    /// Replies to all waiters of a call that completed in an earlier activation. If the call still has an inbox row,
+    /// the next commit deletes it.
     fn answer_repeated(&mut self, item: Queued, found: &StoredOutcome, fx: &mut Vec<Effect>) {
         let outcome = if is_outcome_of(found, item.fingerprint, &item.call) {
             found.to_outcome()
@@ -401,9 +408,11 @@ fn work_of(definition: &TypeDefinition, call: &Call) -> Option<Work> {
     reads.then_some(Work::Read)
 }
 
-/// What is known about a call's id. The times of deliveries are the platform's own, and marks tell which ones ran; any
-/// other time counts only if the id holds it, because a caller that repeats a call may say when it does so. A call for
-/// later has its caller's id, which may have stood for a call that was made at once.
+/// Looks up a call's request id among the actor's outcomes.
+///
+/// The lookup relies on the creation time only if the id contains that time, because a caller may send a new time with
+/// a retry. Deliveries are an exception: the platform sets their times, and delivery markers record which of them ran.
+/// A delayed call is not trusted in this way, because its caller may also have used the id for an immediate call.
 fn known<'a>(outcomes: &'a Outcomes, call: &Call) -> Known<'a> {
     let by_time = drawn_at(&call.request_id) == call.created_at
         || call.delivery && !call.metadata.contains_key(LATER_ENTRY);
@@ -416,26 +425,26 @@ fn known<'a>(outcomes: &'a Outcomes, call: &Call) -> Known<'a> {
 
 fn check_age(env: Env<'_>, created_at: Millis) -> Result<(), CallError> {
     if created_at.0 == 0 {
-        // Not known: what is kept is looked through instead.
+        // The creation time is unknown, so all stored outcomes are searched instead.
         return Ok(());
     }
     if env.wall == Millis(0) {
-        let text = "the node does not know the cluster's time yet; the call was not run. Retry it with the same request id";
+        let text = "the node does not have the cluster time yet; the call was not run. Retry it with the same request id";
         return Err(CallError::new(ErrorKind::LeaseLost, text));
     }
     let oldest = env.low_water.max(env.wall.plus(-env.definition.outcomes_ms()));
     if created_at < oldest {
         return Err(CallError::new(
             ErrorKind::RequestExpired,
-            "the call was created before the outcomes that are still kept, so it can no longer be told \
-             whether it was applied. It was not run now. Read the actor's state before calling anew",
+            "the call is older than the outcome retention window, so it is unknown whether an earlier \
+                 attempt was applied. This attempt was not run. Read the actor's state before calling again",
         )
         .with("window_ms", env.definition.outcomes_ms()));
     }
     if created_at > env.wall.plus(limits::CREATED_AHEAD_MS) {
         return Err(CallError::new(
             ErrorKind::RequestExpired,
-            "the call's created_at lies in the future; it was not run. Set the caller's clock right",
+            "the call's created_at is in the future; it was not run. Correct the caller's clock",
         )
         .with("ahead_max_ms", limits::CREATED_AHEAD_MS));
     }
@@ -462,7 +471,7 @@ fn answer_known(found: &StoredOutcome, print: u64, call: Call, fx: &mut Vec<Effe
         Err(CallError::id_reused(&call.request_id))
     } else {
         match found.to_outcome() {
-            // What it came to is for those who wait for it; that it failed is news for this caller as well.
+            // An asynchronous caller gets an acceptance instead of the reply, but it does get a stored error.
             Ok(_) if call.asynchronous => Ok(accepted(true)),
             known => known,
         }
@@ -470,8 +479,8 @@ fn answer_known(found: &StoredOutcome, print: u64, call: Call, fx: &mut Vec<Effe
     tell(call.reply_to, call.deadline, outcome, fx);
 }
 
-/// Answers a call whose id is that of a delivery that ran: its sender only wants to know that it did. Others hear it from
-/// the store, if the outcome is kept.
+/// Replies to a call whose request id has a delivery marker. The sender only needs to know that the delivery ran. Other
+/// callers get the outcome from the store, if it is still retained.
 fn answer_marked(mark: Mark, print: u64, call: Call, fx: &mut Vec<Effect>) {
     let ran = StoredOutcome::of_mark(&call.request_id, mark);
     answer_known(&ran, print, call, fx);
@@ -491,7 +500,7 @@ pub(super) fn unknown_action(definition: &TypeDefinition, action: &str) -> CallE
     CallError::new(
         ErrorKind::UnknownAction,
         format!(
-            "type {} has no action \"{}\"; it has: {}",
+            "type {} has no action \"{}\"; available actions: {}",
             definition.name,
             shown.escape_debug(),
             known.join(", ")
@@ -502,8 +511,7 @@ pub(super) fn unknown_action(definition: &TypeDefinition, action: &str) -> CallE
 fn mailbox_full(definition: &TypeDefinition) -> CallError {
     CallError::new(
         ErrorKind::MailboxFull,
-        "as many calls wait for this actor as its type allows; this one was not run. Retry later, or \
-         spread the work over more actors",
+        "the actor's mailbox is full; the call was not run. Retry later, or spread the work over more actors",
     )
     .with("limit", definition.mailbox_limit)
     .retry_after(50)

@@ -1,4 +1,4 @@
-//! What imports and purges do with each of their actors.
+//! Applies an import or a purge to one actor.
 
 use callboard_types::{CallError, Durability, ErrorKind, Revision};
 
@@ -13,7 +13,7 @@ impl Activation {
         let Past { state, tags, .. } = match Past::decode(&item.call.argument.data) {
             Ok(given) => given,
             Err(error) => {
-                let text = format!("the imported state cannot be read: {error}; nothing was done");
+                let text = format!("failed to decode the imported state: {error}; nothing was changed");
                 let error = CallError::new(ErrorKind::InvalidArgument, text);
                 return self.settle(env, item, Err(error), (false, Vec::new()), fx);
             }
@@ -47,13 +47,13 @@ impl Activation {
             durable: true,
             ..Reply::default()
         };
-        // A snapshot actor may have the same state in memory only.
+        // The identical state of a snapshot actor may exist only in memory, so it still has to be saved.
         let saves = changes || self.is_dirty();
         self.settle(env, item, Ok(reply), (saves, Vec::new()), fx);
     }
 
-    /// An actor that was loaded for an import alone leaves again: a million of them would fill the memory, and their
-    /// timers would run although nobody called them.
+    /// Deactivates an actor that was loaded only for an import. Otherwise a large import would fill the memory and
+    /// start the timers of actors that were never called.
     pub(super) fn leave_after_import(&mut self, env: Env<'_>) {
         let Some(busy) = self.busy.as_ref().filter(|busy| !busy.mailbox.is_empty()) else { return };
         let imports = |item: &Queued| matches!(item.work, Work::Tool(Tool::Import { .. }));
@@ -62,14 +62,15 @@ impl Activation {
         }
     }
 
-    /// A tombstone keeps the outcomes in its row for ever, and replies tell of the state.
+    /// Deletes the actor and clears the outcomes from its row. A tombstone would keep them forever, and replies can
+    /// reveal the state.
     pub(super) fn purge(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
         if self.outcomes.empty_row(env.low_water) {
-            // If it is a tombstone already, it needs another one.
+            // If the row is already a tombstone, it has to be rewritten.
             self.deleted_at = Revision::ZERO;
         }
         self.delete(env, item, fx);
-        // Or its timers would bring it back, those that have fired meanwhile too.
+        // Drop timer turns that are already queued and deactivate, or a timer would recreate the actor.
         self.busy_mut().mailbox.retain(|item| item.timer.is_none());
         self.leave_soon(env);
     }

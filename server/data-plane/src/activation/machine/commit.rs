@@ -1,4 +1,4 @@
-//! The output gate: what is handed to the commit writer, and what its verdicts release.
+//! The output gate: builds commits for the commit writer, and releases replies and outputs when they are durable.
 
 use bytes::Bytes;
 use callboard_statestore::{ActorCommit, ActorRecord, OutboxInsert};
@@ -14,23 +14,24 @@ use crate::deliveries::{
     verdict::{self, Fate},
 };
 
-/// Turns of one actor that are to be committed together.
+/// Turns of one actor that are committed together.
 #[derive(Debug)]
 pub struct CommitUnit {
-    /// The row and what goes with it.
+    /// The actor's row and the related writes.
     pub commit: ActorCommit,
-    /// Goes back to [`Activation::on_committed`].
+    /// The number of the last turn in the commit. Pass it to [`Activation::on_committed`].
     pub up_to: u64,
-    /// Accepted calls that were given up; their letters belong into the commit.
+    /// Accepted calls that failed permanently. Their dead letters must be added to the commit.
     pub given_up: Vec<Dead>,
 }
 
 impl Settled {
-    /// What operators are to see of it: an accepted call that its action never ended. Nobody may be waiting for its outcome.
+    /// Returns a dead letter if this is an accepted call that failed without a result from its action. No caller may be
+    /// waiting for such a call, so operators need to see the failure.
     fn given_up(&self, target: &ActorId) -> Option<Dead> {
         let accepted = self.item.sequence.is_some();
         let error = self.outcome.as_ref().err()?;
-        // What the action declared is its answer; anything else would be forgotten.
+        // An error that the action declared is a regular result. Any other error would go unnoticed.
         if !accepted || verdict::of(&self.outcome) == Fate::Delivered {
             return None;
         }
@@ -59,9 +60,9 @@ impl Settled {
 }
 
 impl Activation {
-    /// Makes one commit of everything that was settled since the last one. The worker calls it once
-    /// per batch of inputs, so that turns that were answered together are committed together. Rows of the outbox get their
-    /// places from `next_row`.
+    /// Builds one commit from all turns that settled since the last commit. The worker calls this once per batch of
+    /// inputs, so that turns that completed together are committed together. Outbox rows take their sequence numbers
+    /// from `next_row`.
     pub fn take_commit(
         &mut self,
         env: Env<'_>,
@@ -87,7 +88,7 @@ impl Activation {
         self.outcomes.timers.submitted(up_to);
         self.outcomes.prune(env.low_water, env.wall);
         if env.definition.durability == Durability::Snapshot {
-            // The row has everything.
+            // This commit writes the whole state, so no separate snapshot is needed.
             self.save_at = Tick::NEVER;
         }
         let forget = self.take_forget(env);
@@ -100,7 +101,7 @@ impl Activation {
             spill: self.outcomes.take_spill(up_to),
             inbox_done,
             outbox,
-            // The worker names them.
+            // The worker assigns ids to the dead letters and adds them.
             letters: Vec::new(),
             history: std::mem::take(&mut self.past),
             forget,
@@ -109,20 +110,21 @@ impl Activation {
         Some(CommitUnit { commit, up_to, given_up })
     }
 
-    /// True if something was settled since the last commit that the next one is to hold, or marks are to leave the row.
+    /// Returns true if a turn that needs a commit has settled since the last commit, or if delivery markers must be
+    /// removed from the row.
     #[must_use]
     pub fn wants_commit(&self) -> bool {
         let saves = self.phase == Phase::Active && self.outcomes.is_save_due();
         saves || self.fresh().any(|settled| settled.undurable)
     }
 
-    /// What was settled since the last commit, the newest first.
+    /// Iterates over the turns that settled since the last commit, newest first.
     fn fresh(&self) -> impl Iterator<Item = &Settled> {
         let settled = self.busy.iter().flat_map(|busy| busy.settled.iter().rev());
         settled.take_while(|settled| settled.number > self.submitted_count)
     }
 
-    /// The rows of what was settled since the last commit.
+    /// Builds the outbox rows for the turns that settled since the last commit.
     fn outbox_rows(&mut self, next_row: &mut u64) -> Vec<OutboxInsert> {
         let mut rows = Vec::new();
         let submitted = self.submitted_count;
@@ -151,7 +153,7 @@ impl Activation {
         }
     }
 
-    /// Snapshot types: makes a save if one is due, or, if `now` says so, if there is anything new.
+    /// Builds the commit for a snapshot type if a save is due. If `now` is true, any unsaved change makes a save due.
     pub fn take_snapshot(
         &mut self,
         env: Env<'_>,
@@ -182,19 +184,19 @@ impl Activation {
         })
     }
 
-    /// Snapshot types: the save is durable.
+    /// Records that the save of a snapshot type is durable.
     pub fn on_snapshot_saved(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.saving = false;
         self.rest(env, fx);
     }
 
-    /// True if a state of a snapshot type has not been saved yet.
+    /// Returns true if the actor is of a snapshot type and has unsaved state.
     #[must_use]
     pub fn is_dirty(&self) -> bool {
         self.saving || self.save_at != Tick::NEVER
     }
 
-    /// Everything up to the number is durable: the gate opens.
+    /// Opens the output gate for all turns up to number `up_to`, which are durable.
     pub fn on_committed(&mut self, env: Env<'_>, up_to: u64, fx: &mut Vec<Effect>) {
         self.outcomes.confirm(up_to);
         let replaced = self.outcomes.timers.committed(up_to).into_iter();
@@ -203,7 +205,8 @@ impl Activation {
             return;
         };
         for settled in busy.settled.iter_mut().take_while(|settled| settled.number <= up_to) {
-            // The turn was faster than the call's row. The call is accepted all the same, however it ended.
+            // The turn committed before the call's inbox row did. The call counts as accepted even though the turn
+            // failed.
             if settled.undurable && settled.item.sequence.is_some() && settled.outcome.is_err() {
                 let waiters = settled.item.acceptance.drain(..);
                 fx.extend(
@@ -215,7 +218,7 @@ impl Activation {
         while let Some(busy) = self.busy.as_mut()
             && busy.settled.front().is_some_and(|settled| !settled.undurable)
         {
-            let settled = busy.settled.pop_front().expect("there is a front");
+            let settled = busy.settled.pop_front().expect("the queue is not empty");
             if !settled.outputs.is_empty() {
                 let first_sequence = (settled.first_sequence > 0).then_some(settled.first_sequence);
                 let outputs = settled.outputs;
@@ -229,7 +232,7 @@ impl Activation {
         self.rest(env, fx);
     }
 
-    /// The inbox row of an accepted call is durable: its caller may be told.
+    /// Acknowledges an accepted call to its callers, because its inbox row is durable.
     pub fn on_accepted(&mut self, sequence: u64, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else {
             return;
@@ -249,11 +252,11 @@ impl Activation {
         }
     }
 
-    /// Nobody knows whether the inbox row of an accepted call is there: it is written again under a new sequence. If
-    /// both rows are there, the second is found to be a repetition when they are replayed.
+    /// Rewrites an inbox row under a new sequence number when it is unknown whether the first write committed. If both
+    /// rows exist, the second is detected as a duplicate on replay.
     ///
-    /// A call whose turn is on its way to the store needs no row any more: the commit takes the old one along and
-    /// tells the caller, and nothing would ever take a new one along.
+    /// The row is not rewritten if the call's turn is already being committed. That commit deletes the old row and
+    /// acknowledges the call, and nothing would ever delete a new row.
     pub fn on_acceptance_unknown(&mut self, sequence: u64, next: u64, fx: &mut Vec<Effect>) {
         let submitted = self.submitted_count;
         let Some(busy) = self.busy.as_mut() else {
@@ -272,17 +275,17 @@ impl Activation {
         }
     }
 
-    /// Starts over from the store: commits of this activation were discarded, or nobody knows
-    /// whether they happened. Every call that has not been answered waits in the mailbox again, in
-    /// its old order, and is checked against the row once it is loaded.
+    /// Resets the activation so that it reloads from the store, after its commits were discarded or their status became
+    /// unknown. Every call without a reply returns to the mailbox in its original order, and is checked against the row
+    /// once that is loaded.
     pub fn restart(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
         if let Some(busy) = self.busy.as_mut() {
             let again: Vec<Queued> = busy.settled.drain(..).map(|settled| settled.item).collect();
-            // What a timer did is no call: whatever became of it stands.
+            // Timer turns are not calls, so they are not repeated, whether or not they committed.
             let calls = |item: &Queued| item.work != Work::Init && item.timer.is_none();
             for mut item in again.into_iter().rev().filter(calls) {
-                // A host answered it: what the store did is no fault of the turn.
+                // The host completed the turn, so the store's failure does not count as an attempt.
                 item.attempts = item.attempts.saturating_sub(1);
                 item.call.begun = true;
                 busy.mailbox.push_front(item);
@@ -304,7 +307,7 @@ impl Activation {
         self.forget_below = Revision::ZERO;
     }
 
-    /// Frees what only a busy actor needs, and sets the clock for its idle timeout.
+    /// If the actor is idle, frees its queues and starts the idle timeout.
     pub(super) fn rest(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         if self.phase == Phase::Active && !self.is_busy() {
             self.busy = None;
@@ -314,7 +317,7 @@ impl Activation {
     }
 }
 
-/// An accepted call leaves the memory. Whoever joined it waits where it waits.
+/// Moves an accepted call to the backlog. Callers that joined it are handed back, so that they wait for its replay.
 fn stay(mut item: Queued, sequence: u64, fx: &mut Vec<Effect>) {
     for (to, _) in item.acceptance.drain(..) {
         fx.push(Effect::Answer { to, outcome: Ok(accepted(true)) });

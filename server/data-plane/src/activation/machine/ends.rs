@@ -1,4 +1,4 @@
-//! How turns end: what they produced is checked and settled, and whoever waits hears of it once the gate is open.
+//! Completes turns: validates and settles their results, and replies to the waiters once the output gate opens.
 
 use bytes::Bytes;
 use callboard_statestore::StateBlob;
@@ -24,7 +24,7 @@ use crate::{
     deliveries::Output,
 };
 
-/// How long a failed initialisation waits before it is tried again unasked, in milliseconds.
+/// The delay before a failed initialisation is retried automatically, in milliseconds.
 const INIT_RETRY_MS: u64 = 1_000;
 
 impl Activation {
@@ -49,7 +49,7 @@ impl Activation {
         let Some((item, outcome)) = self.unless_again(env, item, outcome, fx) else { return };
         let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
         let changed = end.state.is_some() || end.tags.is_some() || end.workflow.is_some();
-        // Nobody asks for the outcome of a timer's turn: one that changes nothing leaves nothing to commit.
+        // A timer's turn has no outcome to store, so it needs no commit unless it changed something.
         let counts = !read_only && (item.timer.is_none() || (outcome.is_ok() && changed));
         let sized = check_sizes(&outcome, end.state.as_ref(), end.tags.as_ref());
         let flow = end.workflow.filter(|_| counts);
@@ -83,7 +83,7 @@ impl Activation {
         }
         let revision = self.revision;
         let outcome = outcome.map(|payload| match link {
-            // The reply is the next actor's argument, and that actor's reply is the caller's.
+            // The turn's reply becomes the next actor's argument. The caller receives that actor's reply.
             Some(_) => {
                 Reply { payload: Payload::default(), revision, durable, next: link, extras: None }
             }
@@ -92,7 +92,7 @@ impl Activation {
         let saved = checkpoint && env.definition.durability == Durability::Snapshot;
         self.settle(env, item, outcome, (durable || saved, outputs), fx);
         if delete {
-            // Later turns of the run were computed on a state that is gone.
+            // Later turns of the run were computed on the deleted state.
             self.abandon_run(fx);
         }
         if deactivate {
@@ -100,7 +100,8 @@ impl Activation {
         }
     }
 
-    /// Raises the revision. A failed turn does not create its actor: the row is a tombstone that only holds the outcome.
+    /// Increments the revision. A failed turn does not create its actor: the row is a tombstone that only holds the
+    /// outcome.
     fn count_turn(&mut self, env: Env<'_>, succeeded: bool) {
         let exists = self.revision != Revision::ZERO && !self.is_deleted();
         self.revision = self.revision.next();
@@ -111,7 +112,7 @@ impl Activation {
         }
     }
 
-    /// The turn produced something that must not be: nothing of it counts.
+    /// Discards a turn whose result is invalid. None of its changes are applied.
     pub(super) fn discard_turn(
         &mut self,
         env: Env<'_>,
@@ -121,12 +122,12 @@ impl Activation {
     ) {
         let for_good = error.retry() == Retry::Never;
         if !for_good && item.sequence.is_some() {
-            // It was promised to run, and may yet succeed. The host has not failed: the attempt does not count.
+            // An accepted call must run, and a retry may succeed. The host did not fail, so the attempt does not count.
             item.attempts = item.attempts.saturating_sub(1);
             self.abandon_run(fx);
             return self.busy_mut().mailbox.push_front(item);
         }
-        // What a row stands for must end for good, or the row would be run again and again.
+        // A call that has an inbox or outbox row needs a stored outcome, or the row would be run forever.
         let durable = env.definition.durability == Durability::Durable;
         let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
         let delivered = item.call.delivery && durable && !read_only;
@@ -135,12 +136,12 @@ impl Activation {
             self.count_turn(env, false);
             self.keep_outcome(env, &item, &Err(error.clone()), None, None);
         }
-        // Later turns of the run were computed on a state that does not count.
+        // Later turns of the run were computed on the discarded state.
         self.settle(env, item, Err(error), (stored, Vec::new()), fx);
         self.abandon_run(fx);
     }
 
-    /// Records the outcome of a turn; that of a delivery with a mark.
+    /// Records the outcome of a turn, and a delivery marker if the call is a delivery.
     pub(super) fn keep_outcome(
         &mut self,
         env: Env<'_>,
@@ -161,10 +162,11 @@ impl Activation {
         }
     }
 
-    /// Nothing happened. An accepted call is run again; whoever waits for another one is told.
+    /// Handles a turn that was cancelled without any effect. An accepted call runs again. Any other call fails with a
+    /// cancellation error.
     fn end_cancelled(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
         if item.next_reader(env).is_some() {
-            // Its reader went away, and has come again under the same request id.
+            // The stream's reader disconnected and has reconnected with the same request id.
             return self.busy_mut().mailbox.push_front(item);
         }
         if item.call.asynchronous {
@@ -208,7 +210,8 @@ impl Activation {
         }
     }
 
-    /// Tells everybody who waits that the actor cannot start. Accepted calls stay and try again.
+    /// Fails the waiting calls because the actor's initialisation failed. Accepted calls stay in the mailbox and are
+    /// retried.
     fn init_failed(&mut self, env: Env<'_>, error: &CallError, fx: &mut Vec<Effect>) {
         let told = CallError::new(
             ErrorKind::InitFailed,
@@ -243,7 +246,7 @@ impl Activation {
         fx: &mut Vec<Effect>,
     ) {
         if env.definition.kind == Kind::Pooled {
-            // Instances of a pool are all alike.
+            // Pool instances are interchangeable, so they keep no state.
             return;
         }
         let changed = state.is_some() || tags.is_some();
@@ -260,7 +263,8 @@ impl Activation {
         }
     }
 
-    /// Puts an ended turn behind the gate, or answers at once if nothing is before it.
+    /// Queues a completed turn at the output gate, or replies immediately if it needs no commit and no earlier turn is
+    /// waiting.
     pub(super) fn settle(
         &mut self,
         env: Env<'_>,
@@ -295,7 +299,7 @@ impl Activation {
         });
     }
 
-    /// Answers everybody who waits for a call that has ended. The end of a delivery that no commit holds is remembered.
+    /// Replies to all waiters of a completed call. Caches the outcome of a delivery if no commit stores it.
     pub(super) fn finish(
         &mut self,
         env: Env<'_>,
@@ -305,7 +309,7 @@ impl Activation {
     ) {
         let ended = match &outcome {
             Ok(reply) => !reply.durable,
-            // After any other error the delivery comes again.
+            // After any other error, the delivery is retried.
             Err(error) => error.retry() == Retry::Never && !error.is_not_understood(),
         };
         if item.call.delivery && ended {
@@ -320,8 +324,8 @@ impl Activation {
         answer_all(item, outcome, fx);
     }
 
-    /// Carries out what has reached the front of the mailbox and needs no host: default reads, which are answered from the
-    /// state as of now, and tools, which need no initialised actor either.
+    /// Executes the calls at the front of the mailbox that need no host. These are default reads, which return the
+    /// current state, and operator tools, which do not need an initialised actor either.
     pub(super) fn settle_in_memory(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.sort_postponed(env.now);
         self.review_window(env, fx);
@@ -337,7 +341,7 @@ impl Activation {
                 _ => return,
             }
             let Some(busy) = self.busy.as_mut() else { return };
-            let item = busy.mailbox.pop_front().expect("there is a front");
+            let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
             let state = self.state.as_ref().filter(|_| !item.call.activates_only);
             let payload = state.map_or_else(Payload::default, payload_of);
             let reply = Reply { payload, revision: self.revision, ..Reply::default() };
@@ -373,7 +377,7 @@ fn stored_outcome(
         Ok(payload) => StoredEnd::Reply(
             payload.content_type.clone(),
             payload.type_url.clone(),
-            // A part of what its host sent in one piece would keep all of it.
+            // Copy the reply, because a slice would keep the host's whole frame in memory.
             Bytes::copy_from_slice(&payload.data),
         ),
         Err(error) => StoredEnd::Error(Box::new(error.clone())),

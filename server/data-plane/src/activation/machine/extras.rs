@@ -1,4 +1,4 @@
-//! What goes with the reply or the error of a turn: the metadata that the action attached, and that it streamed.
+//! Attaches extras to a turn's reply or error: the action's reply metadata, and whether the action streamed.
 
 use callboard_types::{CallError, ErrorKind, limits};
 
@@ -8,13 +8,13 @@ use crate::{
     convert::check_metadata,
 };
 
-/// An error with its metadata, or a reply and what goes with it.
+/// An error with its metadata, or a reply with its extras.
 type Attached = (Result<Payload, CallError>, Option<Box<ReplyExtras>>);
 
-/// Puts together how a turn ended. `passes_on` says that it leaves the reply to another actor.
+/// Combines a turn's outcome with its extras. `passes_on` is true if the turn delegates the reply to another actor.
 ///
 /// # Errors
-/// Why the turn must be discarded.
+/// Returns the reason why the turn must be discarded.
 pub(super) fn attach(
     env: Env<'_>,
     call: &Call,
@@ -36,7 +36,7 @@ pub(super) fn attach(
         let text = "a streaming action cannot pipe or forward its call; the turn was discarded. Use an effect";
         return Err(CallError::new(ErrorKind::InvalidHostAnswer, text));
     }
-    // A host of a version in which the action does not stream has a reply.
+    // A host that runs a version in which the action does not stream returns an ordinary reply.
     let yielded = call.reply_to.outlet().is_some_and(|outlet| outlet.passed > 0);
     let streamed = streams && (yielded || reply.content_type.is_empty());
     Ok((Ok(reply), ReplyExtras::of(metadata, streamed)))

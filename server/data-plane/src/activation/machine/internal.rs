@@ -1,4 +1,4 @@
-//! Callboard's own actions, whose names begin with `$`: they run here, without a host.
+//! Handles Callboard's internal actions, whose names begin with `$`. They run in the activation, without a host.
 
 use callboard_types::{CallError, Durability, ErrorKind, Millis, Tick, limits};
 
@@ -16,17 +16,17 @@ use crate::{
     },
 };
 
-/// Somebody who waits for the outcome of a call that has not come, or whose outcome the store is asked for.
+/// A request for the outcome of a call that has not arrived yet, or whose outcome is being looked up in the store.
 #[derive(Debug)]
 pub(super) struct Wait {
     /// The `$outcome` call.
     pub(super) call: Call,
-    /// True while the store is asked.
+    /// True while the store lookup is in progress.
     pub(super) asking: bool,
 }
 
 impl Activation {
-    /// Takes a call whose action begins with `$`.
+    /// Handles a call whose action begins with `$`.
     pub(super) fn on_internal(
         &mut self,
         env: Env<'_>,
@@ -67,8 +67,8 @@ impl Activation {
         }
     }
 
-    /// The sender of a delivery has let its row go. Leaves nothing to commit: the mark goes with the next commit, which is
-    /// made for it before the actor leaves memory.
+    /// Records that the sender of a delivery has deleted its outbox row. This does not trigger a commit. The next
+    /// commit removes the delivery marker, and one is made for that purpose before the actor is deactivated.
     pub fn confirm(&mut self, env: Env<'_>, confirmed: &Confirmed) {
         let Confirmed { request_id, restamped } = confirmed;
         self.outcomes.confirm_delivery(request_id, *restamped, env.wall);
@@ -77,8 +77,9 @@ impl Activation {
         }
     }
 
-    /// The sender of a delivery waited for its acceptance only, and has confirmed it before it ended: no mark is to be left
-    /// for it, since nobody would confirm that. Late attempts with other creation times need one.
+    /// Keeps an accepted delivery from leaving a marker when its sender has confirmed it before it ran. The sender
+    /// waited only for acceptance and will not confirm again, so the marker would stay. This is skipped for restamped
+    /// deliveries, whose late attempts need the marker.
     fn unflag_accepted(&mut self, request_id: &str) {
         let items = self.busy.iter_mut().flat_map(|busy| busy.items_mut());
         for item in items.filter(|item| item.call.asynchronous && item.call.delivery) {
@@ -86,17 +87,18 @@ impl Activation {
         }
     }
 
-    /// A delivery was made by this node's own worker, and will not be made again.
+    /// Confirms a delivery that this node's own worker sent and will not send again.
     pub fn confirm_delivery(&mut self, env: Env<'_>, request_id: &str) {
         self.outcomes.confirm_delivery(request_id, false, env.wall);
     }
 
-    /// Answers from what is known, joins the call in flight, or waits for it, at most until the deadline.
+    /// Handles an `$outcome` call: replies with a known outcome, joins the call in flight, or waits for the call until
+    /// the deadline.
     fn on_outcome_asked(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) -> Admission {
         self.last_used = env.now;
         let waits = self.busy.as_ref().map_or(0, |busy| busy.waits.len());
         if waits >= env.definition.mailbox_limit as usize {
-            let text = "as many callers wait for ends of chains at this actor as may. Retry with the same request id";
+            let text = "too many callers are waiting at this actor for the result of a chain. Retry with the same request id";
             let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(50);
             return refuse(call.reply_to, error.with("limit", env.definition.mailbox_limit), fx);
         }
@@ -104,7 +106,7 @@ impl Activation {
         Admission::Taken
     }
 
-    /// Looks for the outcome, once the row is there.
+    /// Looks up the requested outcome, or waits if the row is not loaded or the call has not arrived.
     pub(super) fn wait_for_outcome(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) {
         let id = &call.request_id;
         let same = |item: &&mut Queued| item.call.delivery && item.call.request_id == *id;
@@ -121,7 +123,7 @@ impl Activation {
         if self.is_loading() {
             return self.keep_waiting(call, false, fx);
         }
-        // One that was remembered anew is with the outcomes of that time.
+        // A renewed outcome is stored under its renewal time, so an older id's own time cannot be used for the lookup.
         let drawn =
             Some(drawn_at(id)).filter(|drawn| drawn.plus(limits::OUTCOME_WINDOW_MS / 4) > env.wall);
         match self.outcomes.find(id, drawn.unwrap_or_default()) {
@@ -139,7 +141,7 @@ impl Activation {
         }
     }
 
-    /// True if a call that was made so long ago would not be remembered any more.
+    /// Returns true if the request id is so old that its outcome would have expired.
     fn is_forgotten(&self, env: Env<'_>, request_id: &str) -> bool {
         let drawn = drawn_at(request_id);
         let kept_for = match env.definition.durability {
@@ -161,7 +163,7 @@ impl Activation {
         self.busy_mut().waits.push(Wait { call, asking });
     }
 
-    /// The row is there: those who came before it are looked after.
+    /// Retries the outcome requests that arrived before the row was loaded.
     pub(super) fn review_waits(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else { return };
         for wait in std::mem::take(&mut busy.waits) {
@@ -169,7 +171,7 @@ impl Activation {
         }
     }
 
-    /// The store's answer about an outcome that somebody waits for.
+    /// Handles the result of a store lookup for an outcome request.
     pub(super) fn on_outcome_found(
         &mut self,
         env: Env<'_>,
@@ -194,7 +196,8 @@ impl Activation {
                     if ran || self.is_forgotten(env, request_id) {
                         refuse(call.reply_to, not_kept(), fx);
                     } else {
-                        // It has not come yet. Asked once is enough: when it comes, those who wait join it.
+                        // The call has not arrived yet. No second lookup is needed: the waiters join the call when it
+                        // arrives.
                         call.begun = true;
                         self.keep_waiting(call, false, fx);
                     }
@@ -207,7 +210,7 @@ impl Activation {
         }
     }
 
-    /// Those who waited for a call that comes now, as (who, until when).
+    /// Removes and returns the waiters for a delivery that has just arrived, with their deadlines.
     pub(super) fn waiters_of(&mut self, call: &Call) -> Vec<(ReplyTo, Tick)> {
         let Some(busy) = self.busy.as_mut().filter(|busy| !busy.waits.is_empty()) else {
             return Vec::new();
@@ -217,7 +220,7 @@ impl Activation {
         waited.map(|wait| (wait.call.reply_to, wait.call.deadline)).collect()
     }
 
-    /// A delivery ended here without a stored outcome, for good: those who wait for it, now or soon, hear how.
+    /// Caches the final outcome of a delivery that is not stored, and sends it to the callers that already wait for it.
     pub(super) fn remember(
         &mut self,
         env: Env<'_>,
@@ -236,7 +239,7 @@ impl Activation {
 fn not_kept() -> CallError {
     CallError::new(
         ErrorKind::OutcomeNotKept,
-        "the call was passed on to an actor that does not keep its outcome any more; it was applied, or will be, and is never \
-         run again for this. Read the actor's state to see what came of it",
+        "the call was passed on to an actor that no longer has its outcome. The call was or will be applied, \
+             and this request does not run it again. Read the actor's state to see the result",
     )
 }

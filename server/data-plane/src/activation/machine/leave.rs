@@ -1,7 +1,7 @@
-//! How calls leave an activation without an answer: its shard moves, or its epoch is over.
+//! Hands calls back for rerouting when the actor's shard moves or its epoch ends.
 //!
-//! Nothing here decides what became of a call. A turn whose commit is under way may be durable or not; the call goes
-//! back with its request id, and whoever serves the actor next finds the outcome or runs it.
+//! This module does not decide the outcome of a call. A turn whose commit is in progress may or may not become durable.
+//! The call is handed back with its request id, and the actor's next owner either finds the outcome or runs the call.
 
 use callboard_types::{Tick, limits};
 
@@ -12,7 +12,8 @@ use crate::{
 };
 
 impl Activation {
-    /// The epoch is over: every call goes back, whatever became of it so far. The activation is gone afterwards.
+    /// Hands back every call, regardless of its progress, because the epoch has ended. The activation must be dropped
+    /// afterwards.
     pub fn hand_back_all(&mut self, now: Tick, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.take() else { return };
         let session = busy.session;
@@ -27,8 +28,9 @@ impl Activation {
         fx.extend(busy.waits.into_iter().map(|wait| Effect::HandBack(Box::new(wait.call))));
     }
 
-    /// The shard is about to move: calls that wait go back, those that run or wait for their commit stay. So do calls
-    /// whose row is on its way, until it is known to be there: then the row moves by itself.
+    /// Hands back the waiting calls, because the shard is about to move. Calls that are running or waiting for their
+    /// commit stay. A call whose inbox row is being written stays until the row is durable, and then moves with the
+    /// shard.
     pub fn hand_back_waiting(&mut self, now: Tick, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else { return };
         let waits = busy.waits.drain(..);
@@ -42,13 +44,14 @@ impl Activation {
         }
     }
 
-    /// Running turns have had their time: they are cancelled at their host, and their calls go back.
+    /// Cancels the running turns at their host and hands back their calls, because the grace period for the move has
+    /// expired.
     pub fn abandon_turns(&mut self, now: Tick, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
         self.hand_back_waiting(now, fx);
     }
 
-    /// True if nothing of the activation would be missed by the next owner of its shard.
+    /// Returns true if the activation has no pending work or unsaved state, so the shard can move.
     #[must_use]
     pub fn may_leave(&self) -> bool {
         !self.is_busy() && !self.is_dirty()
@@ -56,13 +59,14 @@ impl Activation {
 }
 
 impl Queued {
-    /// True from the moment an accepted call's row is handed out until it is durable.
+    /// Returns true if the inbox row of an accepted call has been submitted but is not durable yet.
     fn row_is_under_way(&self) -> bool {
         self.sequence.is_some() && !self.row_held_back && !self.row_durable
     }
 }
 
-/// Gives a call back, once per waiter. An accepted call whose row is written stays behind: the row is enough.
+/// Hands a call back, once per waiter. An accepted call with a durable inbox row is not handed back for its own sake,
+/// because the row is replayed.
 pub(super) fn hand_back(item: Queued, now: Tick, fx: &mut Vec<Effect>) {
     let unasked = matches!(item.work, Work::Tool(_)) && item.call.asynchronous;
     if item.work == Work::Init || item.timer.is_some() || unasked {
@@ -72,7 +76,7 @@ pub(super) fn hand_back(item: Queued, now: Tick, fx: &mut Vec<Effect>) {
     let mut give_back = |call| fx.push(Effect::HandBack(Box::new(call)));
     let mut call = Call { begun, ..*item.call };
     for (to, deadline) in item.askers {
-        // Not as the delivery: whoever runs that later owes its end to its sender only.
+        // Hand back an `$outcome` request, not the delivery itself, whose result goes only to its sender.
         give_back(outcome_call(to, deadline, call.request_id.clone()));
     }
     for (to, deadline) in item.joined {
@@ -83,18 +87,18 @@ pub(super) fn hand_back(item: Queued, now: Tick, fx: &mut Vec<Effect>) {
         give_back(again(&call, to, deadline));
     }
     if matches!(call.reply_to, ReplyTo::Nobody) {
-        // Accepted in memory only, so it is this node that must not forget it.
+        // A call that was accepted only in memory would be lost unless this node hands it back.
         if !call.asynchronous || item.sequence.is_some() {
             return;
         }
         call.deadline = now.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
-        // The next owner may not know the predecessor, and no client would retry after its refusal.
+        // The next owner may not have seen the predecessor, and no client would retry if it rejected the call.
         call.after = 0;
     }
     give_back(call);
 }
 
-/// The same logical call for another waiter.
+/// Copies a call for another waiter.
 fn again(call: &Call, reply_to: ReplyTo, deadline: Tick) -> Call {
     Call {
         argument: call.argument.clone(),

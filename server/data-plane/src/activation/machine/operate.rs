@@ -1,4 +1,4 @@
-//! Tools of operators, carried out between turns, and the past states that types may keep.
+//! Executes operator tools between turns, and records the state history of types that keep one.
 
 use callboard_statestore::{Forget, HistoryInsert};
 use callboard_types::{CallError, Durability, ErrorKind, Kind, Millis, Revision, Tick};
@@ -9,11 +9,11 @@ use crate::{
     call::{Call, Payload, Reply, ReplyTo},
 };
 
-/// How soon an actor that could not leave yet is looked at again, in milliseconds.
+/// The delay before a postponed deactivation is checked again, in milliseconds.
 const LEAVE_RECHECK_MS: u64 = 50;
 
 impl Activation {
-    /// Carries out the tool at the front of the mailbox, while nothing runs. False if it has to wait.
+    /// Executes the tool at the front of the mailbox. No turn may be running. Returns false if the tool has to wait.
     pub(super) fn run_tool(&mut self, env: Env<'_>, tool: Tool, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
         if busy.mailbox.front().is_none_or(|item| item.checking) {
@@ -27,12 +27,12 @@ impl Activation {
             Tool::Import { .. } => Self::import,
             Tool::Purge => Self::purge,
         };
-        let item = busy.mailbox.pop_front().expect("there is a front");
+        let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
         carry_out(self, env, item, fx);
         true
     }
 
-    /// A snapshot actor that has something new is saved like a durable one, and the answer waits for that.
+    /// Commits the unsaved state of a snapshot actor as if it were durable. The reply waits for the commit.
     fn checkpoint(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
         let durability = env.definition.durability;
         let saves = durability == Durability::Snapshot && self.is_dirty();
@@ -41,8 +41,7 @@ impl Activation {
         self.settle(env, item, Ok(reply), (saves, Vec::new()), fx);
     }
 
-    /// Takes the actor out of memory, unless something else waits for it: that comes first. Whoever looks for the actor
-    /// from then on finds a new activation.
+    /// Deactivates the actor once all other queued calls have run. Later calls create a new activation.
     fn deactivate(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
         let leaves = |item: &Queued| item.work == Work::Tool(Tool::Deactivate);
@@ -61,7 +60,7 @@ impl Activation {
             return false;
         }
         if self.outcomes.awaits_confirmation(env.now) || self.outcomes.save_confirmed() {
-            // Marks that stay in the row stay for days, and there is room for so many only.
+            // A delivery marker that is left in the row stays for days, and the number of markers is limited.
             self.arm(env.now.plus_millis(LEAVE_RECHECK_MS), fx);
             return false;
         }
@@ -70,13 +69,13 @@ impl Activation {
             let reply = Reply { revision: self.revision, ..Reply::default() };
             super::answer_all(item, Ok(reply), fx);
         }
-        // Nothing begins here any more.
+        // Prevent any further turn from starting.
         self.phase = Phase::Loading;
         fx.push(Effect::Leave);
         false
     }
 
-    /// Leaves a tombstone: the revision goes on from here, and so do stored outcomes.
+    /// Deletes the actor and leaves a tombstone, which preserves the revision and the stored outcomes.
     pub(super) fn delete(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
         let durability = env.definition.durability;
         let nothing = self.revision == Revision::ZERO || self.is_deleted();
@@ -92,7 +91,7 @@ impl Activation {
         self.settle(env, item, Ok(reply), (durable && !nothing, Vec::new()), fx);
     }
 
-    /// The newest revision is that of a deletion. A fresh actor is made when somebody calls.
+    /// Clears the actor's state and marks the newest revision as a deletion. The next call starts with a fresh actor.
     pub(super) fn become_nothing(&mut self, env: Env<'_>) {
         self.state = None;
         self.tags = bytes::Bytes::new();
@@ -109,7 +108,7 @@ impl Activation {
 
     fn restore(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
         if env.definition.durability != Durability::Durable {
-            let text = "actors of this type keep no past states; nothing was done";
+            let text = "actors of this type have no state history; nothing was changed";
             let error = CallError::new(ErrorKind::UnknownRevision, text);
             return self.settle(env, item, Err(error), (false, Vec::new()), fx);
         }
@@ -117,7 +116,7 @@ impl Activation {
             Ok(past) => past,
             Err(error) => {
                 let text =
-                    format!("the state to be restored cannot be read: {error}; nothing was done");
+                    format!("failed to decode the state to restore: {error}; nothing was changed");
                 let error = CallError::new(ErrorKind::InvalidArgument, text);
                 return self.settle(env, item, Err(error), (false, Vec::new()), fx);
             }
@@ -131,7 +130,7 @@ impl Activation {
         self.settle(env, item, Ok(reply), (true, Vec::new()), fx);
     }
 
-    /// The actor is to leave, as if an operator had asked for it.
+    /// Queues a deactivation, as if an operator had requested it.
     pub(super) fn leave_soon(&mut self, env: Env<'_>) {
         let mut call = Tool::Deactivate.call(
             Payload::default(),
@@ -139,22 +138,22 @@ impl Activation {
             (env.now, env.wall),
             ReplyTo::Nobody,
         );
-        // Nobody waits for it, and yet it is wanted.
+        // Mark it as accepted, so that it runs even though no caller waits for it.
         call.asynchronous = true;
         call.deadline = Tick::NEVER;
         let work = Work::Tool(Tool::Deactivate);
         self.busy_mut().mailbox.push_back(Queued::new(call, work, env.now));
     }
 
-    /// True if the newest revision is that of a deletion.
+    /// Returns true if the newest revision is a deletion.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.deleted_at != Revision::ZERO && self.deleted_at == self.revision
     }
 
-    // === past states ===
+    // === state history ===
 
-    /// A revision came to be: its state is kept if the type asks for that.
+    /// Adds the current revision to the history, if the type keeps one.
     pub(super) fn keep_past(&mut self, env: Env<'_>) {
         let definition = env.definition;
         if definition.durability == Durability::Durable && definition.settings.history.is_kept() {
@@ -167,7 +166,7 @@ impl Activation {
         }
     }
 
-    /// Which past states go with the next commit.
+    /// Returns the range of past states that the next commit must delete.
     pub(super) fn take_forget(&mut self, env: Env<'_>) -> Option<Forget> {
         let history = env.definition.settings.history;
         let mut forget =
@@ -186,9 +185,9 @@ impl Activation {
     }
 }
 
-/// What kind of work the call of a tool is, if the type's actors have it.
+/// Returns the kind of work for a tool call, or `None` if the action is not a tool or the type does not support tools.
 pub(super) fn tool_of(kind: Kind, call: &Call) -> Option<Work> {
     let tool = Tool::named(&call.action)?;
-    // Instances of a pool are Callboard's.
+    // Pool instances are managed by Callboard, not by operators.
     (kind != Kind::Pooled).then_some(Work::Tool(tool))
 }

@@ -1,4 +1,4 @@
-//! What a turn's workflow becomes once the turn has settled: rows to come, and a link for whoever waits.
+//! Converts the workflow of a settled turn into outputs to deliver, and into a link if the turn passed its call on.
 
 use callboard_types::{ActorId, CallError, Durability, ErrorKind, Millis, limits};
 
@@ -12,28 +12,28 @@ use crate::{
     deliveries::{BroadcastItem, CallItem, Item, Output},
 };
 
-/// What a settled turn sets going.
+/// The side effects of a settled turn.
 #[derive(Debug, Default)]
 pub(super) struct Planned {
-    /// In the order in which they take effect.
+    /// The outputs, in delivery order.
     pub(super) outputs: Vec<Output>,
-    /// Changes of named timers; `None` cancels one.
+    /// Changes to named timers. `None` cancels the timer.
     pub(super) timers: Vec<(String, Option<Timer>)>,
-    /// Who answers in the actor's place.
+    /// The actor that replies instead of this one.
     pub(super) link: Option<Box<Link>>,
-    /// Save a snapshot actor with this turn.
+    /// True if a snapshot actor must be saved with this turn.
     pub(super) checkpoint: bool,
-    /// Let the actor go once nothing waits for it.
+    /// True if the actor must be deactivated once it has no pending calls.
     pub(super) deactivate: bool,
-    /// Delete the actor with this turn.
+    /// True if this turn deletes the actor.
     pub(super) delete: bool,
 }
 
-/// Puts a turn's workflow in order.
+/// Validates a turn's workflow and orders its outputs.
 ///
 /// # Errors
-/// What is wrong with the next call: a cycle, or too many stations. The turn fails with it. `MailboxFull` if as much waits
-/// to be delivered from memory as may.
+/// Fails if the next call would form a cycle or make the chain too long, or if a timer change is invalid. Returns
+/// `MailboxFull` if the in-memory delivery queue is full. The turn fails with the error.
 pub(super) fn plan(
     env: Env<'_>,
     call: &Call,
@@ -42,12 +42,12 @@ pub(super) fn plan(
     timers: &NamedTimers,
 ) -> Result<Planned, CallError> {
     let outputs = flow.effects.len() + flow.broadcasts.len() + usize::from(flow.next.is_some());
-    // What a durable actor sets going waits in rows, not in memory.
+    // A durable actor's outputs wait in outbox rows, not in memory.
     let in_memory = env.definition.durability != Durability::Durable;
     if outputs > 0 && in_memory && env.outbox_full {
         return Err(CallError::new(
             ErrorKind::MailboxFull,
-            "as much waits to be delivered from this node's memory as it may hold; the turn was discarded. Retry later",
+            "this node's in-memory delivery queue is full; the turn was discarded. Retry later",
         )
         .retry_after(100));
     }
@@ -115,7 +115,7 @@ fn effect_output(env: Env<'_>, call: &Call, mut effect: SideEffect) -> Output {
     Output { due_at, item }
 }
 
-/// Checks that the actor can have this named timer.
+/// Checks that the actor may set or cancel this named timer.
 fn check_timer(env: Env<'_>, name: &str, call: Option<&SideEffect>) -> Result<(), CallError> {
     let action = call.map(|call| (&call.action, env.definition.actions.get(&call.action)));
     let problem = match action {
@@ -124,7 +124,7 @@ fn check_timer(env: Env<'_>, name: &str, call: Option<&SideEffect>) -> Result<()
         }
         None => return Ok(()),
         Some(_) if env.before_version_12 => {
-            "a node of an earlier release is a member of the cluster; upgrade all nodes first"
+            "the cluster has a node of an earlier release; upgrade all nodes first"
                 .to_owned()
         }
         Some((action, None)) => format!("type {} has no action {action:?}", env.definition.name),
@@ -137,7 +137,7 @@ fn check_timer(env: Env<'_>, name: &str, call: Option<&SideEffect>) -> Result<()
     Err(CallError::new(ErrorKind::InvalidHostAnswer, text))
 }
 
-/// The next call of a chain. Its caller is this actor, its metadata the turn's.
+/// Builds the next call of a chain, with this actor as its caller and the metadata of the current call.
 fn next_item(
     env: Env<'_>,
     call: &Call,
@@ -153,14 +153,14 @@ fn next_item(
         return Err(CallError::new(
             ErrorKind::CallCycle,
             format!(
-                "the chain came through action {} of actor {target} already, or that actor waits for its end; it would \
-                 never end. The turn was discarded",
+                "the chain has already passed through action {} of actor {target}, or that actor is waiting \
+                     for its result, so it would never complete. The turn was discarded",
                 next.action
             ),
         ));
     }
     if hops.len() > limits::HOPS_MAX {
-        let text = "the chain of pipes and forwards has as many stations as it may; the turn was discarded";
+        let text = "the chain of pipes and forwards has reached the maximum number of hops; the turn was discarded";
         return Err(CallError::new(ErrorKind::ChainTooLong, text).with("limit", limits::HOPS_MAX));
     }
     Ok(CallItem {

@@ -1,7 +1,8 @@
-//! Turns whose failure is not their end: hosts that do not understand them, crashes, and actions that ask to be tried again.
+//! Retries failed turns: turns that a host did not understand, that crashed, or whose action requested a retry.
 //!
-//! A caller who waits hears of it at once. What nobody waits for must not disappear: its sender makes a delivery again, and
-//! an accepted call waits here. Only when the action's attempts are used up does it end, with a dead letter.
+//! A waiting caller receives the error immediately. A call without a waiting caller must not be lost: a delivery is
+//! retried by its sender, and an accepted call is retried here. It becomes a dead letter only when the action's
+//! attempts are used up.
 
 use std::collections::VecDeque;
 
@@ -15,11 +16,11 @@ use callboard_types::{
 use super::{Activation, Effect, Env, Queued, TurnEnd, Work};
 use crate::call::{Payload, ReplyTo};
 
-/// How a turn ended: with a reply, or with an error.
+/// The result of a turn: a reply or an error.
 type TurnOutcome = Result<Payload, CallError>;
 
 impl Activation {
-    /// Deals with a failure that is not the end of the call. Gives back what has ended.
+    /// Handles a retryable failure and returns `None`. Returns the call and its outcome if the outcome is final.
     pub(super) fn unless_again(
         &mut self,
         env: Env<'_>,
@@ -59,14 +60,15 @@ impl Activation {
             return None;
         }
         if asked {
-            // Not stored: a repetition is to run.
+            // The error is not stored, so that a retry runs the action again.
             self.settle(env, item, Err(error), (false, Vec::new()), fx);
             return None;
         }
         Some((item, Err(error)))
     }
 
-    /// The host's version does not have the action, or cannot read what it was given. Another host may.
+    /// Handles a host whose version lacks the action or cannot decode its input. Another host may be able to run the
+    /// turn.
     fn not_understood(
         &mut self,
         env: Env<'_>,
@@ -86,7 +88,7 @@ impl Activation {
         if !item.call.asynchronous {
             return self.settle(env, item, Err(error), (false, Vec::new()), fx);
         }
-        // A state that no host can read waits for the version that can, however long that takes.
+        // If no host can decode the state, wait indefinitely for a version that can.
         let waits = error.kind == ErrorKind::StateUnreadable;
         let pause = RetryPolicy::default().pause_after(item.failures + 1);
         match pause.or(waits.then_some(limits::RETRY_PAUSE_LONGEST_DEFAULT_MS)) {
@@ -95,7 +97,7 @@ impl Activation {
         }
     }
 
-    /// An accepted call waits before it is tried again; others go first meanwhile.
+    /// Schedules a retry of an accepted call. Other calls run in the meantime.
     fn postpone(&mut self, env: Env<'_>, mut item: Queued, pause_ms: u64, fx: &mut Vec<Effect>) {
         item.failures += 1;
         item.attempts = 0;
@@ -107,7 +109,8 @@ impl Activation {
         busy.mailbox.push_back(item);
     }
 
-    /// Puts calls that wait before their next attempt behind the others, and those that have waited before them.
+    /// Moves the calls that are still waiting for their retry delay to the back of the mailbox, and makes the others
+    /// runnable.
     pub(super) fn sort_postponed(&mut self, now: Tick) {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.postponed) else { return };
         let waits = |item: &Queued| item.not_before > now;
@@ -119,29 +122,29 @@ impl Activation {
         busy.mailbox = due;
     }
 
-    /// Why the actor does not get on, if it does not.
+    /// Returns the error that keeps the actor from making progress, if any.
     #[must_use]
     pub fn trouble(&self) -> Option<&CallError> {
         self.trouble.as_deref()
     }
 
-    /// No connected host has the action that is next.
+    /// Records that no connected host has the next action.
     pub fn on_unserved(&mut self, env: Env<'_>) {
         if self.trouble.as_ref().is_some_and(|trouble| trouble.kind == ErrorKind::NoHost) {
             return;
         }
         let Some(action) = self.next_action() else { return };
         let text = format!(
-            "no connected host of type {} has the action {action}, and none came before the call's deadline; it was not run. \
-             Start one, and retry",
+            "no connected host of type {} has the action {action}, and none connected before the call's \
+                 deadline; the call was not run. Start such a host and retry",
             env.definition.name
         );
         let trouble = CallError::new(ErrorKind::NoHost, text).retry_after(1_000);
         self.trouble = Some(Box::new(trouble));
     }
 
-    /// True if the next call has waited too long to be particular about its host's version: for
-    /// [`ROLLOUT_WAIT_MS`](limits::ROLLOUT_WAIT_MS), or half of its time.
+    /// Returns true if the next call has waited so long that any host version will do: for
+    /// [`ROLLOUT_WAIT_MS`](limits::ROLLOUT_WAIT_MS), or for half of its timeout.
     #[must_use]
     pub fn is_overdue(&self, now: Tick) -> bool {
         let next = self.busy.as_ref().and_then(|busy| busy.mailbox.front());
@@ -151,20 +154,21 @@ impl Activation {
         })
     }
 
-    /// The session whose host did not understand a call of this actor; zero for none.
+    /// Returns the session whose host did not understand a call to this actor, or zero if there is none.
     #[must_use]
     pub fn avoided(&self) -> SessionId {
         self.avoided
     }
 
-    /// Hosts came or went: each is as good as the others.
+    /// Stops avoiding a session, because the set of connected hosts has changed.
     pub fn avoid_nobody(&mut self) {
         self.avoided = SessionId::default();
     }
 
-    // === cancelled by an operator ===
+    // === cancellation by an operator ===
 
-    /// Ends the call with this request id, or the one that runs if it is empty, for good. False if it is not here.
+    /// Permanently cancels the call with this request id, or the running call if the id is empty. Returns false if
+    /// there is no such call.
     pub fn stop_call(&mut self, env: Env<'_>, request_id: &str, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
         let is_it = |item: &Queued| item.work != Work::Init && item.call.request_id == request_id;
@@ -195,8 +199,7 @@ impl Activation {
 }
 
 impl Queued {
-    /// True if the sender makes the call again by itself, because a row of its own stands for it, and nobody waits for what
-    /// the call comes to.
+    /// Returns true if the sender retries the call from its own outbox row and no caller waits for the outcome.
     fn is_sent_again(&self) -> bool {
         let by_row =
             matches!(self.call.reply_to, ReplyTo::Delivery(_)) || self.call.reply_to.is_peer();
@@ -204,11 +207,11 @@ impl Queued {
     }
 }
 
-/// What becomes of a call that an operator cancelled: an outcome like one that the action gave, so that it does not come
-/// again.
+/// Returns the error for a call that an operator cancelled. It is modelled as an action error, so that the call is not
+/// retried.
 pub(super) fn stopped() -> CallError {
     let text =
-        "the call was cancelled by an operator; what it did to the actor's state does not count";
+        "the call was cancelled by an operator; its changes to the actor's state were discarded";
     let mut error = CallError::new(ErrorKind::ActionError, text);
     let (code, reason) = (ErrorKind::Cancelled.code(), ErrorKind::Cancelled.reason().to_owned());
     error.from_actor = Some(Box::new(ActorFailure { code, reason, details: Vec::new() }));

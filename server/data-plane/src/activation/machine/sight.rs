@@ -1,41 +1,41 @@
-//! What can be seen of an activation from outside: by its worker, and by operators.
+//! Read-only accessors through which the worker and operators inspect an activation.
 
 use callboard_types::{ErrorKind, Revision, SessionId, Tick, limits};
 
 use super::{Activation, Env, Phase, Queued};
 use crate::call::Call;
 
-/// What an actor is doing, or what its next call waits for.
+/// An actor's current activity, or the reason why its next call is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// It holds no calls.
+    /// The actor has no calls.
     Idle,
-    /// A host runs a turn.
+    /// A host is running a turn.
     Running,
-    /// The store reads its row, or an outcome.
+    /// The actor's row or an outcome is being read from the store.
     Loading,
-    /// The store makes turns durable.
+    /// Turns are being committed.
     Committing,
     /// No host has the next action.
     NoHost,
-    /// No host has credit, or the node holds turns back.
+    /// No host has credit, or the node is holding turns back.
     Queued,
-    /// A call waits for its next attempt.
+    /// A call is waiting for its next attempt.
     Retrying,
-    /// A caller waits for the end of a chain.
+    /// A caller is waiting for the result of a chain.
     PassedOn,
 }
 
-/// A call that waits or runs.
+/// A view of a waiting or running call.
 #[derive(Clone, Copy, Debug)]
 pub struct Held<'a> {
     /// The call.
     pub call: &'a Call,
-    /// When it came to the actor, or was due again after an attempt.
+    /// When the call reached the actor, or became due again after an attempt.
     pub arrived: Tick,
-    /// When its turn began; when it came, if it waits.
+    /// When the call's turn started, or when the call arrived if it is still waiting.
     pub since: Tick,
-    /// How often it has been handed to a host.
+    /// The number of times that the call has been sent to a host.
     pub attempts: u32,
 }
 
@@ -46,19 +46,19 @@ impl Queued {
 }
 
 impl Activation {
-    /// True if the row must be read before anything runs.
+    /// Returns true if the actor's row must be loaded before any turn can run.
     #[must_use]
     pub fn is_loading(&self) -> bool {
         self.phase == Phase::Loading
     }
 
-    /// Calls that wait or run.
+    /// Returns the number of waiting and running calls.
     #[must_use]
     pub fn depth(&self) -> usize {
         self.busy.as_ref().map_or(0, |busy| busy.mailbox.len() + busy.run.len())
     }
 
-    /// Calls that the activation holds, settled ones included.
+    /// Returns the number of calls in the activation, including settled turns and outcome requests.
     #[must_use]
     pub fn held(&self) -> usize {
         let busy = self.busy.as_ref();
@@ -67,27 +67,27 @@ impl Activation {
         })
     }
 
-    /// True if calls wait, and all of them may still be refused: none was accepted.
+    /// Returns true if calls are waiting and all of them can still be rejected, because none was durably accepted.
     #[must_use]
     pub fn is_only_asked(&self) -> bool {
         let mailbox = self.busy.as_ref().map(|busy| &busy.mailbox);
         mailbox.is_some_and(|all| !all.is_empty() && all.iter().all(|item| !item.row_durable))
     }
 
-    /// True if it holds calls or a save is under way.
+    /// Returns true if the activation has calls or a save is in progress.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.held() > 0 || self.saving
     }
 
-    /// How many calls at the front of the mailbox name an action that a host is able to run.
+    /// Returns the number of calls at the front of the mailbox whose action satisfies `able`.
     #[must_use]
     pub fn able_prefix(&self, able: impl Fn(&str) -> bool) -> usize {
         let mailbox = self.busy.iter().flat_map(|busy| busy.mailbox.iter());
         mailbox.take_while(|item| able(&item.call.action)).count()
     }
 
-    /// The action at the front of the mailbox.
+    /// Returns the action at the front of the mailbox, or `None` if the initialisation must run first.
     #[must_use]
     pub fn next_action(&self) -> Option<&str> {
         if self.init_due {
@@ -97,13 +97,13 @@ impl Activation {
         busy.mailbox.front().map(|item| item.call.action.as_str())
     }
 
-    /// The newest revision, committed or not.
+    /// Returns the newest revision, committed or not.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// The turn that runs: its session, its id and its call.
+    /// Returns the session, turn id and call of the running turn.
     #[must_use]
     pub fn running(&self) -> Option<(SessionId, u64, Held<'_>)> {
         let busy = self.busy.as_ref()?;
@@ -111,14 +111,14 @@ impl Activation {
         Some((busy.session, head.turn_id, Held { since: busy.head_began, ..head.item.held() }))
     }
 
-    /// The call of a session's turn, if that turn runs now.
+    /// Returns the call of the given turn, if that turn is running on the given session.
     #[must_use]
     pub fn running_as(&self, session: SessionId, turn_id: u64) -> Option<Held<'_>> {
         let (runs, id, held) = self.running()?;
         ((runs, id) == (session, turn_id)).then_some(held)
     }
 
-    /// The calls behind it, the next one first.
+    /// Iterates over the calls queued behind the running turn, in order.
     pub fn waiting(&self) -> impl Iterator<Item = Held<'_>> {
         self.busy.iter().flat_map(|busy| {
             let handed_out = busy.run.iter().skip(1).map(|running| &running.item);
@@ -126,27 +126,28 @@ impl Activation {
         })
     }
 
-    /// True if [`on_timer`](Self::on_timer) takes the turn that runs from its host.
+    /// Returns true if the running turn has timed out, so that [`on_timer`](Self::on_timer) will take it from its host.
     #[must_use]
     pub fn is_turn_overdue(&self, env: Env<'_>) -> bool {
         self.armed <= env.now && self.turn_ends(env) <= env.now
     }
 
-    /// The number that a commit must reach before the turn that ended last is answered; `None` if it need not wait.
+    /// Returns the number that a commit must reach before the most recent turn's reply is released, or `None` if no
+    /// commit is pending.
     #[must_use]
     pub fn awaited_commit(&self) -> Option<u64> {
         let mut newest_first = self.busy.as_ref()?.settled.iter().rev();
         newest_first.find(|settled| settled.undurable).map(|settled| settled.number)
     }
 
-    /// The turns that a commit up to this number makes durable: the action of each, and when it ended.
+    /// Iterates over the action and completion time of each turn that a commit up to number `up_to` makes durable.
     pub fn committed_by(&self, up_to: u64) -> impl Iterator<Item = (&str, Tick)> {
         let settled = self.busy.iter().flat_map(|busy| &busy.settled);
         let turns = settled.take_while(move |it| it.number <= up_to).filter(|it| it.undurable);
         turns.map(|it| (it.item.call.action.as_str(), it.at))
     }
 
-    /// True if it holds calls and has ended none for [`STUCK_AFTER_MS`](limits::STUCK_AFTER_MS).
+    /// Returns true if the activation has calls but has completed none for [`STUCK_AFTER_MS`](limits::STUCK_AFTER_MS).
     #[must_use]
     pub fn is_stuck(&self, now: Tick) -> bool {
         let Some(busy) = self.busy.as_ref() else { return false };
@@ -159,7 +160,7 @@ impl Activation {
         oldest.is_some_and(|at| at.max(busy.ended_at).plus_millis(limits::STUCK_AFTER_MS) <= now)
     }
 
-    /// What it is doing.
+    /// Returns the actor's current activity.
     #[must_use]
     pub fn condition(&self, env: Env<'_>) -> Condition {
         if self.is_loading() {

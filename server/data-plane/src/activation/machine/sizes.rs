@@ -1,4 +1,4 @@
-//! The size limits of what a turn produces.
+//! Checks a turn's reply, state and tags against the size limits.
 
 use bytes::Bytes;
 use callboard_statestore::StateBlob;
@@ -32,7 +32,7 @@ pub(super) fn check_size(
         return Ok(());
     }
     let remedy = match kind {
-        ErrorKind::StateTooLarge => "Keep less in the actor, or split its data over several actors",
+        ErrorKind::StateTooLarge => "Store less in the actor, or split its data over several actors",
         _ => "Return less at a time, or use a streaming action",
     };
     let message = format!(

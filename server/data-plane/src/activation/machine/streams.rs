@@ -1,7 +1,7 @@
-//! Streaming actions: the window of a turn, and who reads its messages.
+//! Streaming actions: the flow-control window of a turn, and the choice of its reader.
 //!
-//! Messages do not wait for the output gate. So such a turn is a run of its own that begins when every earlier commit is
-//! durable, and it never runs a second time for a reader who has got anything of it.
+//! Stream messages bypass the output gate. A streaming turn therefore runs alone and starts only when every earlier
+//! commit is durable. It never runs a second time for a reader that has already received a message.
 
 use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits};
 
@@ -11,37 +11,37 @@ use super::{
 };
 use crate::call::{Call, Outlet, Payload, ReplyTo, Yielded, interrupted};
 
-/// How far a turn may run ahead of its reader.
+/// The flow-control window, which limits how far a turn may run ahead of its reader.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// The host may send while this is above 0.
+    /// The remaining bytes. The host may send while this is above 0.
     bytes: i64,
-    /// True once the turn was cancelled: its host has no reader to wait for.
+    /// True once the turn was cancelled, so its host is not waiting for a reader.
     cancelled: bool,
 }
 
-/// What is to become of a message.
+/// The decision on where a stream message goes.
 #[derive(Debug)]
 pub enum Passage<'a> {
-    /// It goes here. If it cannot, see [`Activation::interrupt`].
+    /// Send the message to this sink. If that fails, call [`Activation::interrupt`].
     To(&'a mut Outlet),
-    /// It must not be, and ends the turn in the same way.
+    /// The message is invalid. Call [`Activation::interrupt`] with this error.
     Refused(CallError),
-    /// Nobody reads it any longer.
+    /// The message has no reader and is dropped.
     Dropped,
-    /// The turn has no window for it, which the protocol forbids.
+    /// The host exceeded the turn's window, which is a protocol violation.
     Overstepped,
 }
 
 impl Env<'_> {
-    /// True if a connected host says that the action streams.
+    /// Returns true if a connected host declares the action as streaming.
     pub(super) fn streams(&self, action: &str) -> bool {
         self.settings.actions.get(action).is_some_and(|action| action.streaming)
     }
 }
 
 impl Busy {
-    /// A run begins.
+    /// Opens a window at the start of a run, if its turn streams to a reader.
     pub(super) fn open_window(&mut self, env: Env<'_>) {
         let call = self.run.front().map(|head| &head.item.call);
         let is_read =
@@ -50,7 +50,7 @@ impl Busy {
             is_read.then(|| Window { bytes: limits::TURN_WINDOW_BYTES.into(), cancelled: false });
     }
 
-    /// The host has answered the first turn of the run.
+    /// Closes the window when the host completes the first turn of the run.
     pub(super) fn close_window(&mut self, end: &TurnEnd) {
         if self.window.take().is_some()
             && let Some(head) = self.run.front_mut()
@@ -60,14 +60,14 @@ impl Busy {
         }
     }
 
-    /// True if the turn waits for its reader, which is no fault of its host.
+    /// Returns true if the turn is blocked by a slow reader, which does not count against its host.
     pub(super) fn is_held_back(&self) -> bool {
         self.window.as_ref().is_some_and(|window| window.bytes <= 0 && !window.cancelled)
     }
 }
 
 impl Queued {
-    /// Which of the repetitions of a streaming call can read in the place of a caller who has gone.
+    /// Returns the index of a joined retry that can replace a disconnected reader of a streaming call.
     pub(super) fn next_reader(&self, env: Env<'_>) -> Option<usize> {
         let is_free = matches!(self.call.reply_to, ReplyTo::Nobody) && !self.call.asynchronous;
         if !is_free || !env.streams(&self.call.action) {
@@ -78,7 +78,8 @@ impl Queued {
 }
 
 impl Activation {
-    /// Takes a message from the turn's window. The turn makes progress, so its time begins anew.
+    /// Charges a message to the turn's window and decides where it goes. A message counts as progress, so it restarts
+    /// the turn timeout.
     pub fn on_message(
         &mut self,
         env: Env<'_>,
@@ -95,7 +96,7 @@ impl Activation {
             return Passage::Overstepped;
         };
         window.bytes -= i64::from(message.cost());
-        // A turn that an operator cancelled still has its reader, and ends with an error whatever its host says.
+        // A turn that an operator cancelled still has its reader, but fails regardless of what its host sends.
         let Some(outlet) = turn.item.call.reply_to.outlet_mut().filter(|_| !turn.item.stopped)
         else {
             return Passage::Dropped;
@@ -104,7 +105,8 @@ impl Activation {
         check_message(message).map_or_else(Passage::Refused, |()| Passage::To(outlet))
     }
 
-    /// The reader of a turn has read so many bytes. Returns the session that is to hear it, if the turn still runs.
+    /// Reopens the window by the number of bytes that the reader consumed. Returns the session to notify if the turn is
+    /// still running.
     pub fn on_read(
         &mut self,
         env: Env<'_>,
@@ -124,7 +126,7 @@ impl Activation {
         Some(session)
     }
 
-    /// A message of the running turn did not reach its reader: the turn ends with the error, whatever its host answers.
+    /// Fails the running turn because one of its messages did not reach the reader. The host's result is ignored.
     pub fn interrupt(&mut self, env: Env<'_>, error: CallError, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
         if let Some(item) = self.busy_mut().mailbox.pop_front() {
@@ -133,8 +135,8 @@ impl Activation {
         self.rest(env, fx);
     }
 
-    /// Cancels a turn whose reader is gone, even if repetitions wait for it: nobody would open its window again. The
-    /// host has the turn's time to answer.
+    /// Cancels a turn whose reader has disconnected, even if retries wait for it, because its window would never
+    /// reopen. The host has one turn timeout to respond.
     pub(super) fn review_window(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         if let Some(busy) = self.busy.as_mut()
             && let Some(window) = busy.window.as_mut().filter(|window| !window.cancelled)
@@ -150,7 +152,8 @@ impl Activation {
         }
     }
 
-    /// Decides who reads the turn at the front of the mailbox. True if the call has left, because nobody waits for it now.
+    /// Chooses the reader for the call at the front of the mailbox. Returns true if the call was removed because it has
+    /// no waiters left.
     pub(super) fn review_reader(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let mailbox = &mut self.busy_mut().mailbox;
         let Some(item) = mailbox.front_mut().filter(|item| !item.checking) else { return false };
@@ -158,7 +161,7 @@ impl Activation {
             Some(outlet) if outlet.is_used() => Err(interrupted(
                 "its turn has to run again, because its host died or hung, or its commit was discarded",
             )),
-            // Once more: the call may have come before any host did.
+            // Check again, because the call may have arrived before any host had declared the action.
             _ => check_caller(env, &item.call),
         };
         if let Err(error) = verdict {
@@ -176,7 +179,7 @@ impl Activation {
     }
 }
 
-/// Refuses a caller who waits for the one reply that a streaming action does not have.
+/// Rejects a call that expects a single reply from a streaming action.
 pub(super) fn check_caller(env: Env<'_>, call: &Call) -> Result<(), CallError> {
     if !env.streams(&call.action) || call.asynchronous || call.delivery {
         return Ok(());
@@ -187,8 +190,8 @@ pub(super) fn check_caller(env: Env<'_>, call: &Call) -> Result<(), CallError> {
         return Ok(());
     }
     let text = format!(
-        "action {} answers with a stream of messages; the call was not run. Call it as a stream (StreamAction, `callboard \
-         invoke --stream`), or asynchronously if nobody is to read them",
+        "action {} returns a stream of messages; the call was not run. Call it as a stream (StreamAction, \
+             `callboard invoke --stream`), or asynchronously if you do not need the messages",
         call.action
     );
     Err(CallError::new(ErrorKind::InvalidArgument, text).with("streaming", true))

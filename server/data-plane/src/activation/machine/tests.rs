@@ -1,4 +1,4 @@
-//! State and input in, effects out.
+//! Tests of the activation state machine, and their shared fixture.
 
 mod acceptance;
 mod attempts;
@@ -22,18 +22,18 @@ use crate::{
 
 const SESSION: SessionId = SessionId(7);
 
-/// An activation with a clock, and what its waiters have been told.
+/// A test fixture: an activation with a manual clock and the effects that it has produced.
 struct Stage {
     definition: TypeDefinition,
     activation: Activation,
     now: Tick,
     fx: Vec<Effect>,
     turn_ids: u64,
-    /// True if there is no room in memory for accepted calls.
+    /// True if accepted calls must go to the backlog because memory is full.
     crowded: bool,
 }
 
-/// A caller that waits.
+/// A caller that waits for an outcome.
 struct Waiter(oneshot::Receiver<Outcome>);
 
 impl Waiter {
@@ -41,7 +41,7 @@ impl Waiter {
         match self.0.try_recv() {
             Ok(outcome) => Some(outcome),
             Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Closed) => panic!("the call was dropped without an answer"),
+            Err(TryRecvError::Closed) => panic!("the call was dropped without a reply"),
         }
     }
 
@@ -114,7 +114,7 @@ impl Stage {
         Waiter(waiter)
     }
 
-    /// Hands out what is ready, and returns the turn ids.
+    /// Starts a run with the ready turns and returns their ids.
     fn run(&mut self) -> Vec<u64> {
         let mut next = self.turn_ids;
         self.with(|a, env, fx| {

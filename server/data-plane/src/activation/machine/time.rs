@@ -1,26 +1,26 @@
-//! What time does to an activation: deadlines, turn timeouts, cancellation and the idle timeout.
+//! Handles call deadlines, turn timeouts, cancellation and the idle timeout.
 
 use callboard_types::{CallError, Durability, ErrorKind, Tick};
 
 use super::{Activation, Effect, Env, Queued, ReplyTo};
 
-/// What the worker is to do after a timer.
+/// The worker's next step after a wake-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timer {
-    /// Go on.
+    /// Keep the activation.
     Stay,
-    /// The actor was not called for its idle timeout: drop it.
+    /// Drop the activation, because its idle timeout has expired.
     Evict,
 }
 
-/// How soon an actor that could not be dropped is looked at again, in milliseconds.
+/// The delay before an idle actor that could not be evicted is checked again, in milliseconds.
 const IDLE_RECHECK_MS: u64 = 1_000;
 
 impl Activation {
-    /// Called at the time of an [`Effect::Wake`], or later. Asks for the next one.
+    /// Handles a wake-up and requests the next one. Call it at or after the time of an [`Effect::Wake`].
     pub fn on_timer(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> Timer {
         if self.armed > env.now {
-            // Left over from an earlier request; the one that counts is still to come.
+            // This wake-up is stale. The current one is still pending.
             return Timer::Stay;
         }
         self.armed = Tick::NEVER;
@@ -44,11 +44,12 @@ impl Activation {
         } else {
             self.rest(env, fx);
             let idle_at = self.last_used.plus_millis(env.definition.idle_timeout_ms);
-            // Ends that are remembered are nowhere else.
+            // Cached delivery outcomes exist only in memory.
             let asked_for =
                 env.kept || self.remembered.is_some() || self.outcomes.awaits_confirmation(env.now);
             let idle = idle_at <= env.now && !asked_for && !self.is_dirty();
-            // Marks that were confirmed leave the row at the end of the round, and the actor at the next look.
+            // Confirmed markers are removed from the row at the end of this round, and the actor is evicted at the next
+            // check.
             if idle && !self.outcomes.save_confirmed() {
                 return Timer::Evict;
             }
@@ -60,8 +61,8 @@ impl Activation {
         Timer::Stay
     }
 
-    /// When the actor was last called, if it can leave memory before its idle timeout; `None` if anybody waits for it, or it
-    /// holds something that is nowhere else.
+    /// Returns when the actor was last called, if it can be evicted before its idle timeout. Returns `None` if it has
+    /// pending work or holds data that exists only in memory.
     #[must_use]
     pub fn idle_since(&self, env: Env<'_>) -> Option<Tick> {
         let is_stored = env.definition.durability != Durability::Volatile;
@@ -73,13 +74,15 @@ impl Activation {
         idle.then_some(self.last_used)
     }
 
-    /// True if an idle actor can leave at once. What it has to save goes to the store first, with the next commit.
+    /// Returns true if an idle actor can be evicted immediately. Otherwise it has data to save first, which the next
+    /// commit writes.
     pub fn leaves_early(&mut self) -> bool {
         let saves = self.outcomes.save_confirmed() || self.outcomes.is_save_due();
         !saves && !self.is_dirty()
     }
 
-    /// When the turn that runs has had its time; [`Tick::NEVER`] if none does, or its reader holds it back.
+    /// Returns when the running turn times out, or [`Tick::NEVER`] if no turn is running or the turn is blocked by its
+    /// reader.
     pub(super) fn turn_ends(&self, env: Env<'_>) -> Tick {
         let busy = self.busy.as_ref().filter(|busy| !busy.is_held_back());
         let head = busy.and_then(|busy| Some((busy.head_since, busy.run.front()?)));
@@ -109,7 +112,7 @@ impl Activation {
             Some(unserved) => unserved.clone(),
             None => deadline("before the call was run"),
         };
-        let begun = deadline("after the call was begun; it may still be applied");
+        let begun = deadline("after the call had started; it may still be applied");
         busy.mailbox.retain_mut(|item| {
             let why = if item.is_begun() { &begun } else { &waiting };
             expire_waiters(item, env.now, why, fx);
@@ -125,7 +128,7 @@ impl Activation {
             }
         }
         let unanswered = deadline(
-            "before the actor that the call was passed on to had answered; it may still be applied",
+            "before the actor that the call was passed on to had replied; it may still be applied",
         );
         let late = busy.waits.extract_if(.., |wait| wait.call.deadline <= env.now);
         fx.extend(late.map(|wait| Effect::Answer {
@@ -138,8 +141,8 @@ impl Activation {
         }
     }
 
-    /// Callers that are gone: a stream's call that was cancelled, streams that closed, unary calls
-    /// that were dropped. Waiting calls that nobody wants are forgotten, running ones cancelled.
+    /// Removes the callers that match `gone`, for example after a cancellation, a closed stream or a dropped unary
+    /// call. Waiting calls that have no waiters left are dropped, and running ones are cancelled.
     pub fn on_callers_gone(&mut self, gone: impl Fn(&ReplyTo) -> bool, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else {
             return;
@@ -190,7 +193,8 @@ impl Activation {
     }
 }
 
-/// Answers those whose deadline has passed, and lets the call go on without them. True if there were any.
+/// Fails the waiters whose deadline has passed, and lets the call continue without them. Returns true if any outcome
+/// waiter expired.
 fn expire_waiters(item: &mut Queued, now: Tick, error: &CallError, fx: &mut Vec<Effect>) -> bool {
     let mut late = item.take_waiters(|(_, at)| *at <= now);
     if item.call.deadline <= now {
@@ -215,11 +219,11 @@ fn deadline(when: &str) -> CallError {
     )
 }
 
-/// The caller has gone, or said that it does not wait any longer.
+/// Returns the error for a caller that disconnected or cancelled its call.
 pub(crate) fn cancelled() -> CallError {
     CallError::new(
         ErrorKind::Cancelled,
-        "the caller gave up; if the call was running already it may still be applied",
+        "the caller cancelled the call; if it was already running, it may still be applied",
     )
 }
 
@@ -227,8 +231,8 @@ fn no_host(env: Env<'_>) -> CallError {
     CallError::new(
         ErrorKind::NoHost,
         format!(
-            "no host of type {} is connected, and none came before the call's deadline; it was not run. \
-             Start one, and retry",
+            "no host of type {} is connected, and none connected before the call's deadline; the call was \
+                 not run. Start a host and retry",
             env.definition.name
         ),
     )

@@ -1,7 +1,7 @@
-//! Timers: actions that an actor runs at a fixed interval while it is in memory, without being asked.
+//! Interval timers: actions that an actor runs periodically while it is in memory.
 //!
-//! A firing is a call that nobody waits for. It is forgotten with the activation, its outcome is not kept, and a timer that
-//! finds its last firing still waiting or running lets its turn pass: at most one of each is here at a time.
+//! A firing is a call without a caller. It is dropped with the activation, and its outcome is not stored. A timer skips
+//! a firing if its previous one is still waiting or running, so each timer has at most one firing in the activation.
 
 use callboard_types::Tick;
 
@@ -9,10 +9,10 @@ use super::{Activation, Effect, Env, Phase, Queued, Work};
 use crate::call::{Call, Metadata};
 use crate::{activation::named_timers::is_timer_call, call::Reply};
 
-/// The metadata entry that tells the firing of a timer from a call; its value is the action.
+/// The metadata key that marks a call as a timer firing. Its value is the action.
 pub const TIMER_ENTRY: &str = "callboard-timer";
 
-/// A timer that is going.
+/// A running interval timer.
 #[derive(Debug)]
 pub(super) struct Going {
     interval_ms: u64,
@@ -20,7 +20,8 @@ pub(super) struct Going {
 }
 
 impl Activation {
-    /// Ends the call at the front of the mailbox without running it, if its named timer was replaced or cancelled.
+    /// Completes the call at the front of the mailbox without running it, if its named timer was replaced or cancelled.
+    /// Returns true if it did.
     pub(super) fn drop_replaced_timer(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let timers = &self.outcomes.timers;
         let is_replaced = |item: &mut Queued| {
@@ -36,7 +37,7 @@ impl Activation {
         true
     }
 
-    /// Sets the timers going once the actor is ready, and anew when its type has got others.
+    /// Starts the timers once the actor is ready, and restarts them when the type's intervals change.
     pub(super) fn start_timers(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         let wanted = &env.definition.settings.timers;
         if wanted.is_empty() {
@@ -56,8 +57,8 @@ impl Activation {
         self.arm(self.next_firing(), fx);
     }
 
-    /// Puts what is due into the mailbox. Firings are left out while the node may not begin anything, and while there is no
-    /// host: they are not made up for.
+    /// Queues a firing for each due timer. Firings are skipped, and not made up later, while the node must not start
+    /// work or no host is connected.
     pub(super) fn fire_timers(&mut self, env: Env<'_>) {
         if self.timers.is_empty() || self.phase != Phase::Active || self.init_due {
             return;
@@ -65,7 +66,7 @@ impl Activation {
         if !env.hosted
             && let Some(busy) = self.busy.as_mut()
         {
-            // They would keep an actor in memory that nobody can run.
+            // Queued firings would keep the actor in memory although no host can run them.
             busy.mailbox.retain(|item| item.timer.is_none());
         }
         let mut due = Vec::new();
@@ -89,12 +90,12 @@ impl Activation {
         }
     }
 
-    /// When the next timer is due; [`Tick::NEVER`] if there is none.
+    /// Returns when the next timer is due, or [`Tick::NEVER`] if there are no timers.
     pub(super) fn next_firing(&self) -> Tick {
         self.timers.iter().map(|timer| timer.next).min().unwrap_or(Tick::NEVER)
     }
 
-    /// True while a firing of the timer waits or runs.
+    /// Returns true if a firing of the timer is waiting or running.
     fn holds_firing(&self, number: u8) -> bool {
         self.busy.iter().any(|busy| {
             let running = busy.run.iter().map(|running| &running.item);
@@ -109,7 +110,8 @@ fn firing(env: Env<'_>, number: u8) -> Option<Queued> {
     let alone = env.definition.speculation_off || action.speculation_off;
     let work = Work::Turn { read_only: action.read_only, alone };
     let call = Call {
-        // Never drawn again: the tick tells firings of this life of the node apart, the epoch its lives.
+        // The id is unique: the tick distinguishes firings within an incarnation of the node, and the epoch
+        // distinguishes incarnations.
         request_id: format!("timer-{}-{number}-{}", env.epoch, env.now.0),
         created_at: env.wall,
         metadata: Metadata::from([(TIMER_ENTRY.to_owned(), timer.action.clone())]),

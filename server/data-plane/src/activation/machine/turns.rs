@@ -1,4 +1,4 @@
-//! Runs of turns: what is handed to a host, and what becomes of its answers.
+//! Sends runs of turns to hosts and processes their results.
 
 use bytes::Bytes;
 use callboard_statestore::StateBlob;
@@ -14,67 +14,67 @@ use crate::{
     deliveries::outcome_call,
 };
 
-/// How often the outcomes of a running turn's calls are asked for, in milliseconds.
+/// The interval at which the outcomes of a running turn's calls are renewed, in milliseconds.
 const KEEP_EVERY_MS: u64 = limits::OUTCOME_WINDOW_MS as u64 / 3;
 
-/// How a turn ended at its host.
+/// The result of a turn as reported by its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TurnEnd {
-    /// The reply, what the action's code returned instead, or `None` if the turn was cancelled.
+    /// The action's reply or error, or `None` if the turn was cancelled.
     pub outcome: Option<Result<Payload, CallError>>,
     /// The state after the turn; `None` if it is unchanged.
     pub state: Option<StateBlob>,
     /// The encoded tags after the turn; `None` if they are unchanged.
     pub tags: Option<Bytes>,
-    /// What the turn sets going, or the rule that it breaks; `None` for nothing.
+    /// The turn's side effects, or the error if they are invalid. `None` if there are no side effects.
     pub workflow: Option<Result<Box<Workflow>, CallError>>,
-    /// What the action attached for its caller; `None` for nothing.
+    /// The reply metadata that the action attached, if any.
     pub metadata: Option<Box<Metadata>>,
-    /// Where the action failed, for operators; mostly empty.
+    /// The stack trace of a failed action, for operators. Usually empty.
     pub stack_trace: String,
 }
 
 impl TurnEnd {
-    /// A turn that failed.
+    /// Creates the result of a failed turn.
     #[must_use]
     pub fn failed(error: CallError) -> Self {
         Self { outcome: Some(Err(error)), ..Self::default() }
     }
 }
 
-/// What became of a host's answer.
+/// How the activation handled a turn result from a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answered {
-    /// It was taken.
+    /// The result was accepted.
     Taken,
-    /// It is for a turn that is no longer this host's to answer; it is dropped.
+    /// The result was dropped, because the turn is not assigned to this host any more.
     Stale,
-    /// It overtakes an unanswered turn of its run, which the protocol forbids.
+    /// The result arrived before that of an earlier turn in the run, which is a protocol violation.
     OutOfOrder,
 }
 
-/// One turn as the worker puts it into a frame.
+/// The data of one turn that the worker puts into a frame.
 #[derive(Debug)]
 pub struct TurnView<'a> {
-    /// Names the dispatch.
+    /// The id of this dispatch of the turn.
     pub turn_id: u64,
     /// The call.
     pub call: &'a Call,
-    /// How often it has been handed to a host, counted from 1.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
-    /// The revision that the actor has if this turn commits.
+    /// The actor's revision if this turn commits.
     pub revision: u64,
-    /// True if it must not change state.
+    /// True if the turn must not change the state.
     pub read_only: bool,
-    /// When the last of those who wait for it gives up.
+    /// The latest deadline of any caller that waits for the turn.
     pub deadline: Tick,
-    /// How many bytes of messages it may send ahead at its start; 0 if nobody reads any.
+    /// The initial flow-control window in bytes, or 0 if the turn has no stream reader.
     pub window_bytes: u32,
 }
 
 impl Activation {
-    /// How many turns could be handed to a host now, at most [`limits::RUN_TURNS_MAX`]. Calls that
-    /// need no host are dealt with on the way.
+    /// Returns the number of turns that can be sent to a host, at most [`limits::RUN_TURNS_MAX`]. First executes the
+    /// calls that need no host.
     pub fn turns_ready(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> usize {
         if self.phase != Phase::Active {
             return 0;
@@ -95,14 +95,14 @@ impl Activation {
     }
 
     fn wants_init(&self, env: Env<'_>) -> bool {
-        // An actor that only waits to leave is not begun anew for that.
+        // Do not initialise an actor only to deactivate it.
         let stays = |item: &Queued| item.work != Work::Tool(Tool::Deactivate);
         let waiting = self.busy.as_ref().is_some_and(|busy| busy.mailbox.iter().any(stays));
         (waiting || env.kept) && env.now >= self.init_not_before
     }
 
-    /// Hands up to `max` turns to a session and says how many it took; `turn_id` draws an id per
-    /// turn. Read them with [`run`](Self::run).
+    /// Assigns up to `max` turns to a session and returns their number. `turn_id` generates an id for each turn. Read
+    /// the turns with [`run`](Self::run).
     pub fn take_run(
         &mut self,
         env: Env<'_>,
@@ -148,7 +148,7 @@ impl Activation {
         taken
     }
 
-    /// The turns of the current run in order.
+    /// Iterates over the turns of the current run, in order.
     pub fn run(&self) -> impl Iterator<Item = TurnView<'_>> {
         let run = self.busy.iter().flat_map(|busy| busy.run.iter());
         let is_read = self.busy.as_ref().is_some_and(|busy| busy.window.is_some());
@@ -163,7 +163,7 @@ impl Activation {
         })
     }
 
-    /// How long the first call of the current run waited in the mailbox, in microseconds.
+    /// Returns how long the first call of the current run waited in the mailbox, in microseconds.
     #[must_use]
     pub fn head_wait_micros(&self) -> u64 {
         let busy = self.busy.as_ref();
@@ -171,20 +171,20 @@ impl Activation {
         head.map_or(0, |(since, running)| since.micros_since(running.item.arrived))
     }
 
-    /// How long the turn that runs now has been running, in microseconds; 0 if none does.
+    /// Returns how long the current turn has been running in microseconds, or 0 if no turn is running.
     #[must_use]
     pub fn head_micros(&self, now: Tick) -> u64 {
         let busy = self.busy.as_ref().filter(|busy| !busy.run.is_empty());
         busy.map_or(0, |busy| now.micros_since(busy.head_since))
     }
 
-    /// The state and encoded tags that the next turn starts from.
+    /// Returns the state and encoded tags that the next turn starts from.
     #[must_use]
     pub fn state(&self) -> (Option<&StateBlob>, &Bytes) {
         (self.state.as_ref(), &self.tags)
     }
 
-    /// Takes a host's answer to a turn.
+    /// Handles a host's result for a turn.
     pub fn on_result(
         &mut self,
         env: Env<'_>,
@@ -205,14 +205,14 @@ impl Activation {
         let running = busy.run.pop_front().expect("the position is 0");
         (busy.head_began, busy.head_since) = (env.now, env.now);
         busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
-        // What the turn asked for and nobody has seen yet ends with it.
+        // Drop the turn's calls that were parked and never sent.
         busy.parked.clear();
         if running.item.timer.is_none() {
             self.last_used = env.now;
         }
         if running.item.stopped {
             self.end_turn(env, running.item, TurnEnd::failed(stopped()), fx);
-            // Later turns of the run were computed on a state that does not count.
+            // Later turns of the run were computed on the discarded state.
             self.abandon_run(fx);
         } else {
             self.end_turn(env, running.item, end, fx);
@@ -222,8 +222,8 @@ impl Activation {
         Answered::Taken
     }
 
-    /// Takes the current run back into the mailbox and tells the host to stop. Its answers no
-    /// longer count.
+    /// Moves the current run back into the mailbox and cancels its turns at the host. Later results for them are
+    /// ignored.
     pub(super) fn abandon_run(&mut self, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else {
             return;
@@ -239,8 +239,8 @@ impl Activation {
         }
     }
 
-    /// The host lost the run, by dying or by taking too long. Its first turn has used up an
-    /// attempt; all are run again, except a turn that has had its last one. The last one comes after a pause.
+    /// Handles a run whose host died or timed out. Only the first turn is charged an attempt. All turns run again,
+    /// unless the first has used up its attempts. A turn's last attempt is delayed.
     pub fn on_run_lost(&mut self, env: Env<'_>, session: SessionId, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else {
             return;
@@ -252,10 +252,10 @@ impl Activation {
         let is_init = head.item.work == Work::Init;
         let pause = if paused { limits::TURN_LAST_ATTEMPT_PAUSE_MS } else { 0 };
         head.item.due = env.now.plus_millis(pause);
-        // Only the first turn was running; the others get the attempt back.
+        // Only the first turn was running, so the others are not charged an attempt.
         busy.run.iter_mut().skip(1).for_each(|running| running.item.attempts -= 1);
         if spent {
-            let running = busy.run.pop_front().expect("there is a head");
+            let running = busy.run.pop_front().expect("the run is not empty");
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             self.abandon_run(fx);
             let why = if stops { stopped() } else { crashed_host(env) };
@@ -274,7 +274,7 @@ impl Activation {
             }
             self.arm(at, fx);
         }
-        // Nobody waits for calls that were cancelled while they ran: they are not run again.
+        // Calls that were cancelled while running have no waiters, so they do not run again.
         if let Some(busy) = self.busy.as_mut() {
             busy.mailbox.retain(|item| item.is_wanted());
         }
@@ -282,8 +282,8 @@ impl Activation {
         self.rest(env, fx);
     }
 
-    /// The host says that a turn is alive: it waits for its place there, has just begun, or is at work. Its time begins
-    /// anew.
+    /// Restarts the turn timeout after a heartbeat. A host sends heartbeats for a turn that is queued there, has just
+    /// started, or is running.
     pub fn on_alive(&mut self, env: Env<'_>, session: SessionId, turn_id: u64) {
         let busy = self.busy.as_mut().filter(|busy| busy.session == session);
         if let Some(busy) = busy
@@ -293,7 +293,8 @@ impl Activation {
         }
     }
 
-    /// A turn may run for hours, and is run again if its host dies: what it called must still know that then.
+    /// Renews the outcomes of the calls that the running turn has made. A turn may run for hours, and if it runs again
+    /// after its host died, its calls must still be deduplicated.
     pub(super) fn keep_outcomes(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.keep_at <= env.now) else { return };
         busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
@@ -304,11 +305,11 @@ impl Activation {
         }
     }
 
-    /// Takes a call that a turn makes to another actor, and holds it until every earlier commit of
-    /// this actor is durable.
+    /// Handles a call that a turn makes to another actor. The call is held until every earlier commit of this actor is
+    /// durable.
     ///
     /// # Errors
-    /// `Some` refusal for the calling turn; `None` if the turn is not this session's to speak for.
+    /// Returns `Some` with the error for the calling turn, or `None` if the turn is not running on this session.
     pub fn on_turn_call(
         &mut self,
         session: SessionId,
@@ -332,8 +333,10 @@ impl Activation {
         Ok(())
     }
 
-    /// Repeated if a durable actor's initialisation is run again before it was committed, so that its calls are made
-    /// once; never repeated for others, whose revisions start anew with each life.
+    /// Returns the request id for the initialisation.
+    ///
+    /// A durable actor reuses the id if an uncommitted initialisation runs again, so that its calls are applied once.
+    /// Other actors never reuse an id, because their revisions restart with each activation.
     fn init_id(&self, env: Env<'_>) -> String {
         let id = format!("init-{}-{}", env.epoch, self.revision.next());
         match env.definition.durability {
@@ -367,7 +370,7 @@ fn ready_in(env: Env<'_>, busy: &Busy) -> usize {
             // An earlier turn of the run may cancel the timer.
             _ if ready > 0 && is_timer_call(&item.call) => break,
             Work::Turn { alone, .. } if alone || env.streams(&item.call.action) => {
-                // It starts a run of its own, once nothing before it can be discarded.
+                // The turn must run alone, and only when no earlier turn can still be discarded.
                 return if ready == 0 { usize::from(undurable == 0) } else { ready };
             }
             Work::Turn { .. } => ready += 1,
@@ -380,8 +383,8 @@ fn ready_in(env: Env<'_>, busy: &Busy) -> usize {
 pub(super) fn crashed_host(env: Env<'_>) -> CallError {
     CallError::new(
         ErrorKind::TurnCrashedHost,
-        "each host that ran this turn died or took longer than the type's turn timeout; the turn was \
-         given up and changed nothing. Effects that the action had outside Callboard may have happened",
+        "every host that ran this turn died or exceeded the type's turn timeout; the turn was abandoned and \
+             changed nothing. Side effects of the action outside Callboard may have happened",
     )
     .with("attempts", limits::TURN_ATTEMPTS_MAX)
     .with("turn_timeout_ms", env.definition.turn_timeout_ms)

@@ -1,4 +1,4 @@
-//! Outcomes as rows and packs hold them.
+//! The storage format of outcomes in actor rows and spill packs.
 
 use std::borrow::Cow;
 
@@ -12,41 +12,41 @@ use crate::{
     call::{Link, Outcome, Payload, Reply, ReplyExtras, drawn_at, size_of_metadata},
 };
 
-/// How a call ended, as it is stored.
+/// The stored outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredOutcome {
     /// The call's request id.
     pub request_id: String,
-    /// [`fingerprint`] of the action and its argument.
+    /// The [`fingerprint`] of the action and its argument.
     pub fingerprint: u64,
     /// The call's creation time.
     pub created_at: Millis,
-    /// The revision after its turn.
+    /// The actor's revision after the call's turn.
     pub revision: u64,
-    /// How it ended.
+    /// The reply, error or link.
     pub end: StoredEnd,
-    /// What few replies have. The encoding of an outcome is frozen, so it is stored as an outcome of its own behind this
-    /// one, under an id that no call can have: earlier releases carry that along, and never find it.
+    /// Optional reply data. The encoding of an outcome is frozen, so extras are stored as a separate outcome after this
+    /// one, under an id that no call can have. Earlier releases preserve that entry but never match it.
     #[serde(skip)]
     pub extras: Option<Box<ReplyExtras>>,
 }
 
-/// Stands before the request id of an outcome in that of its extras.
+/// The prefix that turns an outcome's request id into the id of its extras entry.
 const EXTRAS_PREFIX: char = '\0';
 
-/// A reply or what the action's code returned instead.
+/// The stored result of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoredEnd {
     /// The reply as (content type, type, bytes).
     Reply(String, String, Bytes),
     /// The error.
     Error(Box<CallError>),
-    /// Another actor answers: its (system, type, key) and the request id of the call to it.
+    /// A link to the actor that replies instead: its (system, type, key) and the request id of the call to it.
     Chained(Box<(String, String, String)>, String),
 }
 
 impl StoredOutcome {
-    /// The outcome as a repeated call gets it.
+    /// Converts the stored outcome into the outcome that a retry receives.
     pub fn to_outcome(&self) -> Outcome {
         match &self.end {
             StoredEnd::Reply(content_type, type_url, data) => Ok(Reply {
@@ -80,13 +80,13 @@ impl StoredOutcome {
         }
     }
 
-    /// True if the call's id does not hold its creation time.
+    /// Returns true if the request id does not contain the call's creation time.
     #[must_use]
     pub fn is_chosen(&self) -> bool {
         drawn_at(&self.request_id) != self.created_at
     }
 
-    /// What is known of a delivery of which only its mark is left: that it ran.
+    /// Creates an empty successful outcome for a delivery of which only the marker remains.
     #[must_use]
     pub fn of_mark(request_id: &str, mark: Mark) -> Self {
         Self {
@@ -99,7 +99,7 @@ impl StoredOutcome {
         }
     }
 
-    /// About how many bytes the outcome takes when encoded.
+    /// Returns the approximate encoded size in bytes.
     pub(super) fn size(&self) -> usize {
         let end = match &self.end {
             StoredEnd::Reply(content_type, type_url, data) => {
@@ -128,7 +128,7 @@ impl StoredOutcome {
     }
 }
 
-/// Tells two calls with one request id apart: XXH3-64 over action and argument.
+/// Computes the XXH3-64 hash of an action and its argument, which distinguishes two calls with the same request id.
 #[must_use]
 pub fn fingerprint(action: &str, argument: &Payload) -> u64 {
     let mut hash = Xxh3::new();
@@ -140,21 +140,22 @@ pub fn fingerprint(action: &str, argument: &Payload) -> u64 {
     hash.digest()
 }
 
-/// Hashes a request id for comparisons that a full comparison confirms.
+/// Hashes a request id for fast comparison. A match must be confirmed by comparing the full id.
 #[must_use]
 pub fn id_hash(request_id: &str) -> u64 {
     xxh3_64(request_id.as_bytes())
 }
 
-/// Decodes outcomes as a row or a pack holds them. An unreadable row is a defect or damage, never "no outcomes".
+/// Decodes the outcomes of a row or a pack. An unreadable row indicates a bug or corruption, and is never treated as
+/// empty.
 ///
 /// # Errors
-/// The decoder's words.
+/// Returns the decoder's error message if the bytes are malformed.
 pub fn decode(bytes: &[u8]) -> Result<Vec<StoredOutcome>, String> {
     decode_front(bytes).map(|(outcomes, _)| outcomes)
 }
 
-/// The same, with what stands behind them.
+/// Like [`decode`], but also returns the bytes that follow the outcomes.
 pub(super) fn decode_front(bytes: &[u8]) -> Result<(Vec<StoredOutcome>, &[u8]), String> {
     if bytes.is_empty() {
         return Ok((Vec::new(), bytes));
@@ -180,7 +181,7 @@ pub(super) fn encode<'a>(outcomes: impl ExactSizeIterator<Item = &'a StoredOutco
     encode_front(outcomes).into()
 }
 
-/// Encodes outcomes so that more can stand behind them.
+/// Encodes outcomes so that further data can be appended.
 pub(super) fn encode_front<'a>(
     outcomes: impl ExactSizeIterator<Item = &'a StoredOutcome>,
 ) -> Vec<u8> {
@@ -193,20 +194,20 @@ pub(super) fn encode_front<'a>(
     postcard::to_io(&all, room).expect("plain data always encodes")
 }
 
-/// What the store has to say about an id.
+/// The result of searching the store for a request id.
 #[derive(Clone, Debug, Default)]
 pub struct LookedUp {
-    /// The outcome under it.
+    /// The outcome for the id, if one is stored.
     pub found: Option<StoredOutcome>,
-    /// Hashes and creation times of all chosen ids, if everything was looked through.
+    /// The hashes and creation times of all caller-chosen ids, if all packs were searched.
     pub chosen: Option<Vec<(u64, Millis)>>,
 }
 
 impl LookedUp {
-    /// Looks for an id in packs that were read for a creation time, or for all if it is 0.
+    /// Searches packs for a request id. The packs are those for `created_at`, or all of the actor's packs if it is 0.
     ///
     /// # Errors
-    /// The decoder's words if a pack cannot be read.
+    /// Returns the decoder's error message if a pack is malformed.
     pub fn in_packs(packs: &[Bytes], request_id: &str, created_at: Millis) -> Result<Self, String> {
         let mut looked = Self { found: None, chosen: (created_at.0 == 0).then(Vec::new) };
         for pack in packs {

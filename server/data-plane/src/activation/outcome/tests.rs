@@ -1,4 +1,4 @@
-//! What is known of a call, from memory and from the row.
+//! Tests of outcome lookups, spilling and the row encoding.
 
 use super::*;
 use crate::call::Payload;
@@ -43,10 +43,10 @@ fn an_outcome_that_is_asked_for_again_and_again_is_never_forgotten() {
         let packs = outcomes.take_spill(round);
         let spilled: Vec<_> = packs.iter().flat_map(|p| decode(&p.data).expect("ours")).collect();
         let here = outcomes.inline.iter().chain(&spilled).find(|o| o.request_id == "request-1");
-        let found = here.expect("it left with the others").clone();
+        let found = here.expect("it was spilled with the others").clone();
         assert!(found.created_at.plus(limits::OUTCOME_WINDOW_MS) > now, "its table is still there");
         outcomes.renew(&found, now);
-        assert!(outcomes.is_save_due(), "it must be in the store before its old table goes");
+        assert!(outcomes.is_save_due(), "it must be stored again before its old table is dropped");
         outcomes.row_taken();
     }
 }
@@ -99,7 +99,7 @@ fn a_delivery_is_known_by_its_id_whatever_time_its_next_attempt_names() {
     assert!(matches!(after.find("request-20", Millis(20)), Known::Here(_)));
     after.confirm_delivery("request-1", false, Millis(9_000));
     assert_eq!(after.find("request-1", Millis(9_000)), Known::New);
-    let older = decode(&row).expect("nodes that know no marks read the outcomes");
+    let older = decode(&row).expect("nodes without marker support can read the outcomes");
     assert!(older.iter().any(|outcome| outcome.request_id == "request-20"));
 }
 
@@ -131,7 +131,7 @@ fn a_row_that_still_has_confirmed_marks_is_written_before_the_actor_leaves() {
     assert!(!outcomes.save_confirmed(), "nothing to save");
     outcomes.confirm_delivery("said", false, Millis(2));
     assert!(outcomes.save_confirmed() && outcomes.is_save_due());
-    assert!(!outcomes.save_confirmed(), "asked for once");
+    assert!(!outcomes.save_confirmed(), "the save is requested only once");
     outcomes.row_taken();
     assert!(!outcomes.is_save_due() && !outcomes.save_confirmed());
 }

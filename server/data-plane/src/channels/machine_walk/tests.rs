@@ -1,4 +1,4 @@
-//! A store and an owner that dies, played around the walks of one shard.
+//! Tests of one shard's broadcast scans, with a simulated store and owners that crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,16 +6,16 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A shard as its rows and its actors' outcomes are stored.
+/// The stored data of a shard: its message rows and its actors' outcomes.
 #[derive(Default)]
 struct Shard {
-    /// (sequence, message, cursor), live ones.
+    /// The pending messages, as (message, cursor) by sequence number.
     rows: BTreeMap<u64, (u32, String)>,
     done: BTreeSet<u32>,
     keys: BTreeSet<String>,
     /// How often each actor ran each message.
     ran: BTreeMap<(String, u32), u32>,
-    /// Outcomes that are kept.
+    /// The retained outcomes.
     kept: BTreeSet<(String, u32)>,
     /// The order in which each actor ran messages.
     order: BTreeMap<String, Vec<u32>>,
@@ -47,7 +47,7 @@ impl Shard {
 
     fn row(&mut self, id: &str) -> u64 {
         let found = self.rows.iter().find(|(_, (message, _))| message.to_string() == id);
-        *found.expect("only live messages are written of").0
+        *found.expect("only pending messages are written").0
     }
 
     fn run(&mut self, key: &str, message: u32) {
@@ -61,7 +61,7 @@ impl Shard {
 /// One owner of the shard.
 struct Owner {
     walker: Walker<u32>,
-    /// What was asked for and has not happened yet.
+    /// The requested operations that have not been executed yet.
     open: VecDeque<Ask<u32>>,
     budget: usize,
 }
@@ -77,13 +77,13 @@ impl Owner {
         self.open.extend(asks);
     }
 
-    /// One of the things that were asked for happens.
+    /// Executes one of the requested operations.
     fn happen(&mut self, shard: &mut Shard, pick: usize, fails: bool, now: Tick) {
         if self.open.is_empty() {
             return;
         }
         let deliveries = self.open.iter().all(|ask| matches!(ask, Ask::Deliver(..)));
-        // Reads and writes of one shard happen in order; deliveries in any.
+        // The reads and writes of one shard complete in order. Deliveries complete in any order.
         let at = if deliveries { pick % self.open.len() } else { 0 };
         let mut asks = Vec::new();
         match self.open.remove(at).expect("it is not empty") {
@@ -127,8 +127,7 @@ impl Owner {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// However often the owner dies, and whatever fails: every actor runs every message once, and in the order in which
-    /// the messages came.
+    /// Despite owner crashes and failed deliveries, every actor runs every message exactly once and in order.
     #[test]
     fn every_actor_gets_every_message_once_and_in_order(
         actors in 0_usize..400,
@@ -170,7 +169,7 @@ proptest! {
         prop_assert_eq!(shard.ran.len(), actors * said as usize);
         prop_assert!(shard.ran.values().all(|times| *times == 1));
         prop_assert!(shard.order.values().all(|order| order.is_sorted()));
-        // A confirmation is a best effort: an owner that dies owes those that it had not made.
+        // Confirmations are best effort: those that a crashed owner had not sent are lost.
         prop_assert!(died || shard.kept.is_empty());
     }
 }
@@ -193,7 +192,7 @@ fn a_delivery_that_fails_for_now_is_tried_again_after_a_pause() {
         .drain(..)
         .filter_map(|ask| if let Ask::Deliver(stop, ..) = ask { Some(stop) } else { None })
         .collect();
-    assert_eq!((stops.len(), budget), (2, 8), "one per action that listens");
+    assert_eq!((stops.len(), budget), (2, 8), "one delivery per subscribed action");
     walker.on_ended(stops[0], true, now);
     walker.on_ended(stops[1], false, now);
     walker.step(now, &mut budget, &mut asks);

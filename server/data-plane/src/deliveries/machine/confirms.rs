@@ -1,7 +1,7 @@
-//! Confirmations for targets that other workers or nodes serve, gathered so that one call serves several.
+//! Batches confirmations for targets on other workers or nodes, so that one call confirms several deliveries.
 //!
-//! A confirmation is a best effort, and a late one costs nothing but the room of a mark. So it waits for others to the same
-//! target, for a short time: the target may leave memory meanwhile, and keeps the mark then.
+//! Confirmations are best effort, and a late one only keeps a marker for longer. A confirmation therefore waits for
+//! others to the same target. The wait is short, because a target that is evicted meanwhile keeps the marker.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,20 @@ use crate::deliveries::confirm::Confirmed;
 
 /// How long a confirmation waits for others, in milliseconds.
 pub const GATHER_MS: u64 = 50;
-/// Confirmations to one target that do not wait for more. Each holds a mark in the target's row, which has room for
-/// [`MARKS_MAX`](crate::activation::marks::MARKS_MAX) from all workers of all nodes.
+/// The batch size at which confirmations to one target are sent immediately. Each pending confirmation holds a marker
+/// in the target's row, which has space for [`MARKS_MAX`](crate::activation::delivery_markers::MARKS_MAX) markers from
+/// all workers of all nodes.
 pub const GATHER_MAX: usize = 32;
-/// Confirmations of one worker that wait at most; with as many, none waits any longer.
+/// The maximum number of pending confirmations per worker. When it is reached, all of them are sent.
 pub const GATHERED_MAX: usize = 4_096;
 
-/// Confirmations by target.
+/// Pending confirmations, by target.
 #[derive(Debug)]
 pub(super) struct Confirms {
     waiting: BTreeMap<ActorId, Vec<Confirmed>>,
     count: usize,
     full: Vec<(ActorId, Vec<Confirmed>)>,
-    /// When those that wait go at the latest.
+    /// When the pending confirmations must be sent.
     due: Tick,
 }
 
@@ -34,12 +35,12 @@ impl Default for Confirms {
 }
 
 impl Confirms {
-    /// True if none waits.
+    /// Returns true if no confirmation is pending.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.full.is_empty()
     }
 
-    /// When [`take`](Self::take) is to be called at the latest.
+    /// Returns the latest time at which [`take`](Self::take) must be called.
     pub(super) fn due(&self) -> Tick {
         if self.full.is_empty() { self.due } else { Tick::default() }
     }
@@ -62,7 +63,7 @@ impl Confirms {
         }
     }
 
-    /// What goes now: all if they are due, or if nothing is to wait any longer.
+    /// Takes the full batches, and all other confirmations too if they are due or `all` is true.
     pub(super) fn take(&mut self, now: Tick, all: bool) -> Vec<(ActorId, Vec<Confirmed>)> {
         let mut taken = std::mem::take(&mut self.full);
         if all || self.due <= now {

@@ -1,4 +1,4 @@
-//! Lanes: the rows of one source for one target, in order.
+//! Target queues, each of which holds the rows of one source for one target, in order.
 
 use std::collections::VecDeque;
 
@@ -8,11 +8,11 @@ use slab::Slab;
 
 use crate::{catalog::Place, deliveries::Item};
 
-/// Names a lane.
+/// Identifies a target queue.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LaneKey {
     pub(super) place: Place,
-    /// True if its rows are in the store.
+    /// True if the queue's rows are outbox rows in the store.
     pub(super) stored: bool,
     source: ActorId,
     target: Target,
@@ -34,10 +34,10 @@ impl LaneKey {
     }
 }
 
-/// Something to deliver.
+/// An item to deliver.
 #[derive(Debug)]
 pub(super) struct Row {
-    /// Its place among the shard's; `None` if it is in memory only.
+    /// The sequence number in the shard's outbox, or `None` if the item is only in memory.
     pub(super) sequence: Option<u64>,
     pub(super) due_at: Millis,
     pub(super) item: Item,
@@ -50,34 +50,34 @@ impl Row {
     }
 }
 
-/// What a lane's head does.
+/// The state of a queue's head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// There is none.
+    /// The queue is empty.
     Idle,
-    /// It waits for room.
+    /// The head is waiting for an in-flight slot.
     Ready,
-    /// It is tried.
+    /// An attempt with this ticket is in flight.
     Flying(u64),
-    /// It waits until then before it is tried again.
+    /// The head is waiting until this time for a retry.
     Paused(Tick),
 }
 
-/// One lane.
+/// The ordered rows of one source for one target.
 #[derive(Debug)]
 pub(super) struct Lane {
     pub(super) key: LaneKey,
     pub(super) rows: VecDeque<Row>,
     pub(super) state: State,
-    /// How often its head was tried.
+    /// The number of attempts for the head.
     pub(super) attempts: u32,
-    /// How often its head's action failed.
+    /// The number of times that the head's action has failed.
     pub(super) failures: u32,
-    /// When its head was tried first.
+    /// When the head was first attempted.
     pub(super) first_tried: Option<Tick>,
     /// True if the action failed in the last attempt. A durable target has then not applied the call.
     pub(super) has_head_failed: bool,
-    /// True if its head is a timer that was replaced or cancelled. It is not retried.
+    /// True if the head is a timer that was replaced or cancelled. It is not retried.
     pub(super) is_head_replaced: bool,
 }
 
@@ -86,14 +86,14 @@ impl Lane {
         self.key.source.clone()
     }
 
-    /// True if its first row is this row of this shard.
+    /// Returns true if the head is the row with this shard and sequence number.
     pub(super) fn has_head(&self, place: Place, sequence: u64) -> bool {
         self.key.place == place
             && self.rows.front().is_some_and(|row| row.sequence == Some(sequence))
     }
 }
 
-/// All lanes.
+/// All target queues of a worker.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     all: Slab<Lane>,
@@ -101,7 +101,7 @@ pub(super) struct Lanes {
 }
 
 impl Lanes {
-    /// The lane of a key; a new one if there is none.
+    /// Returns the index of the queue for a key, creating the queue if necessary.
     pub(super) fn at(&mut self, key: LaneKey) -> usize {
         if let Some(lane) = self.by_key.get(&key) {
             return *lane;
@@ -124,7 +124,7 @@ impl Lanes {
         self.by_key.get(key).map(|lane| &self.all[*lane])
     }
 
-    /// The lane of an actor's stored calls to itself, which include its timers.
+    /// Returns the queue of an actor's stored calls to itself, which include its timers.
     pub(super) fn of_timers(&self, place: Place, actor: &ActorId) -> Option<usize> {
         let (source, target) = (actor.clone(), Target::Actor(actor.clone()));
         self.by_key.get(&LaneKey { place, stored: true, source, target }).copied()
@@ -144,7 +144,7 @@ impl Lanes {
         lane
     }
 
-    /// The lanes of a shard whose rows are in the store.
+    /// Returns the queues of a shard's outbox rows.
     pub(super) fn of_place(&self, place: Place) -> Vec<usize> {
         let of =
             |(at, lane): (usize, &Lane)| (lane.key.place == place && lane.key.stored).then_some(at);

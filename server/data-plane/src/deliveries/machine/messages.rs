@@ -9,7 +9,7 @@ use crate::{
     deliveries::{Item, confirm::Confirmed, letter::Origin},
 };
 
-/// The time of one step.
+/// The current time for one step of the state machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
     /// The monotonic clock.
@@ -23,111 +23,111 @@ pub struct Now {
 pub struct StoredRow {
     /// The source's key.
     pub key: String,
-    /// The row's sequence in its shard.
+    /// The row's sequence number in its shard.
     pub sequence: u64,
-    /// When it is due.
+    /// When the row is due.
     pub due_at: Millis,
-    /// The item, encoded.
+    /// The encoded item.
     pub item: bytes::Bytes,
 }
 
 /// One page of a pass.
 #[derive(Debug, Default)]
 pub struct Page {
-    /// The pass that asked.
+    /// The number of the pass that requested the page.
     pub number: u64,
     /// Rows in order of (due time, sequence).
     pub rows: Vec<StoredRow>,
-    /// True if there may be more.
+    /// True if more pages may follow.
     pub more: bool,
-    /// When the next row after those that are due now falls due; meaningful on the last page.
+    /// The due time of the earliest row that is not due yet. Only meaningful on the last page.
     pub next_due: Option<Millis>,
 }
 
-/// What the worker is to do.
+/// An operation that the worker must execute for the delivery machine.
 #[derive(Debug)]
 pub enum Effect {
-    /// Make an attempt: [`Deliveries::flight`] says at what. Its end comes back to [`Deliveries::answered`].
+    /// Start the attempt that [`Deliveries::attempt`] describes, and pass its result to [`Deliveries::on_result`].
     Send {
-        /// Names the attempt.
+        /// The id of the attempt.
         ticket: u64,
     },
-    /// Read a page of a shard's rows that are due, and pass it to [`Deliveries::read`].
+    /// Read a page of a shard's due rows, and pass it to [`Deliveries::read`].
     Read {
         /// The shard.
         place: Place,
-        /// The pass.
+        /// The number of the pass.
         number: u64,
-        /// Rows above this.
+        /// Read rows after this (due time, sequence number).
         after: (Millis, u64),
-        /// Rows due at this time or before.
+        /// Read rows that are due at or before this time.
         until: Millis,
     },
-    /// A row has ended: let it go, and pass the commit result to [`Deliveries::done`].
+    /// Delete a completed row, and pass the commit result to [`Deliveries::on_row_deleted`].
     End {
-        /// Names the end.
+        /// The id of the deletion.
         ticket: u64,
         /// The shard.
         place: Place,
         /// The epoch.
         epoch: Epoch,
-        /// The row's sequence in its shard.
+        /// The row's sequence number in its shard.
         sequence: u64,
-        /// Set if it was given up.
+        /// The dead letter to insert, if the delivery was abandoned.
         dead: Option<Box<Dead>>,
     },
-    /// A row is gone: take the mark from the target if this worker serves it, and pass this to [`Deliveries::gather`]
-    /// otherwise.
+    /// Confirm a delivery whose row was deleted. Remove the target's marker if this worker serves the target, and call
+    /// [`Deliveries::batch_confirmation`] otherwise.
     Confirm {
         /// The target.
         target: ActorId,
         /// The delivery.
         confirmed: Confirmed,
     },
-    /// Tell a target that this worker does not serve that rows are gone.
+    /// Send a batch of confirmations to a target that this worker does not serve.
     Tell {
         /// The target.
         target: ActorId,
         /// The deliveries.
         confirmed: Vec<Confirmed>,
     },
-    /// An output of which there is no row was given up.
+    /// Report that an output without an outbox row was abandoned.
     Lost {
-        /// The actor that sent it.
+        /// The actor that produced the output.
         source: ActorId,
-        /// Names it.
+        /// The output's id.
         id: String,
-        /// Why.
+        /// The reason why it was abandoned.
         error: CallError,
     },
 }
 
-/// A row that was given up.
+/// An abandoned delivery or accepted call that must become a dead letter.
 #[derive(Debug)]
 pub struct Dead {
-    /// The actor that sent it; of a call from outside, the actor that was called.
+    /// The sending actor, or the called actor if the call came from a client.
     pub source: ActorId,
-    /// What it was, encoded.
+    /// The encoded item.
     pub item: bytes::Bytes,
-    /// When it was due.
+    /// When the item was due.
     pub due_at: Millis,
-    /// Why.
+    /// The reason why the item was abandoned.
     pub error: CallError,
-    /// How often it was tried.
+    /// The number of attempts.
     pub attempts: u32,
-    /// Where it comes from.
+    /// The origin of the item.
     pub origin: Origin,
 }
 
-/// An attempt that is to be made.
+/// The data for one delivery attempt.
 #[derive(Debug)]
 pub struct Flight<'a> {
-    /// The actor that sent it.
+    /// The sending actor.
     pub source: ActorId,
-    /// What it is.
+    /// The call or message to deliver.
     pub item: &'a Item,
-    /// The time that the attempt carries.
+    /// The creation time to send with the attempt.
     pub created_at: Millis,
-    /// How often its action failed before.
+    /// The number of earlier failures of the action.
     pub tries: u32,
 }

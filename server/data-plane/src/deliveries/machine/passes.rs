@@ -1,4 +1,4 @@
-//! Passes over a shard's rows in the store, and what is taken from memory meanwhile.
+//! Reads a shard's outbox rows from the store in passes, and merges them with newly committed rows.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -14,45 +14,45 @@ use crate::{
     deliveries::{Item, letter::Origin},
 };
 
-/// First and longest pause between passes that found no room for what they read, in milliseconds.
+/// The initial and maximum delay between passes whose rows did not fit into memory, in milliseconds.
 const PASS_PAUSE_MS: (u64, u64) = (250, 30_000);
-/// How often shards with rows to come are looked at, in milliseconds.
+/// The maximum interval between checks of shards that have future rows, in milliseconds.
 const LOOK_MS: u64 = 1_000;
-/// Rows that come while a pass is under way and are kept until its end. With more, another pass follows.
+/// The maximum number of new rows that are buffered during a pass. If more arrive, another pass follows.
 const KEPT_MAX: usize = 4_096;
 
-/// What is known of a shard's rows.
+/// The state of one shard's outbox.
 #[derive(Debug)]
 pub(super) struct Shard {
     pub(super) epoch: Epoch,
     system: Arc<str>,
     actor_type: Arc<str>,
-    /// Rows in memory, or with their end on its way.
+    /// The rows that are in memory or being deleted.
     known: HashSet<u64>,
-    /// Rows that went while a pass was under way, which may still show them.
+    /// The rows that were deleted during the current pass, which may still return them.
     gone: HashSet<u64>,
-    /// Lanes with rows that are in the store only.
+    /// The queues that have rows only in the store.
     absent: HashSet<LaneKey>,
     pass: Option<Pass>,
-    /// When the next row falls due.
+    /// When the next row becomes due.
     next_due: Option<Millis>,
-    /// When to read again what there was no room for.
+    /// When to read the rows that did not fit into memory.
     again_at: Tick,
     pause_ms: u64,
-    /// Dead letters since the shard was taken.
+    /// The number of dead letters since the shard was acquired.
     pub(super) dead: usize,
 }
 
-/// A pass under way.
+/// A pass in progress.
 #[derive(Debug)]
 struct Pass {
     number: u64,
     until: Millis,
-    /// Rows that came meanwhile.
+    /// The rows that were committed during the pass.
     kept: VecDeque<(LaneKey, Row)>,
     /// True if another pass must follow.
     again: bool,
-    /// True if it brought rows into memory.
+    /// True if the pass has loaded any rows into memory.
     brought: bool,
 }
 
@@ -73,7 +73,7 @@ impl Shard {
         }
     }
 
-    /// A row is no longer in memory; it may be in the store still, unless it is gone.
+    /// Records that a row has left memory. It may still be in the store unless `deleted` is true.
     pub(super) fn forget(&mut self, sequence: u64, gone: bool) {
         self.known.remove(&sequence);
         if gone && self.pass.is_some() {
@@ -81,7 +81,7 @@ impl Shard {
         }
     }
 
-    /// When the shard must be looked at.
+    /// Returns when the shard needs its next pass.
     pub(super) fn next_look(&self, now: Now) -> Tick {
         if self.pass.is_some() {
             return Tick::NEVER;
@@ -99,7 +99,7 @@ impl Shard {
 }
 
 impl Deliveries {
-    /// For a worker whose work may fill so many bytes of memory.
+    /// Creates a delivery machine for a worker with a memory budget of `bytes`.
     #[must_use]
     pub fn within(bytes: u64) -> Self {
         let share = |parts: u64| usize::try_from(bytes / parts).unwrap_or(usize::MAX);
@@ -107,7 +107,7 @@ impl Deliveries {
         Self { bytes_max, ..Self::default() }
     }
 
-    /// Begins to read a shard's rows from the first on.
+    /// Starts a pass over a shard's rows from the beginning.
     pub(super) fn begin_pass(&mut self, place: Place, now: Now, fx: &mut Vec<Effect>) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if let Some(pass) = &mut shard.pass {
@@ -125,7 +125,7 @@ impl Deliveries {
         fx.push(Effect::Read { place, number, after: (Millis(i64::MIN), 0), until });
     }
 
-    /// Begins the passes that are due.
+    /// Starts the passes that are due.
     pub(super) fn look_at_shards(&mut self, now: Now, fx: &mut Vec<Effect>) {
         if self.look_at > now.tick {
             return;
@@ -141,22 +141,22 @@ impl Deliveries {
         self.look_at(looks.unwrap_or(Tick::NEVER), now);
     }
 
-    /// Sees to it that shards are looked at then. Due times are by the wall clock, which may step, so that waiting for a
-    /// long time is done in parts.
+    /// Schedules a check of the shards. Due times use the wall clock, which may jump, so a long wait is split into
+    /// short ones.
     fn look_at(&mut self, at: Tick, now: Now) {
         if at != Tick::NEVER {
             self.look_at = self.look_at.min(at).min(now.tick.plus_millis(LOOK_MS));
         }
     }
 
-    /// A row that has just been committed.
+    /// Adds a newly committed row.
     pub(super) fn fresh_row(&mut self, place: Place, key: LaneKey, row: Row, now: Now) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if let Some(pass) = &mut shard.pass {
             if pass.kept.len() < KEPT_MAX && !pass.again {
                 pass.kept.push_back((key, row));
             } else {
-                // The next pass finds it, and whatever comes after it.
+                // The next pass reads this row and all later ones.
                 pass.again = true;
             }
             return;
@@ -169,7 +169,7 @@ impl Deliveries {
         self.admit(place, key, row, now);
     }
 
-    /// Takes a row into memory, if its lane is not absent and there is room. True if it was taken.
+    /// Adds a row to its queue, unless the queue is absent or memory is full. Returns true if the row was added.
     fn admit(&mut self, place: Place, key: LaneKey, row: Row, now: Now) -> bool {
         let full = self.stored.rows >= ROWS_HELD_MAX || self.stored.bytes >= self.bytes_max.0;
         let long = self.lanes.find(&key).is_some_and(|lane| lane.rows.len() >= LANE_ROWS_MAX);
@@ -189,7 +189,8 @@ impl Deliveries {
         true
     }
 
-    /// Lets the lane go that waits longest before it is tried again; its rows stay in the store. False if there is none.
+    /// Frees memory by dropping the queue whose retry is furthest away. Its rows stay in the store. Returns false if
+    /// there is no such queue.
     fn make_room(&mut self, but: &LaneKey, now: Now) -> bool {
         let mut waiting = self.pauses.iter().rev().map(|(_, lane)| *lane);
         let found = waiting.find(|lane| {
@@ -212,10 +213,10 @@ impl Deliveries {
         true
     }
 
-    /// Nothing of a lane is in memory any more. What is in the store of it is read at once.
+    /// Removes an empty queue. If it has more rows in the store, they are read immediately.
     pub(super) fn lane_is_empty(&mut self, lane: usize, now: Now) {
         let lane = self.lanes.remove(lane);
-        debug_assert!(!matches!(lane.state, State::Paused(_)), "a lane that waits has a head");
+        debug_assert!(!matches!(lane.state, State::Paused(_)), "a paused queue has a head");
         if let Some(shard) = self.shards.get_mut(&lane.key.place)
             && lane.key.stored
             && shard.absent.contains(&lane.key)
@@ -225,7 +226,7 @@ impl Deliveries {
         }
     }
 
-    /// A page of a shard's rows came.
+    /// Handles a page of a shard's rows.
     pub fn read(&mut self, place: Place, page: Page, now: Now, fx: &mut Vec<Effect>) {
         let awaited = |shard: &Shard| shard.pass.as_ref().map(|pass| (pass.number, pass.until));
         let Some((number, until)) = self.shards.get(&place).and_then(awaited) else { return };
@@ -262,10 +263,10 @@ impl Deliveries {
                     pass.brought = true;
                 }
             }
-            // The shard has as many dead letters as it may: the row stays.
+            // The shard has reached the limit on dead letters, so the row stays in the outbox.
             Err(_) if crowded => {}
             Err(why) => {
-                // It must not stand in the way of the others.
+                // Make the row a dead letter, so that it does not block the others.
                 shard.known.insert(sequence);
                 let bytes = item.len();
                 self.stored.rows += 1;

@@ -1,4 +1,4 @@
-//! Rows in, attempts out: order, bounds and crashes.
+//! Tests of the delivery machine's ordering, limits and retries, and their shared fixture.
 
 mod crashes;
 mod gathered;
@@ -41,7 +41,7 @@ fn error(kind: ErrorKind) -> Outcome {
     Err(CallError::new(kind, "no"))
 }
 
-/// A machine with a clock and its effects.
+/// A test fixture: a delivery machine with a manual clock and the effects that it has produced.
 struct Stage {
     machine: Deliveries,
     now: Now,
@@ -49,7 +49,7 @@ struct Stage {
 }
 
 impl Stage {
-    /// Its shard is open, and was empty.
+    /// Creates a fixture with one open, empty shard.
     fn new() -> Self {
         let mut stage = Self {
             machine: Deliveries::default(),
@@ -71,7 +71,7 @@ impl Stage {
         self.machine.read(SHARD, page, self.now, &mut self.fx);
     }
 
-    /// The numbers of the passes that ask for a page now.
+    /// Takes the pending page reads and returns their pass numbers.
     fn reads(&mut self) -> Vec<u64> {
         let read = |effect: &Effect| match effect {
             Effect::Read { number, .. } => Some(*number),
@@ -92,7 +92,7 @@ impl Stage {
         self.now.wall = self.now.wall.plus(i64::try_from(millis).expect("small"));
     }
 
-    /// What is attempted now, as (ticket, request id).
+    /// Starts the due attempts and returns them as (ticket, request id).
     fn sent(&mut self) -> Vec<(u64, String)> {
         self.machine.turn(self.now, &mut self.fx);
         let mut sent = Vec::new();
@@ -118,7 +118,7 @@ impl Stage {
         self.machine.answered(ticket, outcome, self.now, &mut self.fx);
     }
 
-    /// The ends that are to be written now, as (ticket, sequence, why it died).
+    /// Takes the pending row deletions, as (ticket, sequence number, dead-letter error).
     fn ends(&mut self) -> Vec<(u64, u64, Option<ErrorKind>)> {
         let end = |effect: &Effect| match effect {
             Effect::End { ticket, sequence, dead, .. } => {
@@ -223,7 +223,7 @@ fn a_target_hears_of_its_delivery_only_once_the_row_is_gone() {
     assert!(stage.sent().is_empty() && stage.fx.is_empty());
     stage.machine.done(ticket, None, stage.now, &mut stage.fx);
     let again = stage.ends();
-    assert_eq!(again.len(), 1, "nobody knows: it is written again");
+    assert_eq!(again.len(), 1, "a deletion with an unknown result is written again");
     stage.done(again[0].0);
     match &stage.fx[..] {
         [Effect::Confirm { target, confirmed }] => {
@@ -240,7 +240,7 @@ fn the_target_of_a_dead_letter_keeps_what_it_knows_of_it() {
     stage.fresh("a", Some(1), vec![call("x", "1")]);
     let sent = stage.sent();
     stage.answer(sent[0].0, &error(ErrorKind::TurnCrashedHost));
-    let [(ticket, 1, Some(_))] = stage.ends()[..] else { panic!("it died") };
+    let [(ticket, 1, Some(_))] = stage.ends()[..] else { panic!("expected a dead letter") };
     stage.done(ticket);
     assert!(stage.sent().is_empty() && stage.fx.is_empty(), "a retry must still find it");
 }
@@ -314,7 +314,7 @@ fn delayed_outputs_wait_in_the_store_or_in_memory_and_block_nobody() {
     let rows = vec![row(2, Millis(0), "2"), row(1, WALL.plus(500), "1")];
     stage.read(Page { number, rows, ..Page::default() });
     let flying: Vec<String> = stage.ids();
-    assert!(flying.is_empty(), "rows of the same pairs are under way: {flying:?}");
+    assert!(flying.is_empty(), "earlier rows of the same queues are in flight: {flying:?}");
 }
 
 #[test]
@@ -361,11 +361,11 @@ fn lanes_that_wait_make_room_for_others_and_come_back() {
     }
     assert_eq!(stage.machine.stored.rows, ROWS_HELD_MAX);
     stage.fresh("a", Some(count), vec![call("new", "new")]);
-    assert_eq!(stage.ids(), ["new"], "a lane that waits for a host has made room");
+    assert_eq!(stage.ids(), ["new"], "a queue that waits for a host was evicted");
     assert_eq!(stage.machine.stored.rows, ROWS_HELD_MAX);
     stage.pass(60_000);
     stage.sent();
-    assert_eq!(stage.reads().len(), 1, "and is read again");
+    assert_eq!(stage.reads().len(), 1, "the evicted queue is read again");
 }
 
 #[test]
@@ -381,7 +381,7 @@ fn a_shard_that_leaves_takes_its_rows_along_and_an_attempt_under_way_counts_for_
     stage.done(ticket);
     assert!(stage.sent().is_empty() && stage.ends().is_empty() && stage.fx.is_empty());
     assert_eq!((stage.machine.stored.rows, stage.machine.stored.bytes), (0, 0));
-    assert_eq!(stage.machine.memory.rows, 1, "what has no row is this node's to deliver");
+    assert_eq!(stage.machine.memory.rows, 1, "this node still delivers the output without a row");
 }
 
 #[test]

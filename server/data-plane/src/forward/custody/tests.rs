@@ -1,4 +1,4 @@
-//! Which kept calls are looked at when. The test turns the custody by hand.
+//! Tests of when held calls are rerouted. The tests drive the forwarder manually.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Messages of streaming actions that run at the peer.
+//! Relays the messages of streaming actions that run on a peer.
 
 use callboard_proto::peer::v1::{ForwardedMessage, ForwardedWindow};
 use callboard_types::{CallError, ErrorKind};
@@ -8,7 +8,7 @@ use super::{Parcel, Peer};
 use crate::{call::Yielded, convert};
 
 impl Peer {
-    /// Passes a message on without waiting for its reader, who says through `read` when it has got that far.
+    /// Passes a message to its reader without waiting. The reader reports its progress through `read`.
     pub(super) fn on_yielded(
         &mut self,
         message: ForwardedMessage,
@@ -30,7 +30,8 @@ impl Peer {
     }
 }
 
-/// The peer would run the action without a window, and answer as if it had no messages.
+/// Returns the error for a peer without streaming support. It would run the action without a window and reply as if
+/// there were no messages.
 pub(super) fn too_old(_: &Parcel) -> CallError {
     CallError::new(
         ErrorKind::ProtocolVersion,

@@ -1,4 +1,4 @@
-//! What a stream to a peer makes of calls and their ends. The test is the peer.
+//! Tests of how a peer's task handles calls and their outcomes. The test plays the peer.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -19,14 +19,14 @@ use crate::{
 
 const PEER: NodeId = NodeId(2);
 
-/// A peer's task that the test turns by hand.
+/// A peer's task that the test drives manually.
 struct Stream {
     peer: Peer,
     held: Arc<Held>,
 }
 
 impl Stream {
-    /// An open stream to the owner of the only shard of a type.
+    /// Creates an open stream to the owner of a type's only shard.
     async fn open(durability: Durability) -> Self {
         let mut definition = TypeDefinition::new("Counter");
         definition.durability = durability;
@@ -57,7 +57,7 @@ impl Stream {
         Self { peer, held: Arc::default() }
     }
 
-    /// A call arrives from the custody.
+    /// Passes a call from the forwarder to the task.
     fn call(
         &mut self,
         action: &str,
@@ -91,7 +91,7 @@ impl Stream {
         self.peer.message().calls
     }
 
-    /// The peer ends a call.
+    /// Delivers the peer's reply to a call.
     fn end(&mut self, forward_id: u64, outcome: Ended) {
         let outcome = Some(outcome);
         let end = ForwardedReply { forward_id, outcome, ..ForwardedReply::default() };
@@ -120,7 +120,7 @@ async fn the_number_of_a_call_that_ended_is_never_given_to_another_one() {
     let waits = stream.call("add", |_| ());
     let first = stream.sent()[0].forward_id;
     drop(waits);
-    // The caller goes away, and the call's own end crosses the cancellation.
+    // The caller disconnects, and the call's reply races with the cancellation.
     stream.peer.drop_unwanted(&Arc::new(HashSet::new()));
     stream.end(first, Ended::Redirect(Redirect::default()));
     let _second = stream.call("add", |_| ());

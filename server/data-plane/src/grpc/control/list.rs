@@ -1,4 +1,4 @@
-//! A page of actors: what the store has, and what the nodes have in memory, put together by key.
+//! Lists a page of actors by merging the store's rows with the active actors of all nodes.
 
 use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
@@ -17,12 +17,13 @@ use crate::{
     store::not_read,
 };
 
-/// How long a list of busy actors waits for their rows. It is needed most when the store is what they wait for.
+/// The timeout for reading the rows of busy actors. The list is needed most when the actors are waiting for a slow
+/// store.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Rows that are asked for at a time.
+/// The maximum number of concurrent row reads.
 const ROWS_AT_ONCE: usize = 8;
 
-/// Rows of the store, and the last key that was looked at if more follow.
+/// Rows from the store, and the last key that was scanned if more follow.
 type Stored = (Vec<ActorSummary>, Option<String>);
 
 impl Actors {
@@ -68,7 +69,7 @@ impl Actors {
         Ok(ListActorsResponse { actors, next_page_token: next.unwrap_or_default(), silent_nodes })
     }
 
-    /// The stored actors of a page.
+    /// Reads the stored actors of a page.
     async fn stored(&self, asked: &ListActorsRequest) -> Result<Stored, Error> {
         let limit = asked.page_size as usize;
         let by_size = asked.order() == ActorOrder::State;
@@ -109,7 +110,7 @@ impl Actors {
         Ok(tagged.collect())
     }
 
-    /// The rows of actors in memory, as many as the store gives in time.
+    /// Reads the rows of active actors, and returns those that arrive before the timeout.
     async fn rows_of(&self, actors: &[Actor]) -> Vec<ActorSummary> {
         let ids: Vec<_> = actors.iter().filter_map(|actor| actor.actor.clone()).collect();
         let rows = stream::iter(ids).map(|id| async move {
@@ -126,15 +127,16 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
     check_field("page_token", &asked.page_token, limits::KEY_BYTES_MAX)?;
     let refused = |text: &str| Err(CallError::new(ErrorKind::InvalidArgument, text));
     if ActorFilter::try_from(asked.only).is_err() || ActorOrder::try_from(asked.order).is_err() {
-        return refused("the filter or the order is not known to this server; update it");
+        return refused("this server does not support the filter or the order; upgrade it");
     }
     if crate::call::size_of_metadata(&asked.tags) > limits::TAGS_BYTES_MAX {
-        return refused("the tags are larger than those of any actor");
+        return refused("the tags in the filter exceed the size limit for an actor's tags");
     }
     Ok(())
 }
 
-/// Tags are read with their states. True if rows were left for the next page.
+/// Truncates the rows to one page of state bytes, because reading tags also reads the states. Returns true if rows were
+/// left for the next page.
 fn cut_to_a_page_of_bytes(rows: &mut Vec<ActorSummary>) -> bool {
     let (all, mut bytes) = (rows.len(), 0);
     rows.retain(|row| {

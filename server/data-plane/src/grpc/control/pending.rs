@@ -15,7 +15,7 @@ use crate::{
 /// The outbox of one actor, in the order of due times.
 #[derive(Debug, Default)]
 pub(in crate::grpc) struct Pending {
-    /// Each with the sequence of its row.
+    /// The pending calls, each with the sequence number of its row.
     calls: Vec<(u64, PendingCall)>,
     /// True if the actor has more rows than were read.
     more: bool,
@@ -35,7 +35,7 @@ impl Pending {
         let (rows, more) = rows.map_err(|error| not_read(&error))?;
         let mut calls: Vec<_> = rows.iter().filter_map(describe).collect();
         if calls.iter().any(|(_, call)| !call.timer.is_empty()) {
-            // After the rows, so that the actor's row knows every timer among them.
+            // Load the actor's row after the outbox rows, so that it lists every timer among them.
             let records =
                 store.load(&[route.actor_id()]).await.map_err(|error| not_read(&error))?;
             let record = records.into_iter().flatten().next().unwrap_or_default();
@@ -50,7 +50,8 @@ impl Pending {
         Ok(Self { calls, more })
     }
 
-    /// The first calls, and whether there are more. If `timer` is not empty, only the timer with that name.
+    /// Returns the first calls, and whether there are more. If `timer` is not empty, returns only the timer with that
+    /// name.
     pub(super) fn into_first(mut self, timer: &str) -> (Vec<PendingCall>, bool) {
         self.calls.retain(|(_, call)| timer.is_empty() || call.timer == timer);
         let more = self.more || self.calls.len() > limits::PENDING_SHOWN_MAX;
@@ -58,14 +59,15 @@ impl Pending {
         (first.map(|(_, call)| call).collect(), more)
     }
 
-    /// The sequence and the due time of the call with this request id.
+    /// Returns the sequence number and due time of the call with this request id.
     pub(in crate::grpc) fn find(&self, request_id: &str) -> Option<(u64, i64)> {
         let found = self.calls.iter().find(|(_, call)| call.request_id == request_id);
         found.map(|(sequence, call)| (*sequence, call.due_at_ms))
     }
 }
 
-/// `None` for a row that cannot be read. It becomes a dead letter when it is due.
+/// Describes an outbox row. Returns `None` for a row that cannot be decoded, which becomes a dead letter when it is
+/// due.
 fn describe(row: &OutboxRow) -> Option<(u64, PendingCall)> {
     let item = Item::decode(&row.item).ok()?;
     let mut shown = PendingCall {

@@ -1,4 +1,4 @@
-//! The workflow of a host's answer: checked, and with its request ids drawn.
+//! Validates the workflow in a host's turn result and generates its request ids.
 
 use callboard_proto::{
     host::v1::{self as pb_host, workflow::Next},
@@ -15,10 +15,10 @@ use crate::{
     call::draw_id,
 };
 
-/// The workflow of a turn; `None` if it sets nothing going.
+/// Converts the workflow of a turn. Returns `None` if it has no side effects.
 ///
 /// # Errors
-/// `InvalidHostAnswer` with the rule that it breaks. The turn fails with it.
+/// Returns `InvalidHostAnswer` if the workflow is invalid. The turn fails with that error.
 pub(super) fn workflow(
     from: pb_host::Workflow,
     now: Millis,
@@ -32,7 +32,7 @@ pub(super) fn workflow(
 
 fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> {
     if from.effects.len() + from.broadcasts.len() + from.timers.len() > limits::TURN_OUTPUTS_MAX {
-        let text = "too many effects, broadcasts and changes of timers";
+        let text = "too many effects, broadcasts and timer changes";
         let error = CallError::new(ErrorKind::InvalidHostAnswer, text);
         return Err(error.with("limit", limits::TURN_OUTPUTS_MAX));
     }
@@ -63,9 +63,9 @@ fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> 
 fn timer(from: pb_host::TimerChange, now: Millis) -> Result<TimerChange, CallError> {
     let pb_host::TimerChange { name, call } = from;
     if !(1..=limits::NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
-        return Err(wrong("a timer's name has 1 to 128 bytes and no control characters"));
+        return Err(wrong("a timer's name must have 1 to 128 bytes and no control characters"));
     }
-    // The activation puts its own actor there.
+    // The activation replaces this placeholder with its own actor.
     let nobody = || ActorId { system: "".into(), actor_type: "".into(), key: "".into() };
     let call = call.map(|mut call| {
         call.metadata.insert(TIMER_ENTRY.to_owned(), name.clone());
@@ -76,7 +76,7 @@ fn timer(from: pb_host::TimerChange, now: Millis) -> Result<TimerChange, CallErr
 
 fn effect(target: ActorId, from: pb_host::Effect, now: Millis) -> Result<SideEffect, CallError> {
     if from.delay_ms > 0 && from.due_at_ms != 0 {
-        return Err(wrong("an effect has a delay or a due time, not both"));
+        return Err(wrong("an effect may have a delay or a due time, but not both"));
     }
     let delay_ms = i64::try_from(from.delay_ms).ok().filter(|delay| *delay <= DELAY_MAX_MS);
     if delay_ms.is_none() || !(0..=DUE_MAX_MS).contains(&from.due_at_ms) {
@@ -96,9 +96,9 @@ fn effect(target: ActorId, from: pb_host::Effect, now: Millis) -> Result<SideEff
     })
 }
 
-/// Longest delay: a hundred years.
+/// The maximum delay: a hundred years.
 const DELAY_MAX_MS: i64 = 100 * 366 * 24 * 3_600 * 1_000;
-/// Latest due time: the end of the year 9999.
+/// The latest due time: the end of the year 9999.
 const DUE_MAX_MS: i64 = 253_402_300_799_999;
 
 fn said(from: pb_host::Broadcast, now: Millis) -> Result<Said, CallError> {
@@ -120,17 +120,17 @@ fn next_call(from: pb_host::NextCall, forwards: bool, now: Millis) -> Result<Nex
 }
 
 fn target(from: Option<pb::ActorId>) -> Result<ActorId, CallError> {
-    super::target(&from.ok_or_else(|| wrong("an output names no actor"))?)
+    super::target(&from.ok_or_else(|| wrong("an output does not specify an actor"))?)
 }
 
-/// Checks the name of an action that a user calls.
+/// Validates the name of an action that a user calls.
 ///
 /// # Errors
-/// `InvalidArgument`: too long, empty or with control characters, or one of Callboard's own.
+/// Returns `InvalidArgument` if the name is empty, too long or reserved, or contains control characters.
 pub fn check_action(action: &str) -> Result<(), CallError> {
     let fits = (1..=limits::ACTION_BYTES_MAX).contains(&action.len());
     if !fits || action.chars().any(char::is_control) {
-        return Err(wrong("an action's name has 1 to 128 bytes and no control characters"));
+        return Err(wrong("an action's name must have 1 to 128 bytes and no control characters"));
     }
     check_not_internal(action)
 }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     fn said_so(from: pb_host::Workflow) -> Result<Box<Workflow>, CallError> {
-        workflow(from, NOW).expect("it sets something going")
+        workflow(from, NOW).expect("the workflow has side effects")
     }
 
     #[test]
@@ -192,7 +192,7 @@ mod tests {
         let ids: std::collections::BTreeSet<_> =
             flow.effects.iter().map(|effect| effect.request_id.as_str()).collect();
         assert_eq!(ids.len(), 3);
-        assert!(flow.effects[0].target.system.is_empty(), "the actor's own, whatever that is");
+        assert!(flow.effects[0].target.system.is_empty(), "an empty system means the actor's own");
         assert_eq!(crate::call::drawn_at(&flow.effects[0].request_id), NOW);
     }
 

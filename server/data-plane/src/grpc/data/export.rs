@@ -1,4 +1,5 @@
-//! A page of an export. It ends by the bytes that were read, whether or not their actors were wanted.
+//! Builds one page of an export. A page is limited by the bytes read, including those of actors that the filter
+//! excludes.
 
 use callboard_proto::control::v1::{ActorData, ExportActorsRequest, ExportActorsResponse};
 use callboard_statestore::{ActorRecord, ActorSummary, Error};
@@ -9,9 +10,9 @@ use prost::Message as _;
 
 use crate::{convert, grpc::control::Actors, store::not_read};
 
-/// Most actors of one listing. Activations wait for the same readers of the store.
+/// The maximum number of actors per store listing. Exports share the store's readers with activations.
 const LISTED_MAX: usize = 4 * limits::LOAD_ACTORS_MAX;
-/// What reading an actor counts for beside its state, in bytes.
+/// The cost of reading an actor in bytes, in addition to its state.
 const ROW_BYTES: usize = 64;
 
 /// A page that is being filled.
@@ -22,7 +23,7 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// Takes the wanted ones of actors that were loaded. False if it is full.
+    /// Adds the loaded actors that match the filter. Returns false if the page is full.
     fn add(&mut self, ids: &[ActorId], records: Vec<Option<ActorRecord>>) -> bool {
         for (id, record) in ids.iter().zip(records) {
             let Some(record) = record.filter(|record| !record.deleted) else { continue };
@@ -76,7 +77,8 @@ impl Actors {
 
     async fn scan(&self, system: &str, page: &mut Page<'_>) -> Result<(), Error> {
         let ExportActorsRequest { r#type, key_prefix, after_key, .. } = page.request;
-        // Listing large states costs as much as loading them, so listings grow with what is known of their size.
+        // Listing large states costs as much as loading them, so the batch size grows according to the sizes seen so
+        // far.
         let (mut limit, mut rows, mut bytes) = (2, 0, 0);
         let mut listed = self.store.list(system, r#type, key_prefix, after_key, limit).await?;
         loop {
@@ -101,7 +103,7 @@ impl Actors {
     }
 }
 
-/// The first actors of a listing, up to the one with which a page has its bytes.
+/// Returns the first actors of a listing, up to and including the one that fills the page.
 fn fitting(listed: Vec<ActorSummary>, bytes: &mut usize) -> Vec<ActorId> {
     let mut ids = Vec::with_capacity(listed.len());
     for row in listed {

@@ -1,7 +1,7 @@
-//! One request's share of a bulk retry or drop.
+//! The part of a bulk retry or drop that one request performs.
 //!
-//! The page token holds the time of the first request. Later letters are left alone, or a retried call that becomes a dead
-//! letter again would keep the operation going forever.
+//! The page token holds the time of the first request. Newer dead letters are skipped, or a retried call that fails
+//! again would keep the operation going forever.
 
 use callboard_proto::control::v1::DeadLetterFailure;
 use callboard_types::{CallError, ErrorKind, Millis, Tick, actor_id::check_field, limits};
@@ -9,10 +9,10 @@ use callboard_types::{CallError, ErrorKind, Millis, Tick, actor_id::check_field,
 use super::filter::Scan;
 use crate::grpc::convert;
 
-/// Letters in a batch.
+/// The maximum number of dead letters per batch.
 const LETTERS_MAX: usize = 100;
 
-/// A batch starts no further letter after this time, so that it ends well within a client's timeout.
+/// A batch starts no further dead letter after this time, so that it ends well within a client's timeout.
 const DURATION_MS: u64 = 2_000;
 
 pub(super) struct Batch {
@@ -41,7 +41,7 @@ impl Batch {
         Ok(Self { scan: scan.until(started_at), started_at, after: after.to_owned() })
     }
 
-    /// Applies an operation to one letter at a time, so that an actor gets its letters in their order.
+    /// Applies an operation to one dead letter at a time, so that an actor receives its calls in order.
     pub(super) async fn run<F: Future<Output = Result<(), CallError>>>(
         self,
         operation: impl Fn(String) -> F,

@@ -1,4 +1,4 @@
-//! Reads the dead letters that match a filter. Letters are stored encoded, so the node filters them and not the database.
+//! Reads the dead letters that match a filter. They are stored encoded, so the node filters them and not the database.
 
 use std::sync::Arc;
 
@@ -9,13 +9,14 @@ use callboard_types::{CallError, Millis};
 use super::shown;
 use crate::store::not_read;
 
-/// Store reads for one page. After them the page is returned, even if it is empty.
+/// The maximum number of store reads per page. After that the page is returned, even if it is empty.
 const READS_MAX: usize = 20;
 
-/// The least rows in a store read after the first, so that a small page with a rare match still advances.
+/// The minimum number of rows in each store read after the first, so that a small page with a rare match still
+/// advances.
 const READ_ROWS_MIN: usize = 500;
 
-/// The letters of one system that match a filter.
+/// A scan of one system's dead letters that match a filter.
 pub(super) struct Scan {
     store: Arc<dyn StateStore>,
     system: String,
@@ -23,7 +24,7 @@ pub(super) struct Scan {
     filter: DeadLetterFilter,
 }
 
-/// Matching letters, oldest first.
+/// Matching dead letters, oldest first.
 pub(super) struct Page {
     pub(super) letters: Vec<DeadLetter>,
     /// The id to continue after, if there may be more.
@@ -40,14 +41,15 @@ impl Scan {
         Self { store, system, source_type, filter }
     }
 
-    /// Leaves out the letters that were given up after a time.
+    /// Excludes the dead letters that were created after `time`.
     pub(super) fn until(mut self, time: Millis) -> Self {
         let (before, own) = (time.0.saturating_add(1), self.filter.died_before_ms);
         self.filter.died_before_ms = if own == 0 { before } else { own.min(before) };
         self
     }
 
-    /// Reads at most `limit` letters with ids above `after`. They come from one store read, which bounds their size.
+    /// Reads at most `limit` dead letters with ids above `after`. They come from one store read, which bounds their
+    /// size.
     pub(super) async fn page(&self, mut after: String, limit: usize) -> Result<Page, CallError> {
         let mut rows_max = limit;
         for _ in 0..READS_MAX {

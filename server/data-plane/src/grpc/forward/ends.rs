@@ -1,4 +1,4 @@
-//! What goes back to a peer: the messages of its calls, and their ends.
+//! The response stream to a peer: the streamed messages and outcomes of its calls.
 
 use std::{
     pin::Pin,
@@ -21,17 +21,17 @@ use crate::{
     workers::Message,
 };
 
-/// Ends of one message, in bytes, before the next one is begun.
+/// The size in bytes after which no more items are added to a response.
 const MESSAGE_SOFT_BYTES: usize = 256 * 1024;
-/// Batches that one message takes at most.
+/// The maximum number of batches per response.
 const MESSAGE_BATCHES: usize = 64;
 
 impl Drop for Ends {
-    /// The peer has gone. It sends its calls again, here or elsewhere.
+    /// Cancels the calls of a peer that has disconnected. The peer resends them, to this node or another.
     fn drop(&mut self) {
         self.answers.close();
         for worker in 0..self.router.workers().count() {
-            // A worker whose inbox is full finds out when it next looks.
+            // A worker whose inbox is full notices the closed sink at its next check.
             let _ = self.router.workers().try_send(worker, Message::CallersGone);
         }
     }
@@ -72,7 +72,8 @@ impl Ends {
         {
             bytes += message.size();
             let Yielded { turn_id, payload, metadata: reply_metadata, .. } = message;
-            // Whole even without a content type: the reader gives back to the window what it gets.
+            // Send the payload even if it has no content type, because the reader credits the window with the size that
+            // it receives.
             let Payload { content_type, type_url, data } = payload;
             let payload = Some(pb::Payload { content_type, type_url, data });
             messages.push(ForwardedMessage { forward_id, turn_id, payload, reply_metadata });
@@ -80,7 +81,8 @@ impl Ends {
         ForwardResponse { messages, ..ForwardResponse::default() }
     }
 
-    /// Takes answers, and then every message that waits, so that no end overtakes those of its call. False at the end.
+    /// Takes outcomes and then all waiting messages, so that an outcome never overtakes its call's messages. Returns
+    /// false when the stream has ended.
     fn poll_take(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         match self.answers.poll_recv_many(cx, &mut self.taken, MESSAGE_BATCHES) {
             Poll::Ready(0) => return Poll::Ready(false),

@@ -1,8 +1,8 @@
-//! `InvokeStream`: many calls over one stream, in batches both ways.
+//! `InvokeStream`: many calls over one stream, batched in both directions.
 //!
-//! One task reads calls and hands them to the workers; the response stream takes whatever replies wait into one message.
-//! Calls in flight are bounded, and every batch of replies ends at least one of them, so that the queue of replies
-//! cannot overflow however slowly the caller reads.
+//! One task reads calls and sends them to the workers. The response stream packs the waiting replies into one message.
+//! The number of calls in flight is limited and every batch of replies completes at least one of them, so the reply
+//! queue cannot overflow however slowly the caller reads.
 
 use std::{
     pin::Pin,
@@ -34,15 +34,15 @@ use crate::{
     workers::RoutedCall,
 };
 
-/// Replies of one message, in bytes, before the next one is begun.
+/// The size in bytes after which no more replies are added to a message.
 const MESSAGE_SOFT_BYTES: usize = 256 * 1024;
-/// Batches that one message takes at most.
+/// The maximum number of batches per message.
 const MESSAGE_BATCHES: usize = 64;
-/// How long a stream of a node that is about to stop refuses calls at least before it is no longer read: about as long as
-/// its caller needs to hear of it, so that hardly a call is left whose fate the caller does not know.
+/// The minimum time for which a stopping node keeps reading a stream and rejecting its calls. This gives the caller
+/// time to notice the shutdown, so that few calls are left with an unknown result.
 const LAST_CALLS: Duration = Duration::from_millis(50);
 
-/// What the reading and the writing half of a stream share.
+/// The state shared by the reading and writing halves of a stream.
 #[derive(Debug, Default)]
 struct Shared {
     in_flight: AtomicUsize,
@@ -57,12 +57,12 @@ pub struct Replies {
     /// Replies that did not fit into the last message.
     rest: Vec<StreamAnswer>,
     router: Router,
-    /// Ends the reading task, and the one that waits for the node's end, when the caller is gone.
+    /// Aborts the reading task and the shutdown task when the caller disconnects.
     _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 impl Drop for Replies {
-    /// The caller has gone: its calls that wait are forgotten, its running ones cancelled.
+    /// Drops the waiting calls of a caller that has disconnected, and cancels its running calls.
     fn drop(&mut self) {
         self.batches.close();
         for worker in 0..self.router.workers().count() {
@@ -91,8 +91,8 @@ pub(super) fn open(
     Replies { batches, shared, taken: Vec::new(), rest: Vec::new(), router, _tasks: tasks }
 }
 
-/// Ends the reading of a stream once the node is about to stop and every call is answered; the replies end with it. A task
-/// of its own, because whoever waits for a token takes a lock each time.
+/// Stops reading a stream once the node is shutting down and every call has a reply, which also ends the response
+/// stream. This is a separate task because polling a cancellation token takes a lock each time.
 async fn see_out(closing: CancellationToken, shared: Arc<Shared>, reader: AbortHandle) {
     closing.cancelled().await;
     loop {
@@ -115,7 +115,7 @@ impl Reader {
         let router = &self.gateway.router;
         let mut queues: Vec<Vec<RoutedCall>> = Vec::new();
         queues.resize_with(router.queues(), Vec::new);
-        // Calls that the cluster is asked to make later; bounded by the calls in flight.
+        // Delayed calls that are being scheduled. They count as calls in flight, which limits their number.
         let mut later = FuturesUnordered::new();
         let mut permits = StreamPermits::default();
         loop {
@@ -207,7 +207,7 @@ impl Reader {
                 Err(error) => refused.push(refusal(stream_id, error)),
             }
         }
-        // A caller that goes on far beyond its limit without reading loses the stream.
+        // A caller that keeps sending far beyond its limit without reading loses the stream.
         refused.is_empty() || self.sink.batches.try_send(refused).is_ok()
     }
 }
@@ -231,8 +231,8 @@ fn refusal(stream_id: u64, error: CallError) -> StreamAnswer {
 fn too_many() -> CallError {
     CallError::new(
         ErrorKind::MailboxFull,
-        "as many calls are in flight on the stream as one stream may have; this one was not run. \
-         Retry it when others have ended",
+        "the stream has reached its limit of calls in flight; this call was not run. Retry it when others \
+             have completed",
     )
     .with("limit", limits::STREAM_IN_FLIGHT_MAX)
     .retry_after(20)

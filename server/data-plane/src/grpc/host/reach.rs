@@ -1,4 +1,5 @@
-//! How far the actors of a host reach: into the systems that it hosts, and wherever else it may call itself.
+//! Authorises the calls that a host's actors make. They may call into the systems that the host serves, and wherever
+//! the host's own principal may call.
 
 use std::collections::HashSet;
 
@@ -7,19 +8,19 @@ use callboard_types::{Access, ActorId, CallError, Caller, Permission, Target};
 
 use crate::activation::workflow::Workflow;
 
-/// A host, as what it offered and who runs it.
+/// A host's principal and hosted types, which determine what its actors may call.
 pub(super) struct Reach<'a> {
     pub(super) visitor: &'a Visitor,
     pub(super) access: &'a Access,
-    /// What it offers, as (system, type).
+    /// The hosted types, as (system, type).
     pub(super) offered: &'a HashSet<(String, String)>,
 }
 
 impl Reach<'_> {
-    /// Checks a call that a turn makes. A target without a system is in the actor's own.
+    /// Authorises a call that a turn makes. A target without a system is in the actor's own system.
     ///
     /// # Errors
-    /// `PermissionDenied`: the host neither serves that system nor may call there.
+    /// Returns `PermissionDenied` if the host neither serves the target's system nor may call the target.
     pub(super) fn check(&self, target: &ActorId, action: &str) -> Result<(), CallError> {
         if matches!(self.visitor.caller, Caller::Trusted) || target.system.is_empty() {
             return Ok(());
@@ -31,10 +32,10 @@ impl Reach<'_> {
         self.visitor.check_for(Permission::Call, self.access, &wanted.action(action))
     }
 
-    /// The same for everything that a turn sets going.
+    /// Authorises all calls in a turn's workflow.
     ///
     /// # Errors
-    /// As there; the turn fails with it.
+    /// Fails like [`check`](Self::check). The turn fails with the error.
     pub(super) fn check_all(&self, flow: &Workflow) -> Result<(), CallError> {
         flow.effects.iter().try_for_each(|effect| self.check(&effect.target, &effect.action))?;
         flow.next.as_ref().map_or(Ok(()), |next| self.check(&next.target, &next.action))

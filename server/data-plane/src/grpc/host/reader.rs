@@ -1,4 +1,4 @@
-//! What a host sends: registrations, results, calls made inside turns, credit, signs of life.
+//! Handles the frames from a host: registrations, turn results, calls made by turns, credit updates and heartbeats.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -22,26 +22,26 @@ use crate::{
     workers::{Message, SessionCall},
 };
 
-/// The reading half of a session. Dropping it tells the workers that the session is gone.
+/// The reading half of a session. Dropping it notifies the workers that the session has ended.
 pub(super) struct Reader {
     hosts: Hosts,
     visitor: Visitor,
     link: Arc<SessionLink>,
-    /// What was registered, as (system, type).
+    /// The registered types, as (system, type).
     offered: HashSet<(String, String)>,
-    /// Pings that were sent, and the latest that was answered.
+    /// The number of pings sent, and the number of the latest one that got a pong.
     pings: u64,
     pongs: u64,
-    /// True if the host said that no successor is to be expected.
+    /// True if the host announced that it will not be replaced.
     leaves_for_good: bool,
 }
 
-/// Frames of one message, sorted by the worker that they concern.
+/// The frames of one message, grouped by worker.
 #[derive(Default)]
 struct Sorted {
     results: Vec<Vec<TurnResult>>,
     calls: Vec<Vec<SessionCall>>,
-    /// Of all workers: most sessions never send any.
+    /// Streamed messages for all workers. They are not grouped because most sessions never send any.
     messages: Vec<Yielded>,
 }
 
@@ -89,7 +89,7 @@ impl Reader {
 
     fn ping(&mut self) -> Result<(), CallError> {
         if self.pings > self.pongs + 1 {
-            return Err(protocol("the host left two pings unanswered"));
+            return Err(protocol("the host did not respond to two pings"));
         }
         self.pings += 1;
         self.send(Frame::Ping(Ping { nonce: self.pings }));
@@ -114,7 +114,7 @@ impl Reader {
                     sorted.results[worker].push(result);
                 }
                 Some(FromHost::Call(call)) => {
-                    // Results before it in the message settle earlier turns; they must arrive first.
+                    // Earlier results in the message settle earlier turns, so they must reach the worker first.
                     let worker = workers.of_turn(call.turn_id);
                     if let Some(call) = self.session_call(call) {
                         self.flush_results(worker, &mut sorted).await;
@@ -133,11 +133,11 @@ impl Reader {
                 Some(FromHost::Drain(drain)) => {
                     self.leaves_for_good = drain.permanent;
                     self.link.start_draining();
-                    // Workers hand out nothing more once they have seen this message.
+                    // Workers send no more turns to the session once they have processed this message.
                     self.passed_by_all().await;
                     self.send(Frame::Drained(Drained {}));
                 }
-                Some(FromHost::Hello(_)) => return Err(protocol("a host says Hello only once")),
+                Some(FromHost::Hello(_)) => return Err(protocol("a host may send Hello only once")),
                 Some(FromHost::StateMissing(_)) => {
                     return Err(protocol("no state token was sent, so none can be missing"));
                 }
@@ -150,7 +150,7 @@ impl Reader {
             }
         }
         self.link.release(answered);
-        // The worker that gets the results looks by itself; others would not know that there is credit again.
+        // The worker that receives the results checks for credit itself. The other workers must be notified.
         if answered > 0 && workers.count() > 1 && self.link.was_starved() {
             workers.send_all(|| Message::CreditsChanged).await;
         }
@@ -222,7 +222,7 @@ impl Reader {
         self.hosts.router.workers().send(worker, Message::SessionCalls { session, calls }).await;
     }
 
-    /// Waits until every worker has dealt with what was sent before.
+    /// Waits until every worker has processed all earlier messages.
     async fn passed_by_all(&self) {
         let workers = self.hosts.router.workers();
         for worker in 0..workers.count() {
@@ -260,7 +260,7 @@ impl Reader {
                 self.offered.extend(names);
                 let registered = Registered { register_id, error: None, view_version };
                 self.send(Frame::Registered(registered));
-                // Turns may come from here on, so the host hears of its registration first.
+                // Turns may be sent from here on, so the host must receive the Registered frame first.
                 let offer =
                     || Message::Offered { session: Arc::clone(&self.link), types: offered.clone() };
                 self.hosts.router.workers().send_all(offer).await;
@@ -283,7 +283,7 @@ impl Drop for Reader {
         let hosts = self.hosts.clone();
         let offered: Vec<(String, String)> = self.offered.drain().collect();
         let now = if self.leaves_for_good { Hosting::NoneForGood } else { Hosting::None };
-        // The workers must hear of it however full they are, and this is no place to wait.
+        // Spawn a task, because the workers must be notified even if their inboxes are full, and `drop` cannot wait.
         tokio::spawn(async move {
             hosts.router.workers().send_all(|| Message::SessionClosed(id)).await;
             let lost: Vec<(String, String)> = offered

@@ -1,6 +1,7 @@
-//! Registration: a host's types are checked, agreed on by the cluster, and offered to the workers.
+//! Registers a host's types: validates them, commits them to the cluster metadata, and announces them to the workers.
 //!
-//! Sessions are served on the workers' threads, so all that grows with a descriptor set is done on other ones.
+//! Sessions run on the workers' threads, so all work that grows with the size of a descriptor set runs on blocking
+//! threads.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -23,32 +24,32 @@ use super::{
 };
 use crate::{grpc::convert, ports::Hosting, session::SessionLink, workers::Offered};
 
-/// How often a registration is planned while others change the same types.
+/// The maximum number of attempts when concurrent registrations change the same types.
 const ATTEMPTS: usize = 16;
-/// How long it waits each time for the view that has the other one's change.
+/// How long each retry waits for the cluster view that contains the conflicting change.
 const VIEW_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What was registered.
+/// The result of a registration.
 pub(super) struct Registration {
-    /// A version of the view that contains it.
+    /// A version of the cluster view that contains the registration.
     pub(super) view_version: u64,
-    /// As (system, type).
+    /// The registered types, as (system, type).
     pub(super) names: Vec<(String, String)>,
-    /// For the workers.
+    /// The types to announce to the workers.
     pub(super) offered: Vec<Offered>,
 }
 
-/// What a host sent, sound in itself.
+/// A registration that is valid in itself, before it is compared with the registered types.
 struct Checked {
     system: String,
     descriptors: Descriptors,
-    /// The descriptors serialised; empty if there are none.
+    /// The serialised descriptors; empty if there are none.
     set: Bytes,
     types: Vec<(Candidate, HostSettings)>,
 }
 
 impl Hosts {
-    /// Registers the types of a session, all or none.
+    /// Registers the types of a session atomically.
     pub(super) async fn register(
         &self,
         visitor: &Visitor,
@@ -98,8 +99,8 @@ impl Hosts {
         Arc::clone(&self.router.catalog().view)
     }
 
-    /// Has the cluster agree on a plan, which is made anew if another one came first. Returns a version of the view that
-    /// contains it.
+    /// Builds a plan and commits it to the cluster metadata, and replans if a concurrent change came first. Returns a
+    /// version of the cluster view that contains the plan.
     pub(super) async fn commit(
         &self,
         system: &str,
@@ -155,21 +156,21 @@ impl Hosts {
     ) -> Result<T, CallError> {
         let permit = Arc::clone(&self.registering).acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || {
-            // The work goes on when its session ends.
+            // Hold the permit here, because the work continues even if its session ends.
             let _permit = permit;
             work()
         });
         done.await.unwrap_or_else(|error| {
             let kind =
                 if error.is_panic() { ErrorKind::InvalidArgument } else { ErrorKind::ShuttingDown };
-            Err(CallError::new(kind, format!("the descriptor set was not read: {error}")))
+            Err(CallError::new(kind, format!("failed to read the descriptor set: {error}")))
         })
     }
 }
 
 fn check(view: &ClusterView, system: String, mut register: Register) -> Result<Checked, CallError> {
     if register.types.is_empty() || register.types.len() > limits::REGISTER_TYPES_MAX {
-        let error = protocol("a registration has 1 to REGISTER_TYPES_MAX types");
+        let error = protocol("a registration must have 1 to REGISTER_TYPES_MAX types");
         return Err(error.with("limit", limits::REGISTER_TYPES_MAX));
     }
     let mut descriptors = Descriptors::read(&register.descriptor_set)?;
@@ -179,7 +180,7 @@ fn check(view: &ClusterView, system: String, mut register: Register) -> Result<C
     for given in register.types {
         check_name("type", &given.name)?;
         if !seen.insert(given.name.clone()) {
-            return Err(protocol(format!("type {} stands twice in one registration", given.name)));
+            return Err(protocol(format!("type {} appears twice in one registration", given.name)));
         }
         let settings = convert::host_settings(&given)?;
         let streaming = given.actions.iter().filter(|action| action.streaming);
@@ -204,8 +205,11 @@ fn check(view: &ClusterView, system: String, mut register: Register) -> Result<C
     Ok(Checked { system, set: descriptors.encode().into(), descriptors, types })
 }
 
-/// A state that has a version may take another form with it, from JSON to a message: its hosts read both, and its content
-/// type says which it has. The type stays registered with the first form, so that hosts of the version before are taken too.
+/// Keeps the registered state type of a type whose state is versioned.
+///
+/// A new state version may change the encoding, for example from JSON to a message. Its hosts read both, and the
+/// content type identifies which one a state has. The type stays registered with its first state type, so that hosts of
+/// the previous version are still accepted.
 fn keep_state_type(view: &ClusterView, system: &str, definition: &mut TypeDefinition) {
     if let Some(known) = view.type_of(system, &definition.name) {
         definition.state_type.clone_from(&known.definition.state_type);

@@ -1,7 +1,8 @@
-//! The schemas of the connected hosts. The newest of them is to be a type's current one, so that a roll-back brings back
-//! names and HTTP rules too.
+//! Tracks the schemas of the connected hosts. The newest of them becomes a type's current schema, so that a rollback
+//! also restores names and HTTP rules.
 //!
-//! Nodes may see different hosts. So that they do not undo each other's choice, the owner of a type's first shard makes it.
+//! Nodes may see different hosts. Only the owner of a type's first shard chooses the schema, so that nodes do not undo
+//! each other's choice.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -21,18 +22,18 @@ use callboard_types::{
 
 use super::{Hosts, SessionEntry, Sessions};
 
-/// How often the current schemas are compared with the connected ones.
+/// The interval at which the current schemas are compared with those of the connected hosts.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A type as the host of one session has it.
+/// One session's version of a type's schema.
 #[derive(Debug)]
 pub(super) struct HostSchema {
     pub(super) candidate: Candidate,
-    /// Its serialised descriptors; empty if it has none.
+    /// The serialised descriptors; empty if there are none.
     pub(super) set: Bytes,
 }
 
-/// The sessions at one moment.
+/// A snapshot of the connected sessions.
 pub(super) struct Connected(Arc<HashMap<u64, SessionEntry>>);
 
 impl Sessions {
@@ -40,7 +41,8 @@ impl Sessions {
         Connected(self.all())
     }
 
-    /// The same bytes, in the copy that another session holds if there is one: most hosts are replicas.
+    /// Returns another session's copy of the same descriptor bytes if there is one. This saves memory, because most
+    /// hosts are replicas.
     pub(super) fn shared(&self, set: &Bytes) -> Bytes {
         let (all, mut seen) = (self.all(), HashSet::new());
         let mut held = all.values().flat_map(|entry| entry.schemas.values()).map(|it| &it.set);
@@ -49,7 +51,7 @@ impl Sessions {
 }
 
 impl Connected {
-    /// The different schemas of a type, oldest first; last those that its history lacks.
+    /// Returns the distinct connected schemas of a type, oldest first. Schemas that are not in its history come last.
     fn schemas(&self, type_id: u32, history: &SchemaHistory) -> Vec<&Arc<HostSchema>> {
         let found = self.0.values().filter_map(|entry| entry.schemas.get(&type_id));
         let mut found: Vec<_> = found.filter(|it| !it.set.is_empty()).collect();
@@ -59,7 +61,7 @@ impl Connected {
         found
     }
 
-    /// Whether a schema that a host offers is a known one that becomes the current one again.
+    /// Decides whether a host's schema is a known one that must become the current schema again.
     pub(super) fn occasion(
         &self,
         view: &ClusterView,
@@ -77,15 +79,15 @@ impl Connected {
         if is_newest() == Some(true) { Occasion::Promoted } else { Occasion::Offered }
     }
 
-    /// The schema that is to be the type's current one, unless it is.
+    /// Returns the schema that should become the type's current one, or `None` if no change is needed.
     fn overdue(&self, view: &ClusterView, of: &TypeView) -> Option<&Arc<HostSchema>> {
         if !decides(view, of) || of.descriptor_set.is_empty() {
             return None;
         }
         let evolution = view.evolutions.get(&of.id).cloned().unwrap_or_default();
         let history = &evolution.history;
-        // Hosts that registered during an upgrade of the nodes are not in the history yet. Those that fell out of a full one
-        // are old.
+        // Hosts that registered during a node upgrade are not in the history yet. If the history is full, a missing
+        // schema is assumed to be an old one that was dropped.
         let has_room = history.schemas.len() < limits::SCHEMAS_MAX;
         let mut schemas = self.schemas(of.id, history).into_iter();
         let newest = schemas.rfind(|it| has_room || history.rank(it.candidate.schema).is_some())?;
@@ -98,7 +100,7 @@ fn decides(view: &ClusterView, of: &TypeView) -> bool {
 }
 
 impl Hosts {
-    /// Keeps the current schemas in step with the hosts. Runs until it is dropped.
+    /// Keeps the current schemas in sync with the connected hosts. Runs until it is dropped.
     pub(crate) async fn review_schemas(self) {
         let mut before = HashSet::new();
         loop {
@@ -109,7 +111,8 @@ impl Hosts {
             for of in &view.types {
                 let Some(schema) = connected.overdue(&view, of) else { continue };
                 now.insert(of.id);
-                // Not at first sight: a new host may be on its way from another node to this one.
+                // Act only on the second check in a row, because a newer host may be moving from another node to this
+                // one.
                 if before.contains(&of.id) {
                     let same_set = (&of.system, schema.set.as_ptr().addr());
                     due.entry(same_set).or_default().push(Arc::clone(schema));
@@ -117,22 +120,22 @@ impl Hosts {
             }
             before = now;
             for ((system, _), mut schemas) in due {
-                // The rest is due next time.
+                // The rest is handled in the next round.
                 schemas.truncate(limits::REGISTER_TYPES_MAX);
                 let of = Arc::clone(system);
                 if let Err(error) =
                     self.commit(system, move |view, _| promotion(view, &of, &schemas)).await
                 {
-                    tracing::warn!(%system, %error, "the hosts' newest schema is not the current one yet");
+                    tracing::warn!(%system, %error, "failed to make the hosts' newest schema the current one; retrying");
                 }
             }
         }
     }
 
-    /// Forgets all of a type's schemas that no connected host has.
+    /// Removes all schemas of a type that no connected host uses.
     ///
     /// # Errors
-    /// `NoHost` if no host with descriptors is connected; what a registration can fail with.
+    /// Returns `NoHost` if no host with descriptors is connected, or any error of a registration.
     #[boxed]
     pub async fn prune(self, system: String, name: String) -> Result<(), CallError> {
         let type_id = self.router.catalog().require(&system, &name)?.view.id;
@@ -141,8 +144,8 @@ impl Hosts {
             let schemas = connected.schemas(type_id, &evolution.history);
             if schemas.is_empty() {
                 let text = format!(
-                    "no host with protos of type {name} is connected to this node, so nothing says what is still needed; \
-                     nothing was pruned. Start one"
+                    "no host with protos of type {name} is connected to this node, so it is unknown which \
+                         schemas are still needed; nothing was pruned. Start a host and retry"
                 );
                 return Err(CallError::new(ErrorKind::NoHost, text));
             }
@@ -155,7 +158,8 @@ impl Hosts {
     }
 }
 
-/// Makes schemas that share their descriptors the current ones. Actions and settings stay as the last host registered them.
+/// Plans to make the given schemas, which share one descriptor set, the current ones. Actions and settings stay as the
+/// last host registered them.
 fn promotion(
     view: &ClusterView,
     system: &str,

@@ -1,4 +1,4 @@
-//! A live trace: each node watches its own actors, and the one that was asked puts their turns together.
+//! Live traces. Each node traces its own actors, and the node that received the request merges their turns.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,28 +26,29 @@ use crate::{
     workers::Message,
 };
 
-/// A message takes no further turn once it has so many bytes.
+/// The size in bytes after which no more turns are added to a message.
 const MESSAGE_SOFT_BYTES: usize = 128 * 1_024;
-/// How soon dropped turns are told of if no other comes.
+/// The maximum delay before dropped turns are reported if no other turn arrives.
 const DROPPED_EVERY: Duration = Duration::from_secs(1);
 
 type Turns = BoxStream<'static, TraceTurnsResponse>;
 
 impl Surveyor {
-    /// The turns of this node's actors. Every worker knows of the trace before any call that is made after this returns.
+    /// Starts a trace of this node's actors. Every worker has the trace before any call that is made after this
+    /// returns.
     pub(in crate::grpc) async fn trace_here(
         &self,
         asked: TraceTurnsRequest,
     ) -> Result<Turns, CallError> {
         let permit = Arc::clone(&self.traces).try_acquire_owned().map_err(|_| {
-            let text = "as many traces run at the node as may; end one, or wait until one has";
+            let text = "the node has reached its limit of concurrent traces; end one, or wait for one to finish";
             let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(1_000);
             error.with("limit", limits::TRACES_MAX)
         })?;
         let ends = Instant::now() + Duration::from_millis(asked.lasts_ms);
         let (watch, watched) = Watch::begin(asked, Tick::now());
         self.router.workers().send_all(|| Message::Watch(Arc::clone(&watch))).await;
-        // A reader that never reads keeps its stream, and not its place among the traces.
+        // Release the permit when the trace expires, even if a reader that never reads keeps its stream open.
         let over = CancellationToken::new();
         let reader = over.clone().drop_guard();
         tokio::spawn(async move {
@@ -76,7 +77,7 @@ impl Surveyor {
         Ok(turns.take_until(self.router.readers_cut_off().cancelled_owned()).boxed())
     }
 
-    /// The turns of all nodes that somebody may see, behind a first message without any.
+    /// Starts a trace on all nodes and returns the turns that the caller may see. The first message contains no turns.
     pub(super) async fn trace_everywhere(
         &self,
         visitor: Visitor,
@@ -104,7 +105,7 @@ impl Surveyor {
             let left = left - message.turns.len();
             Some((message, (all, left, surveyor, visitor)))
         });
-        // A node that freezes does not end its part.
+        // A frozen node never ends its stream, so apply a timeout.
         let over = tokio::time::sleep(Duration::from_millis(asked.lasts_ms) + ANSWER_TIMEOUT);
         let stops = self.router.readers_cut_off().cancelled_owned();
         Ok(stream::once(ready(first)).chain(turns).take_until(over).take_until(stops).boxed())
@@ -124,7 +125,7 @@ impl Surveyor {
     }
 }
 
-/// The turns of another node, and its number if they break off.
+/// Starts a trace on another node. The node's id is reported if it cannot be reached or its stream breaks.
 async fn trace_at(
     node: NodeId,
     client: Option<Client>,

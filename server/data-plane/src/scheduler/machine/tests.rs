@@ -1,4 +1,4 @@
-//! A scripted list of what is due, and a clock that the test turns.
+//! Tests of the firing state machine, with a scripted list of due occurrences and a manual clock.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use callboard_types::ErrorKind;
 
 use super::*;
 
-/// The cluster's schedules, as one node's copy shows them.
+/// A test fixture: the machine and one node's replica of the schedules.
 #[derive(Default)]
 struct Stage {
     due: BTreeMap<DueCursor, Occurrence>,
@@ -50,7 +50,8 @@ impl Stage {
         Now { tick: Tick(micros), wall: Millis(self.now) }
     }
 
-    /// Reads everything that is due at a time, two at a time, and returns the schedules that are fired.
+    /// Reads all occurrences that are due at a time, in pages of two, and returns the fired schedules with their
+    /// tickets.
     fn at(&mut self, millis: i64) -> Vec<(u64, u64)> {
         self.now = millis;
         if self.firings.is_stale() || self.firings.next_pause() <= self.now().tick {
@@ -90,7 +91,7 @@ impl Stage {
         self.firings.answered(self.now(), ticket, Ending::Again, 0);
     }
 
-    /// The cluster agrees on every end, and this node's copy shows it if `shown`.
+    /// Commits every result. This node's replica reflects that if `shown` is true.
     fn agree(&mut self, shown: bool) -> Vec<Gone> {
         let ends = self.firings.take_ends(100);
         if shown {
@@ -108,7 +109,7 @@ fn what_is_due_is_fired_once_in_order_and_never_early() {
     assert_eq!(stage.schedules_at(50), [2]);
     assert_eq!(stage.schedules_at(100), [1, 3]);
     stage.firings.look_again();
-    assert!(stage.at(100).is_empty(), "they are under way");
+    assert!(stage.at(100).is_empty(), "they are in flight");
     assert_eq!(stage.schedules_at(200), [4]);
 }
 
@@ -123,7 +124,7 @@ fn an_end_that_is_agreed_on_but_not_shown_yet_fires_nothing_again() {
     stage.due.clear();
     stage.firings.look_again();
     stage.at(600);
-    assert!(stage.firings.known.is_empty(), "what is gone is forgotten");
+    assert!(stage.firings.known.is_empty(), "a completed occurrence is forgotten");
     stage.add(occurrence(1, 700, 2));
     assert_eq!(stage.schedules_at(700), [1], "its next occurrence is another one");
 }
@@ -160,7 +161,7 @@ fn what_another_node_fires_is_taken_over_when_its_shard_comes_here() {
     stage.elsewhere = true;
     assert!(stage.at(30).is_empty());
     stage.elsewhere = false;
-    assert!(stage.at(40).is_empty(), "nothing says that the view changed");
+    assert!(stage.at(40).is_empty(), "no new pass was requested");
     stage.firings.look_again();
     assert_eq!(stage.schedules_at(50), [1, 2]);
 }
@@ -171,7 +172,7 @@ fn an_occurrence_that_can_never_be_fired_ends_with_the_reason_and_holds_nobody_u
     assert_eq!(stage.schedules_at(20), [7]);
     let ends = stage.firings.take_ends(10);
     assert_eq!(ends[0].error.as_ref().map(|error| error.kind), Some(ErrorKind::UnknownType));
-    assert!(stage.firings.agreed(stage.now(), &ends).is_empty(), "nobody has heard of it");
+    assert!(stage.firings.agreed(stage.now(), &ends).is_empty(), "no target received it, so there is nothing to confirm");
 }
 
 #[test]
@@ -207,7 +208,7 @@ fn ends_that_the_cluster_does_not_take_keep_new_occurrences_from_being_fired() {
     fired.iter().for_each(|(_, ticket)| stage.over(*ticket));
     assert!(stage.at(30).is_empty());
     let ends = stage.firings.take_ends(20);
-    assert!(stage.at(30).is_empty(), "they are on their way only");
+    assert!(stage.at(30).is_empty(), "the results are not committed yet");
     stage.firings.agreed(stage.now(), &ends);
     assert_eq!(stage.at(40).len(), 10);
 }

@@ -1,7 +1,7 @@
-//! Why commits have failed during one outage of the store. Pure.
+//! Collects the causes of failed commits during one outage of the store.
 //!
-//! The latest failure alone often shows only a consequence. A database whose disk is full first reports that, then times
-//! out on locks, and finally crashes and refuses connections.
+//! The latest failure alone often shows only a consequence. A database whose disk is full first reports that, then
+//! times out on locks, and finally crashes and refuses connections.
 
 use std::fmt;
 
@@ -11,12 +11,12 @@ const CAUSES_MAX: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Causes {
     latest: String,
-    /// In the order in which they first occurred.
+    /// The distinct causes, in the order in which they first occurred.
     seen: Vec<String>,
 }
 
 impl Causes {
-    /// The causes of an outage that begins with this failure.
+    /// Starts the causes of an outage with its first failure.
     pub(super) fn of(why: &str) -> Self {
         let mut causes = Self::default();
         causes.add(why);

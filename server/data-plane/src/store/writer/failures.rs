@@ -1,4 +1,4 @@
-//! When a commit is repeated, and when the store counts as down.
+//! Decides when a commit is retried, and when the store counts as down.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -8,16 +8,16 @@ use std::{
 use super::{Shared, causes::Causes};
 use crate::metrics;
 
-/// First and longest pause before a failed batch is repeated, in milliseconds.
+/// The initial and maximum delay before a failed batch is retried, in milliseconds.
 const RETRY_MS: (u64, u64) = (10, 500);
-/// Failures in a row after which new calls wait for the store instead of being run.
+/// The number of consecutive failures after which new calls wait for the store instead of running.
 pub(super) const FAILURES_UNTIL_DOWN: u32 = 3;
-/// The same for a commit that takes this long.
+/// The duration after which a commit without a response also makes new calls wait.
 const SILENCE_UNTIL_DOWN: Duration = Duration::from_secs(5);
 
 pub(super) const UNCONFIRMED: &str = "the database has not confirmed a commit";
 
-/// How often a lane's transaction has failed in a row, and how long to wait before it is tried again.
+/// The consecutive failures of one transaction, and the delay before its next retry.
 pub(super) struct Failures<'a> {
     shared: &'a Shared,
     lane: usize,
@@ -43,12 +43,13 @@ impl<'a> Failures<'a> {
         self.pause = (self.pause * 2).min(RETRY_MS.1);
     }
 
-    /// Waits for a commit. One whose answer was lost neither fails nor ends while the store looks it up.
+    /// Waits for a commit, and marks the store as down if that takes too long. A commit whose response was lost neither
+    /// fails nor completes while the store looks up its status.
     pub(super) async fn watch<T>(&mut self, mut commit: impl Future<Output = T> + Unpin) -> T {
         if let Ok(answer) = tokio::time::timeout(SILENCE_UNTIL_DOWN, &mut commit).await {
             return answer;
         }
-        tracing::warn!("{UNCONFIRMED}; calls wait for it");
+        tracing::warn!("{UNCONFIRMED}; calls are waiting for it");
         self.add_cause(UNCONFIRMED);
         self.shared.set_down(self.lane, true);
         commit.await

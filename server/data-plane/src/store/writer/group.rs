@@ -1,4 +1,4 @@
-//! One transaction: what goes into it together, and who is told what became of it.
+//! Groups write jobs into one transaction, and maps its results back to the workers.
 
 use std::collections::HashMap;
 
@@ -8,14 +8,14 @@ use callboard_types::ActorId;
 use super::{Payload, WriteJob};
 use crate::workers::{Slot, WriteVerdict, Written};
 
-/// Whom to tell, and of what: (worker, activation, what was written).
+/// The recipient of a commit result: (worker, activation, kind of write).
 type Told = (usize, Slot, Written);
 
-/// One transaction and who is told about it.
+/// One transaction and the recipients of its results.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) batch: CommitBatch,
-    /// Per actor of the batch: everything that its row stands for.
+    /// For each actor in the batch, the jobs that were merged into its row.
     of_actor: Vec<Vec<Told>>,
     of_inbox: Vec<Told>,
     of_done: Vec<Told>,
@@ -23,7 +23,8 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// True if a job may share the row of its actor with those that are here already: it was computed on top of them.
+    /// Returns true if a job can join the transaction. A second commit of an actor can only if it directly follows the
+    /// first and comes from the same activation.
     pub(super) fn fits(
         &self,
         worker: usize,
@@ -73,13 +74,13 @@ impl Group {
         }
     }
 
-    /// The actors that it writes to, some perhaps twice.
+    /// Iterates over the actors that the transaction writes to, possibly with duplicates.
     pub(super) fn ids(&self) -> impl Iterator<Item = &ActorId> {
         let actors = self.batch.actors.iter().map(|commit| &commit.id);
         actors.chain(self.batch.inbox.iter().map(|row| &row.id))
     }
 
-    /// The activations whose commits were not made.
+    /// Iterates over the activations whose commits were not applied, or whose result is unknown.
     pub(super) fn discarded<'a>(
         &'a self,
         verdicts: &'a [Option<Verdict>],
@@ -89,7 +90,7 @@ impl Group {
         lost.flat_map(|(told, _)| told.iter().map(|(worker, slot, _)| (*worker, *slot)))
     }
 
-    /// What each of `workers` workers is to be told.
+    /// Groups the commit results by worker.
     pub(super) fn news(
         &self,
         workers: usize,
@@ -109,7 +110,8 @@ impl Group {
     }
 }
 
-/// Puts a later commit of an actor on top of an earlier one: one row, and everything else of both.
+/// Merges a later commit of an actor into an earlier one. The later row replaces the earlier one, and all other writes
+/// are combined.
 fn merge(earlier: &mut ActorCommit, later: ActorCommit) {
     earlier.record = later.record;
     earlier.inbox_done.extend(later.inbox_done);

@@ -1,4 +1,4 @@
-//! Halves of a batch that the store does not take as a whole.
+//! Splits a batch that the store has rejected as a whole.
 
 use callboard_statestore::CommitBatch;
 
@@ -6,14 +6,14 @@ use callboard_statestore::CommitBatch;
 #[derive(Debug, Default)]
 pub(super) struct Part {
     pub(super) batch: CommitBatch,
-    /// Where they stood: their places in the verdicts of the whole.
+    /// The index of each item in the results of the whole batch.
     pub(super) places: Vec<usize>,
 }
 
-/// Cuts a batch in two, to be committed in this order; `None` if it holds a single item.
+/// Splits a batch into two parts that must be committed in order. Returns `None` if the batch has a single item.
 ///
-/// Accepted calls go before everything else: one that is answered in the same batch would be written after its answer, and
-/// run again.
+/// Accepted calls come first. Otherwise a call that completes in the same batch would be inserted after its deletion,
+/// and would run again.
 pub(super) fn halve(batch: &CommitBatch) -> Option<[Part; 2]> {
     let count = batch.len();
     if count < 2 {
@@ -40,7 +40,7 @@ pub(super) fn halve(batch: &CommitBatch) -> Option<[Part; 2]> {
             }
         )*};
     }
-    // In the order of the verdicts.
+    // The order must match that of the results.
     share_out!(actors, inbox, outbox_done, broadcasts);
     Some(parts)
 }

@@ -1,4 +1,4 @@
-//! What the writer puts together, keeps apart and leaves out.
+//! Tests of how the commit writer groups, separates and discards jobs.
 
 use std::{future::Future, time::Duration};
 
@@ -10,14 +10,14 @@ use tokio::sync::Semaphore;
 use super::{failures::FAILURES_UNTIL_DOWN, *};
 use crate::workers::WriteVerdict;
 
-/// A memory store with two lanes, of which the first can be held up, and made to fail.
+/// A memory store with two write partitions. The first can be blocked and made to fail.
 struct TwoLanes {
     store: MemoryStore,
     first: Semaphore,
-    /// What becomes of commits in the first lane.
+    /// The error that commits in the first partition fail with, if any.
     commits_fail: Mutex<Option<fn() -> Error>>,
     claims_fail: AtomicBool,
-    /// One for each commit that came to the first lane, and for each claim.
+    /// Gains a permit for each commit to the first partition and for each claim.
     attempts: Semaphore,
 }
 
@@ -40,7 +40,7 @@ callboard_statestore::state_store_front!(TwoLanes, store, {
 
     async fn commit(&self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
         let lanes: HashSet<u32> = batch.actors.iter().map(|commit| commit.shard).collect();
-        assert_eq!(lanes.len(), 1, "a batch keeps to its lane");
+        assert_eq!(lanes.len(), 1, "a batch stays within one partition");
         if lanes.contains(&0) {
             self.attempts.add_permits(1);
             if let Some(error) = *self.commits_fail.lock() {
@@ -55,7 +55,7 @@ callboard_statestore::state_store_front!(TwoLanes, store, {
     }
 });
 
-/// The key of an actor that the store takes nothing of.
+/// The key of an actor whose commits the store always rejects.
 const HARD: &str = "hard";
 
 struct Bench {
@@ -66,7 +66,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// A writer over claimed shards; the first lane lets this many transactions pass.
+    /// Starts a writer with claimed shards. The first partition lets this many transactions pass.
     async fn new(first_lane: usize) -> Self {
         let memory = MemoryStore::new();
         let claim = |number| ShardClaim { shard: shard(number), epoch: Epoch(1), node: NodeId(1) };
@@ -90,12 +90,12 @@ impl Bench {
         self.queue.send(0, &mut jobs.into_iter().collect());
     }
 
-    /// Waits until the store was asked so often.
+    /// Waits until the store has received `count` requests.
     async fn attempts(&self, count: u32) {
         soon(self.store.attempts.acquire_many(count)).await.expect("never closed").forget();
     }
 
-    /// Makes the first lane's commits fail with this error, and returns the reported cause once one has.
+    /// Makes the first partition's commits fail with this error, and returns the reported cause once one has failed.
     async fn cause_after(&self, error: fn() -> Error) -> String {
         *self.store.commits_fail.lock() = Some(error);
         self.store.attempts.forget_permits(usize::MAX);
@@ -105,7 +105,7 @@ impl Bench {
 
     async fn verdicts(&mut self) -> Vec<(u32, Option<Verdict>)> {
         let message = soon(self.told.recv()).await.expect("the writer runs");
-        let Message::Written(verdicts) = message else { panic!("not verdicts: {message:?}") };
+        let Message::Written(verdicts) = message else { panic!("expected commit results: {message:?}") };
         let of = |one: WriteVerdict| (one.slot.index, one.verdict);
         verdicts.into_iter().map(of).collect()
     }
@@ -120,14 +120,14 @@ fn lost_answer() -> Error {
 }
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), future).await.expect("the writer goes on")
+    tokio::time::timeout(Duration::from_secs(60), future).await.expect("the writer makes progress")
 }
 
 fn shard(number: u32) -> ShardId {
     ShardId { system: "default".into(), actor_type: "Counter".into(), number }
 }
 
-/// A commit of an activation in a shard, from one revision to another.
+/// Builds a commit of an activation from one revision to another.
 fn turns(slot: u32, (key, shard): (&str, u32), (from, to): (u64, u64)) -> WriteJob {
     let commit = ActorCommit {
         id: ActorId::parse("default", "Counter", key).expect("a valid name"),
@@ -165,7 +165,7 @@ async fn a_lane_that_is_held_up_does_not_hold_up_the_others() {
 #[tokio::test]
 async fn a_discarded_commit_takes_along_what_came_after_it_until_the_actor_has_started_over() {
     let mut bench = Bench::new(9).await;
-    // The second would fit the stored row, although the first is missing from it.
+    // The second commit matches the stored revision, but lacks the changes of the first.
     bench.send([turns(1, ("a", 0), (5, 6)), turns(1, ("a", 0), (0, 1))]);
     assert_eq!(bench.verdicts().await, [(1, mismatch(0))]);
     let slot = Slot { index: 1, generation: 1 };
@@ -196,7 +196,7 @@ async fn a_store_that_goes_away_after_a_lost_answer_is_down_until_it_comes_back(
     *bench.store.commits_fail.lock() = Some(lost_answer);
     bench.store.claims_fail.store(true, Ordering::Release);
     bench.send([turns(1, ("a", 0), (0, 1))]);
-    // The commit, then as many claims as make it down, and one more.
+    // Wait for the commit, enough failed claims to mark the store as down, and one more.
     bench.attempts(1 + FAILURES_UNTIL_DOWN + 1).await;
     assert!(bench.queue.is_down(), "new calls must not wait for it");
     assert_eq!(*bench.queue.cause(), format!("{UNCONFIRMED}; earlier: nobody answers"));
@@ -262,5 +262,5 @@ async fn a_commit_that_the_store_rejects_is_found_among_the_others_and_they_are_
         let expected = if at == 5 { Verdict::Rejected } else { Verdict::Committed };
         assert_eq!(verdict, Some(expected), "{at}");
     }
-    assert!(!bench.queue.is_down(), "new calls are taken");
+    assert!(!bench.queue.is_down(), "new calls are admitted");
 }

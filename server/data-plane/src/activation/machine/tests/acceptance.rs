@@ -1,4 +1,4 @@
-//! Calls whose callers wait for acceptance only.
+//! Tests of calls whose callers wait only for acceptance.
 
 use super::*;
 use crate::{
@@ -22,7 +22,7 @@ fn whoever_waits_for_acceptance_hears_by_their_deadline_even_if_the_store_stands
     let wakes = |stage: &Stage, at: Tick| {
         stage.fx.iter().any(|fx| matches!(fx, Effect::Wake(wake) if *wake <= at))
     };
-    assert!(wakes(&stage, soon), "somebody looks at the clock in time");
+    assert!(wakes(&stage, soon), "a wake-up is scheduled by the deadline");
     stage.fx.clear();
     stage.pass(1_001);
     assert_eq!(joined.error(), ErrorKind::DeadlineExceeded);
@@ -30,9 +30,9 @@ fn whoever_waits_for_acceptance_hears_by_their_deadline_even_if_the_store_stands
     assert!(wakes(&stage, soon.plus_millis(9_000)));
     stage.pass(9_000);
     assert_eq!(first.error(), ErrorKind::DeadlineExceeded);
-    // Nobody waits, but that does not make the row durable.
+    // The waiters have timed out, but the row is still not durable.
     let mut again = stage.call_with("1", "add", asynchronous);
-    assert!(again.answer().is_none(), "nothing is acknowledged that is not written");
+    assert!(again.answer().is_none(), "the call is not acknowledged before its row is written");
     stage.with(|a, _, fx| a.on_accepted(40, fx));
     assert!(again.answer().expect("accepted").expect("ok").durable);
 }
@@ -44,7 +44,7 @@ fn waiters_for_acceptance_that_have_gone_are_forgotten_and_the_call_is_run_all_t
     drop(waiter);
     stage.with(|a, _, fx| a.on_callers_gone(|to| to.is_gone(&Default::default()), fx));
     let busy = stage.activation.busy.as_ref().expect("it holds the call");
-    assert!(busy.mailbox[0].acceptance.is_empty(), "nobody is left to be told");
+    assert!(busy.mailbox[0].acceptance.is_empty(), "no waiter is left");
     assert_eq!(stage.run().len(), 1);
 }
 
@@ -76,7 +76,7 @@ fn an_accepted_call_that_is_given_up_becomes_a_letter_of_its_commit_and_others_d
     let turn = stage.run()[0];
     stage.result(turn, refused("the action's own error is an outcome"));
     let unit = stage.commit().expect("stored errors");
-    let [dead] = &unit.given_up[..] else { panic!("one letter: {:?}", unit.given_up) };
+    let [dead] = &unit.given_up[..] else { panic!("expected one dead letter: {:?}", unit.given_up) };
     assert_eq!((dead.error.kind, dead.attempts), (ErrorKind::TurnCrashedHost, 3));
     assert_eq!((&dead.source, dead.origin), (&actor(), Origin::Outside));
     let Ok(Item::Call(item)) = Item::decode(&dead.item) else { panic!("a call") };

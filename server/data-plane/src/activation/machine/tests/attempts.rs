@@ -1,4 +1,4 @@
-//! Turns whose hosts are lost: how often they are run again, and when.
+//! Tests of how often and when a turn is retried after its host is lost.
 
 use super::*;
 
@@ -66,13 +66,13 @@ fn hosts_that_are_all_cut_off_in_one_moment_cost_no_call() {
     }
     assert!(
         stage.run().is_empty(),
-        "the last attempt is kept for when the network may be whole again"
+        "the last attempt is delayed so that the network can recover"
     );
     stage.pass(limits::TURN_LAST_ATTEMPT_PAUSE_MS - 1);
     assert!(stage.run().is_empty());
     let due = stage.now.plus_millis(1);
     let woken = |effect: &Effect| matches!(effect, Effect::Wake(at) if *at == due);
-    assert!(stage.fx.iter().any(woken), "it comes without a further event");
+    assert!(stage.fx.iter().any(woken), "a wake-up is scheduled for the last attempt");
     stage.pass(1);
     let turn = stage.run()[0];
     stage.reply(turn, "one");

@@ -1,4 +1,4 @@
-//! What becomes of calls, from the mailbox to the open gate.
+//! Tests of calls from the mailbox to the output gate.
 
 use super::*;
 
@@ -262,7 +262,7 @@ fn a_deadline_during_a_turn_cancels_it_but_a_result_that_comes_all_the_same_comm
     assert_eq!(waiter.error(), ErrorKind::DeadlineExceeded);
     assert_eq!(stage.cancelled_turns(), [turn]);
     stage.reply(turn, "one");
-    let unit = stage.commit().expect("the result counts");
+    let unit = stage.commit().expect("the result is committed");
     stage.committed(&unit);
     let mut again = stage.call("1", "add");
     assert!(again.answer().expect("stored").is_ok());
@@ -323,7 +323,7 @@ fn volatile_and_snapshot_actors_answer_at_once_and_a_snapshot_is_saved_on_its_in
         stage.fx.clear();
         stage.pass(interval);
         let at_once = |fx: &Effect| matches!(fx, Effect::Wake(at) if *at <= stage.now);
-        assert!(!stage.fx.iter().any(at_once), "a timer that asks for now would never end");
+        assert!(!stage.fx.iter().any(at_once), "a wake-up for the current time would loop forever");
         let saved = stage.with(|a, env, _| a.take_snapshot(env, actor, 0, false));
         assert_eq!(saved.is_some(), durability == Durability::Snapshot);
     }
@@ -372,7 +372,7 @@ fn a_call_as_old_as_spilled_outcomes_is_looked_up_before_it_runs() {
     stage.load(Some(ActorRecord { spilled_until, ..ActorRecord::default() }));
     let old = |call: &mut Call| call.created_at = spilled_until;
     let (mut known, mut new) = (stage.call_with("k", "add", old), stage.call_with("n", "add", old));
-    assert!(stage.run().is_empty(), "nothing runs before the store has answered");
+    assert!(stage.run().is_empty(), "no turn runs before the lookup completes");
     let found = StoredOutcome {
         request_id: "k".into(),
         fingerprint: fingerprint("add", &Payload::default()),
@@ -407,8 +407,8 @@ fn wake_ups_do_not_multiply() {
             stage.pass(0);
         }
     }
-    // One each for a deadline, a turn, the idle timeout, and what was asked for before they came nearer.
-    assert!(wakes.len() <= 8, "{} wake-ups wait", wakes.len());
+    // One each for a call deadline, a turn timeout and the idle timeout, plus wake-ups that earlier ones superseded.
+    assert!(wakes.len() <= 8, "{} wake-ups are pending", wakes.len());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What turns set going, and deliveries as their targets see them.
+//! Tests of the side effects of turns, and of deliveries on the receiving side.
 
 use super::*;
 use crate::{
@@ -37,7 +37,7 @@ fn with_flow(flow: Workflow) -> TurnEnd {
 }
 
 impl Stage {
-    /// Makes an attempt at a delivery, and returns where its end is heard.
+    /// Starts a delivery attempt and returns the receiver for its result.
     fn attempt(
         &mut self,
         id: &str,
@@ -54,7 +54,7 @@ impl Stage {
         heard
     }
 
-    /// Passes answers to deliveries on.
+    /// Sends the pending replies to their delivery waiters.
     fn deliver(&mut self) {
         for effect in std::mem::take(&mut self.fx) {
             match effect {
@@ -110,7 +110,7 @@ fn rows_go_with_their_own_turn_and_are_delivered_once_it_is_durable() {
         unit.commit.outbox.iter().map(|row| row.sequence).collect()
     };
     assert_eq!((places(&first), places(&second)), (vec![1, 2], vec![3]));
-    assert!(stage.delivered().is_empty(), "nothing leaves before its commit");
+    assert!(stage.delivered().is_empty(), "no output is released before its commit");
     stage.committed(&first);
     assert_eq!(stage.delivered(), [(Some(1), vec!["a".to_owned(), "b".to_owned()])]);
     stage.committed(&second);
@@ -128,7 +128,7 @@ fn outputs_of_a_discarded_commit_are_nowhere() {
     stage.with(|a, env, fx| a.restart(env, fx));
     stage.load(None);
     stage.run_and_commit();
-    assert!(stage.delivered().is_empty(), "the turn was run again, and said nothing this time");
+    assert!(stage.delivered().is_empty(), "the second attempt of the turn produced no outputs");
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn an_actor_that_leaves_after_a_delivery_waits_for_its_confirmation_and_saves_it
         let unit = stage.commit().expect("the turn");
         stage.committed(&unit);
         stage.run();
-        assert!(!leaves(&stage), "the confirmation would find nobody");
+        assert!(!leaves(&stage), "the actor must stay active to receive the confirmation");
         if is_confirmed {
             stage.confirm("d", false);
             stage.run();
@@ -290,7 +290,7 @@ fn an_invalid_workflow_fails_its_turn_and_later_ones_are_run_again() {
     let mut read = stage.call("4", "read");
     let turn = stage.run()[0];
     stage.result(turn, TurnEnd { workflow: Some(Err(broken)), ..ok("seen", None) });
-    assert!(read.answer().expect("answered").is_ok(), "what a read-only turn says is ignored");
+    assert!(read.answer().expect("answered").is_ok(), "the workflow of a read-only turn is ignored");
 }
 
 #[test]
@@ -343,22 +343,22 @@ fn a_delivery_is_applied_once_whatever_time_its_attempts_carry() {
     let mut heard = stage.attempt("d", WALL.plus(-1_000));
     stage.run_and_commit();
     assert!(heard.try_recv().expect("its end").outcome.is_ok());
-    // Many calls later its outcome is in no memory.
+    // After this many calls, the delivery's outcome has been spilled from memory.
     for n in 0..20 {
         drop(stage.call(&format!("other-{n}"), "add"));
         stage.run_and_commit();
     }
     let mut again = stage.attempt("d", WALL);
-    let outcome = again.try_recv().expect("known by its mark").outcome;
+    let outcome = again.try_recv().expect("recognised by its marker").outcome;
     assert!(outcome.expect("it ran").durable);
     stage.confirm("d", true);
     let mut late = stage.attempt("d", WALL);
     assert!(
         late.try_recv().expect("still known").outcome.is_ok(),
-        "a late attempt of its own time"
+        "a late attempt with another creation time is recognised"
     );
     stage.confirm("d", false);
-    assert!(stage.attempt("d", WALL).try_recv().is_err(), "now it would be a new one");
+    assert!(stage.attempt("d", WALL).try_recv().is_err(), "without the marker, the attempt is treated as new");
 }
 
 #[test]
@@ -387,7 +387,7 @@ fn a_delivery_without_a_host_or_room_comes_again_later() {
     let refused = full.try_recv().expect("at once").outcome.expect_err("refused");
     assert_eq!(refused.kind, ErrorKind::MailboxFull);
     stage.confirm("d0", false);
-    assert!(stage.attempt("one too many", WALL).try_recv().is_err(), "there is room again");
+    assert!(stage.attempt("one too many", WALL).try_recv().is_err(), "the confirmation freed a marker");
 }
 
 #[test]
@@ -414,7 +414,7 @@ fn whoever_waits_at_a_new_owner_hears_from_the_store_what_a_repeated_delivery_ca
     let mut before = Stage::durable();
     let _heard = before.attempt("end", WALL);
     before.run_and_commit();
-    // Its outcome leaves the row, and its mark stays there.
+    // The outcome is spilled from the row, but the marker stays.
     let mut row = None;
     for id in 0..limits::INLINE_OUTCOMES_MAX {
         let _waiter = before.call(&id.to_string(), "add");
@@ -431,8 +431,8 @@ fn whoever_waits_at_a_new_owner_hears_from_the_store_what_a_repeated_delivery_ca
     stage.fx.clear();
     stage.load(row);
     stage.deliver();
-    assert!(again.try_recv().expect("heard").outcome.is_ok(), "the sender knows that it ran");
-    assert!(asked.answer().is_none(), "an empty reply would be a lie");
+    assert!(again.try_recv().expect("heard").outcome.is_ok(), "the sender learns that the delivery ran");
+    assert!(asked.answer().is_none(), "the waiter must get the real outcome, not an empty reply");
     let looked_up = |effect: &Effect| matches!(effect, Effect::LookUp { request_id, .. } if request_id == "end");
     assert_eq!(stage.fx.iter().filter(|effect| looked_up(effect)).count(), 1);
 }

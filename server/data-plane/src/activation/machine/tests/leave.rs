@@ -1,9 +1,9 @@
-//! Calls that leave without an answer.
+//! Tests of calls that are handed back for rerouting.
 
 use super::*;
 
 impl Stage {
-    /// The calls that were handed back since this was asked last, as (request id, waits for acceptance only).
+    /// Takes the calls that were handed back, as (request id, is asynchronous).
     fn handed_back(&mut self) -> Vec<(String, bool)> {
         let of = |effect: &Effect| match effect {
             Effect::HandBack(call) => Some((call.request_id.clone(), call.asynchronous)),
@@ -33,7 +33,7 @@ fn at_the_end_of_an_epoch_settled_running_and_waiting_calls_leave_in_order_once_
     let _settled = (stage.call("1", "add"), stage.call("2", "add"));
     let turns = stage.run();
     stage.reply(turns[0], "one");
-    stage.commit().expect("on its way to the store");
+    stage.commit().expect("a pending commit");
     let _joined = (stage.call("1", "add"), stage.call("2", "add"));
     let _waiting = (stage.call("3", "add"), stage.call("3", "add"), stage.call("4", "get"));
     stage.end_epoch();
@@ -76,7 +76,7 @@ fn callers_who_wait_for_acceptance_leave_as_such_and_a_written_row_is_left_to_th
     stage.with(|a, _, fx| a.on_accepted(40, fx));
     assert!(accepted.answer().expect("accepted").is_ok());
     stage.end_epoch();
-    assert_eq!(stage.handed_back(), sync(&["1"]), "only whoever still waits");
+    assert_eq!(stage.handed_back(), sync(&["1"]), "only the remaining waiter is handed back");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_row_that_is_read_again_while_its_call_is_in_flight_is_neither_run_twice_nor
     assert_eq!(turns.len(), 2);
     stage.reply(turns[0], "one");
     let unit = stage.commit().expect("a commit");
-    assert_eq!(unit.commit.inbox_done, [40], "the row goes with its own turn");
+    assert_eq!(unit.commit.inbox_done, [40], "the turn's commit deletes the row");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn an_accepted_call_whose_row_is_on_its_way_stays_even_if_nobody_waits_for_it_an
     stage.pass(10_001);
     assert_eq!(waiter.error(), ErrorKind::DeadlineExceeded);
     stage.begin_move();
-    assert_eq!(stage.activation.held(), 1, "the row may come to be there after the move");
+    assert_eq!(stage.activation.held(), 1, "the row might be written after the move");
     stage.with(|a, _, fx| a.on_accepted(40, fx));
     stage.begin_move();
     assert_eq!(stage.activation.held(), 0);
@@ -227,5 +227,5 @@ fn a_call_does_not_overtake_a_predecessor_that_leaves_for_the_store() {
     let mut waits = stage.call_with("2", "add", |call| call.after = after);
     assert_eq!(waits.error(), ErrorKind::OutOfOrder);
     stage.call_with("2", "add", |call| (call.asynchronous, call.after) = (true, after));
-    assert_eq!(stage.activation.held(), 2, "this one follows it to the store");
+    assert_eq!(stage.activation.held(), 2, "this call follows its predecessor to the backlog");
 }

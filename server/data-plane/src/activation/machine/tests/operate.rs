@@ -1,4 +1,4 @@
-//! Tools of operators, and past states.
+//! Tests of operator tools and state history.
 
 use callboard_statestore::Forget;
 use callboard_types::settings::History;
@@ -11,7 +11,7 @@ impl Stage {
         self.call(id, tool.action())
     }
 
-    /// Runs `add` to a state, up to its commit's verdict.
+    /// Runs an `add` turn that sets the state, and completes its commit.
     fn add(&mut self, id: &str, state: &str) -> Option<CommitUnit> {
         let _waiter = self.call(id, "add");
         let turn = self.run()[0];
@@ -39,7 +39,7 @@ fn a_deletion_is_one_commit_that_leaves_outcomes_and_a_higher_revision() {
     assert!(record.deleted && record.state.is_none());
     assert_eq!((unit.commit.previous.0, record.revision.0), (1, 2));
     assert_eq!(unit.commit.forget, Some(Forget { below: Revision(2), before: Millis(0) }));
-    assert!(deleted.answer().is_none(), "the answer waits for the commit");
+    assert!(deleted.answer().is_none(), "the reply waits for the commit");
     stage.committed(&unit);
     assert_eq!(deleted.answer().expect("answered").expect("ok").revision.0, 2);
     assert!(stage.call("1", "add").answer().expect("a stored outcome").is_ok());
@@ -136,7 +136,7 @@ fn an_actor_leaves_memory_when_what_waits_has_ended_and_what_is_new_is_saved() {
     stage.run();
     assert!(leaves.answer().is_some() && stage.left());
     let _late = stage.call("3", "add");
-    assert!(stage.run().is_empty(), "nothing begins in an activation that is gone");
+    assert!(stage.run().is_empty(), "no turn starts after deactivation");
 }
 
 #[test]

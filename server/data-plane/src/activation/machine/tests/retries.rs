@@ -1,4 +1,4 @@
-//! Stories of turns whose failure is not their end.
+//! Tests of turns that are retried after a failure.
 
 use callboard_types::{
     error::MARK_CRASHED,
@@ -31,7 +31,7 @@ fn an_accepted_call_whose_action_crashes_is_tried_again_and_ends_as_a_letter() {
     for attempt in 1..limits::RETRY_ATTEMPTS_DEFAULT {
         let turn = stage.run()[0];
         stage.result(turn, crashed());
-        assert!(stage.commit().is_none(), "attempt {attempt} has ended nothing");
+        assert!(stage.commit().is_none(), "attempt {attempt} is not final");
         assert!(stage.run().is_empty(), "there is a pause after attempt {attempt}");
         let mut other = stage.call(&format!("other {attempt}"), "read");
         let read = stage.run()[0];
@@ -93,7 +93,7 @@ fn what_one_host_does_not_understand_goes_to_another_and_only_then_to_the_caller
     assert_eq!(ids, ["1", "2"], "in their old order");
     answer(&mut stage, again[0]);
     assert_eq!(first.error(), ErrorKind::StateUnreadable);
-    assert!(stage.commit().is_none(), "a repetition may run");
+    assert!(stage.commit().is_none(), "the error is not stored, so a retry can run");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_call_that_an_operator_cancels_does_not_come_again() {
     assert_eq!(stage.cancelled_turns(), [turn]);
     let end = TurnEnd { outcome: None, ..ok("", None) };
     stage.result(turn, end);
-    let unit = stage.commit().expect("stored, so that repetitions hear it");
+    let unit = stage.commit().expect("stored, so that retries receive it");
     stage.committed(&unit);
     for waiter in [&mut runs, &mut waits] {
         let error = waiter.answer().expect("answered").expect_err("an error");
@@ -150,11 +150,11 @@ fn what_a_host_answers_to_a_cancelled_turn_does_not_count() {
     assert!(stage.with(|a, env, fx| a.stop_call(env, "", fx)));
     stage.result(turns[0], ok("late", Some("changed")));
     assert_eq!(stage.state(), "");
-    let unit = stage.commit().expect("stored, so that repetitions hear it");
+    let unit = stage.commit().expect("stored, so that retries receive it");
     stage.committed(&unit);
     let error = runs.answer().expect("answered").expect_err("an error");
     assert_eq!(error.reason(), "CANCELLED");
-    assert_eq!(stage.run().len(), 1, "the next is computed anew");
+    assert_eq!(stage.run().len(), 1, "the next turn runs again");
 }
 
 #[test]
@@ -168,6 +168,6 @@ fn a_turn_may_delete_its_actor_and_is_answered_all_the_same() {
     assert!(unit.commit.record.deleted && unit.commit.record.state.is_none());
     stage.committed(&unit);
     assert_eq!(last.answer().expect("answered").expect("ok").payload.data, "bye");
-    assert_eq!(stage.run().len(), 1, "the next call meets a fresh actor");
+    assert_eq!(stage.run().len(), 1, "the next call runs on a fresh actor");
     assert_eq!(stage.state(), "");
 }

@@ -1,12 +1,12 @@
-//! Random lives of one actor: hosts that die, commits that are discarded, callers that repeat themselves, owners that
-//! change by plan or by force. Whatever happens, an acknowledged add is in the store, no add is there twice, and no caller
-//! is forgotten.
+//! A randomised simulation of one actor with dying hosts, discarded commits, retrying callers, and planned and forced
+//! ownership changes. It checks that every acknowledged add is in the store, no add is applied twice, and no caller is
+//! left without a reply.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use super::*;
 
-/// A small generator, so that a seed says everything (xorshift64*).
+/// A small deterministic random number generator (xorshift64*).
 struct Dice(u64);
 
 impl Dice {
@@ -18,7 +18,7 @@ impl Dice {
     }
 }
 
-/// The store: one row, its spilled packs and its inbox.
+/// The simulated store: one actor row, its spilled outcome packs and its inbox.
 #[derive(Default)]
 struct Store {
     row: Option<ActorRecord>,
@@ -30,16 +30,16 @@ struct World {
     stage: Stage,
     store: Store,
     dice: Dice,
-    /// Commits and acceptances on their way to the store, in order.
+    /// Pending commits and inbox writes, in order.
     writes: VecDeque<Write>,
     waiters: HashMap<u64, Vec<Waiter>>,
     acknowledged: Vec<u64>,
     asked: u64,
-    /// The state at the host, per unanswered turn of the run.
+    /// The id and argument of each turn that the host has not completed yet.
     run: VecDeque<(u64, String)>,
     host_state: String,
     sequence: u64,
-    /// Calls that left the activation unanswered.
+    /// Calls that the activation handed back.
     handed_back: Vec<Call>,
 }
 
@@ -65,7 +65,7 @@ impl World {
         }
     }
 
-    /// An add of a number, named by the number. Old numbers are repeated often.
+    /// Calls `add` with a number, which also serves as the request id. Earlier numbers are retried often.
     fn ask(&mut self, number: u64) {
         let asynchronous = number.is_multiple_of(5);
         let id = format!("add-{number}");
@@ -143,7 +143,8 @@ impl World {
         assert_eq!(self.stage.result(turn_id, end), Answered::Taken);
     }
 
-    /// Never for the last attempt of a turn: giving an accepted call up is right, and not what is looked for here.
+    /// Kills the host, except during a turn's last attempt. Abandoning an accepted call is then correct, but is not
+    /// what this test checks.
     fn host_dies(&mut self) {
         let head = self.stage.activation.run().next();
         if head.is_some_and(|turn| turn.attempt < limits::TURN_ATTEMPTS_MAX) {
@@ -190,9 +191,9 @@ impl World {
             }
             Some(Write::Turns(unit)) => {
                 let stored = self.store.row.as_ref().map_or(Revision::ZERO, |row| row.revision);
-                assert_eq!(unit.commit.previous, stored, "commits follow each other");
+                assert_eq!(unit.commit.previous, stored, "commits are consecutive");
                 if self.dice.roll(8) == 0 {
-                    // The transaction was discarded, with the turns behind it.
+                    // The transaction is discarded, along with the later turns.
                     self.writes.retain(|write| matches!(write, Write::Accept(..)));
                     self.run.clear();
                     self.stage.with(|a, env, fx| a.restart(env, fx));
@@ -214,7 +215,7 @@ impl World {
         }
     }
 
-    /// Memory is gone; what had reached the store is not. A write that was under way may have happened.
+    /// Crashes the node, which loses its memory but not the store. A write in progress may have been applied.
     fn node_dies(&mut self) {
         if self.dice.roll(2) == 0
             && let Some(Write::Turns(unit)) = self.writes.pop_front()
@@ -225,7 +226,7 @@ impl World {
         self.take_over();
     }
 
-    /// The epoch is over from one moment to the next. Writes under way happened before the fence was raised, or not.
+    /// Ends the epoch abruptly. Each write in progress may or may not be applied before the fence is raised.
     fn is_taken_away(&mut self) {
         self.stage.with(|a, env, fx| a.hand_back_all(env.now, fx));
         self.end_round();
@@ -242,10 +243,10 @@ impl World {
         self.take_over();
     }
 
-    /// A planned move: the activation goes when nothing of it would be missed.
+    /// Performs a planned move, which waits until the activation has no pending work.
     fn moves(&mut self) {
         for look in 0..=100_000 {
-            assert!(look < 100_000, "the actor never lets go");
+            assert!(look < 100_000, "the actor never becomes ready to move");
             let patient = look < 20;
             self.stage.with(|a, env, fx| match patient {
                 true => a.hand_back_waiting(env.now, fx),
@@ -262,16 +263,16 @@ impl World {
             self.end_round();
         }
         let left_behind = |write: &Write| match write {
-            // Rows of repetitions; whoever reads them finds out.
+            // This commit only deletes the rows of duplicates, which the next owner would detect anyway.
             Write::Turns(unit) => unit.commit.previous != unit.commit.record.revision,
             Write::Accept(..) => true,
         };
-        assert!(!self.writes.iter().any(left_behind), "released before its writes had ended");
+        assert!(!self.writes.iter().any(left_behind), "the shard was released before its writes completed");
         self.end_round();
         self.take_over();
     }
 
-    /// The next owner starts from the store, then gets the calls that were handed back, in any order.
+    /// Starts the next owner from the store, then gives it the handed-back calls in random order.
     fn take_over(&mut self) {
         self.writes.clear();
         self.run.clear();
@@ -302,7 +303,7 @@ impl World {
                 return;
             }
         }
-        panic!("the actor does not come to rest");
+        panic!("the actor never becomes idle");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Timers by a clock that the test turns.
+//! Tests of interval timers, using a manual clock.
 
 use callboard_types::settings;
 
@@ -20,14 +20,14 @@ impl Stage {
         stage
     }
 
-    /// What a host would get now, by the timers that fired it.
+    /// Starts a run and returns each turn's id with the action of the timer that fired it.
     fn fired(&mut self) -> Vec<(u64, String)> {
         let turns = self.run();
         let entries = self.activation.run().map(|turn| turn.call.metadata[TIMER_ENTRY].clone());
         turns.into_iter().zip(entries).collect()
     }
 
-    /// Passes the time and lets a host answer what the timers fire, without a change.
+    /// Advances the clock and completes the fired turns without changing the state.
     fn pass_quietly(&mut self, millis: u64) -> Vec<String> {
         self.pass(millis);
         let fired = self.fired();
@@ -77,9 +77,9 @@ fn a_timer_that_is_late_fires_once_however_many_turns_it_missed() {
     assert_eq!(stage.activation.depth(), 2, "one of `add` runs, one of `read` waits");
     stage.result(running[0].0, ok("", None));
     let read = stage.fired();
-    assert_eq!(read.len(), 1, "what was missed is not made up for");
+    assert_eq!(read.len(), 1, "missed firings are skipped");
     stage.result(read[0].0, ok("", None));
-    assert!(stage.pass_quietly(50).is_empty(), "and the rhythm is the old one");
+    assert!(stage.pass_quietly(50).is_empty(), "the original schedule is kept");
     assert_eq!(stage.pass_quietly(50), ["add"]);
     let fired = stage.pass_quietly(5_000);
     assert_eq!(fired, ["add", "read"], "a worker that slept fires each once");
@@ -117,7 +117,7 @@ fn what_a_timer_changes_is_committed_and_what_it_leaves_alone_costs_no_commit() 
     stage.reply(turn, "one");
     let unit = stage.commit().expect("the state changed");
     let outcomes = crate::activation::outcome::decode(&unit.commit.record.outcomes);
-    assert_eq!(outcomes.expect("readable"), [], "nobody asks how a timer ended");
+    assert_eq!(outcomes.expect("readable"), [], "the outcome of a timer's turn is not stored");
     stage.committed(&unit);
     assert_eq!((stage.state(), stage.activation.revision().0), ("one".to_owned(), 1));
     for millis in [100, 50] {

@@ -1,11 +1,12 @@
-//! Random lives of a shard's deliveries: owners that die between a commit, a delivery, the end of its row and its
-//! confirmation; targets that refuse, or answer and are not heard. Every row is applied once, in order per pair, and goes.
+//! A randomised simulation of a shard's deliveries. Owners crash between a commit, a delivery, the row's deletion and
+//! its confirmation. Targets reject calls, or their replies are lost. Every row must be applied once, in order per
+//! source and target, and then deleted.
 
 use std::collections::{BTreeMap, HashSet};
 
 use super::*;
 
-/// A small generator, so that a seed says everything (xorshift64*).
+/// A small deterministic random number generator (xorshift64*).
 struct Dice(u64);
 
 impl Dice {
@@ -20,12 +21,12 @@ impl Dice {
 struct World {
     stage: Stage,
     dice: Dice,
-    /// The store: rows by (due time, place).
+    /// The simulated store: rows by (due time, sequence number).
     rows: BTreeMap<(i64, u64), (String, Item)>,
     next: u64,
-    /// Rows that were committed, and that the machine has not been told of.
+    /// Committed rows that have not been passed to the machine yet.
     committed: Vec<(String, u64, Output)>,
-    /// Per pair: what its target applied, in order.
+    /// The rows that were applied, in order, per source and target.
     applied: BTreeMap<(String, String), Vec<u64>>,
     known: HashSet<String>,
     delayed: HashSet<u64>,
@@ -66,7 +67,7 @@ impl World {
         self.collect();
     }
 
-    /// A turn commits; the machine hears of it later, or never.
+    /// Commits a turn. The machine is notified later, or never.
     fn commit(&mut self) {
         let source = format!("s{}", self.dice.roll(2));
         for _ in 0..=self.dice.roll(3) {
@@ -144,7 +145,7 @@ impl World {
         self.stage.read(Page { number, rows, more, next_due });
     }
 
-    /// Memory is gone. What is under way may still be applied, or its end written, before the next owner reads.
+    /// Crashes the owner. Attempts and deletions in flight may still take effect before the next owner reads the rows.
     fn owner_dies(&mut self) {
         while !self.under_way.is_empty() && self.dice.roll(2) == 0 {
             self.target_answers();
@@ -168,7 +169,7 @@ impl World {
         for effect in std::mem::take(&mut self.stage.fx) {
             match effect {
                 Effect::End { ticket, sequence, dead, .. } => {
-                    assert!(dead.is_none(), "nothing here is to be given up: {dead:?}");
+                    assert!(dead.is_none(), "no delivery should be abandoned: {dead:?}");
                     self.ends.push((ticket, sequence));
                 }
                 Effect::Read { number, after, until, .. } => {
@@ -198,11 +199,11 @@ fn every_row_is_applied_once_in_order_and_goes() {
             world.stage.pass(20);
             world.collect();
         }
-        assert!(world.rows.is_empty(), "seed {seed}: rows stay: {:?}", world.rows.keys());
+        assert!(world.rows.is_empty(), "seed {seed}: rows remain: {:?}", world.rows.keys());
         let applied: usize = world.applied.values().map(Vec::len).sum();
         assert_eq!(applied, usize::try_from(world.next).expect("few") - 1, "seed {seed}");
         for (pair, applied) in &world.applied {
-            // Delayed rows come when they are due; among the others the order of commits holds.
+            // Delayed rows are delivered when they are due. All other rows follow the commit order.
             let plain = applied.iter().copied().filter(|at| !world.delayed.contains(at));
             let plain: Vec<u64> = plain.collect();
             assert!(plain.is_sorted(), "seed {seed}: {pair:?} out of order: {applied:?}");

@@ -1,4 +1,4 @@
-//! Confirmations for targets of other workers and nodes: when they go, and that none is lost.
+//! Tests of when batched confirmations are sent, and that none is lost.
 
 use super::*;
 
@@ -11,7 +11,7 @@ impl Stage {
         self.machine.gather(actor(target), confirmed(id), self.now);
     }
 
-    /// What targets are told now: whom, and of which deliveries.
+    /// Takes the confirmations that are sent now, as (target key, request ids).
     fn told(&mut self) -> Vec<(String, Vec<String>)> {
         self.machine.turn(self.now, &mut self.fx);
         let mut told = Vec::new();
@@ -31,15 +31,15 @@ fn one_call_tells_a_target_of_all_rows_that_went_within_a_short_time() {
     stage.gather("y", "2");
     stage.pass(GATHER_MS - 1);
     stage.gather("x", "3");
-    assert!(stage.told().is_empty(), "others may still come");
+    assert!(stage.told().is_empty(), "the batch waits for more confirmations");
     let wake = stage.machine.next_wake(stage.now);
-    assert_eq!(wake, stage.now.tick.plus_millis(1), "it asks to be called when the time is over");
+    assert_eq!(wake, stage.now.tick.plus_millis(1), "a wake-up is requested for the end of the wait");
     stage.pass(1);
     let all =
         [("x".to_owned(), vec!["1".to_owned(), "3".to_owned()]), ("y".into(), vec!["2".into()])];
     assert_eq!(stage.told(), all);
     stage.pass(GATHER_MS);
-    assert!(stage.told().is_empty(), "each is told once");
+    assert!(stage.told().is_empty(), "each confirmation is sent once");
     assert_eq!(stage.machine.next_wake(stage.now), Tick::NEVER);
 }
 
@@ -69,12 +69,12 @@ fn no_more_confirmations_wait_than_may() {
 fn a_node_that_stops_keeps_no_confirmation_back() {
     let mut stage = Stage::new();
     stage.gather("x", "1");
-    assert!(stage.machine.is_busy(), "it must not stop before it has told x");
+    assert!(stage.machine.is_busy(), "the node must not stop before it has confirmed to x");
     stage.machine.close_down();
     assert_eq!(stage.told(), [("x".to_owned(), vec!["1".to_owned()])]);
     assert!(!stage.machine.is_busy());
     stage.gather("x", "2");
-    assert_eq!(stage.told().len(), 1, "nor one that comes while it stops");
+    assert_eq!(stage.told().len(), 1, "a confirmation added during shutdown is sent at once");
 }
 
 #[test]
