@@ -28,7 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut compiler = protox::Compiler::new(["."])?;
     compiler.include_imports(true).include_source_info(true).open_files(FILES)?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    // As bytes: the structs of prost-types have no room for our own options.
+    // Write the raw bytes, because the prost-types structs would drop our custom options.
     fs::write(out.join("callboard.binpb"), compiler.encode_file_descriptor_set())?;
     tonic_prost_build::configure()
         // The generated `connect` constructors would clash with HostService.Connect; channels are made by hand anyway.

@@ -1,4 +1,4 @@
-//! The binary without a node: exit codes, what goes to which stream, and what scripts can rely on.
+//! Tests the binary without a node: exit codes, the use of stdout and stderr, and the output that scripts rely on.
 
 use std::{
     net::TcpListener,
@@ -24,7 +24,7 @@ fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).expect("stderr is text")
 }
 
-/// An address where nobody listens, and which nobody else can get.
+/// Returns an address that refuses connections. The port stays bound, so no other process can take it.
 fn nobody() -> String {
     static HELD: std::sync::OnceLock<tokio::net::TcpSocket> = std::sync::OnceLock::new();
     let held = HELD.get_or_init(|| {

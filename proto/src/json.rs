@@ -1,4 +1,5 @@
-//! JSON in which every number is as it was written, and its form as `google.protobuf.Value`, which has doubles only.
+//! A JSON value type that preserves numbers exactly, with conversions to `google.protobuf.Value`, which has only
+//! doubles.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -9,18 +10,18 @@ use serde::{
 };
 use serde_json::{Number, value::RawValue};
 
-/// A `google.protobuf.Value` may nest this deep.
+/// The maximum nesting depth of a received `google.protobuf.Value`.
 const DEPTH_MAX: usize = 64;
-/// A `google.protobuf.Value` that nests deeper may not be readable: messages nest 100 deep on the wire, and an object takes
-/// three of them.
+/// The maximum nesting depth of a `google.protobuf.Value` to send. Protobuf decoders allow 100 nested messages, and
+/// each JSON object uses three.
 const SENT_DEPTH_MAX: usize = 32;
-/// Doubles up to here hold every whole number.
+/// 2^53, up to which a double represents every integer exactly.
 const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// A JSON value. Objects are written in the order of their keys.
 #[derive(Clone, Debug, Default)]
 pub enum Json {
-    /// Nothing.
+    /// `null`.
     #[default]
     Null,
     /// True or false.
@@ -31,15 +32,15 @@ pub enum Json {
     String(String),
     /// An array.
     Array(Vec<Json>),
-    /// An object. Of members with the same name the last one counts.
+    /// An object. If a field name is repeated, the last value wins.
     Object(BTreeMap<String, Json>),
 }
 
 impl Json {
-    /// Reads JSON text.
+    /// Parses JSON text.
     ///
     /// # Errors
-    /// Says where the text is no JSON, or nests too deep.
+    /// Fails, with the position, if the text is invalid or nested too deeply.
     pub fn parse(text: &str) -> Result<Self, serde_json::Error> {
         let mut reader = serde_json::Deserializer::from_str(text);
         let json = Reader(&mut Numbers(text)).deserialize(&mut reader)?;
@@ -47,11 +48,11 @@ impl Json {
         Ok(json)
     }
 
-    /// The JSON that a `google.protobuf.Value` stands for. Whole numbers are written without a fraction, so that
-    /// `{"amount": 1}` is what it was before it became a double.
+    /// Converts a `google.protobuf.Value` to JSON. Whole numbers are written without a fraction, so that
+    /// `{"amount": 1}` round-trips.
     ///
     /// # Errors
-    /// Names what JSON cannot say, and what nests too deep.
+    /// Fails if the value contains NaN or infinity, or is nested too deeply.
     pub fn from_value(value: ProtoValue) -> Result<Self, String> {
         Self::from_nested(value, 0)
     }
@@ -101,8 +102,8 @@ impl Json {
         ProtoValue { kind: Some(kind) }
     }
 
-    /// The value for a reader of ProtoJSON, with the same strings as [`into_value`](Self::into_value): fields of 64 bits
-    /// take them, and no other field can hold such a number.
+    /// Converts the value for a ProtoJSON parser. As in [`into_value`](Self::into_value), numbers that a double cannot
+    /// hold become strings. 64-bit fields accept those strings, and no other field can hold such a number.
     #[must_use]
     pub fn into_proto_json(self) -> serde_json::Value {
         match self {
@@ -121,7 +122,7 @@ impl Json {
         }
     }
 
-    /// True if a `google.protobuf.Value` holds every number, and can be read when it has been sent.
+    /// Returns true if a `google.protobuf.Value` can represent every number exactly and is shallow enough to decode.
     #[must_use]
     pub fn fits_value(&self) -> bool {
         self.fits(SENT_DEPTH_MAX)
@@ -143,14 +144,14 @@ impl Json {
     }
 }
 
-/// Compact text.
+/// Formats the value as compact JSON.
 impl fmt::Display for Json {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&serde_json::to_string(self).map_err(|_| fmt::Error)?)
     }
 }
 
-/// Only `serde_json` writes numbers as they are.
+/// Numbers are written verbatim only with the `serde_json` serializer.
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -174,12 +175,12 @@ fn number_text(value: f64) -> Result<Box<RawValue>, String> {
     serde_json::value::to_raw_value(&number).map_err(|error| error.to_string())
 }
 
-/// The double that a number stands for, if that shows every digit that was written.
+/// Parses a number as a double. Returns `None` if that would lose a written digit.
 fn held(text: &str) -> Option<f64> {
     let double: f64 = text.parse().ok().filter(|double: &f64| double.is_finite())?;
     let (digits, exponent) = significant(text);
-    // Whoever writes a double writes its shortest form, or one with more digits of the same double. Whole numbers are held
-    // to the former: 2^60 is a double, but most programs then show another number.
+    // Programs print a double in its shortest form or with extra digits, so accept both. Integers must match the
+    // shortest form: 2^60 is an exact double, but most programs print it as a different number.
     let shown = if text.contains(['.', 'e', 'E']) {
         format!("{:.*e}", digits.len().saturating_sub(1), double)
     } else {
@@ -188,7 +189,7 @@ fn held(text: &str) -> Option<f64> {
     (significant(&shown) == (digits, exponent)).then_some(double)
 }
 
-/// The digits of a number without zeros around them, and the power of ten of the first one.
+/// Returns a number's significant digits and the decimal exponent of the first digit.
 fn significant(text: &str) -> (String, i64) {
     let text = text.trim_start_matches('-');
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
@@ -205,7 +206,7 @@ fn significant(text: &str) -> (String, i64) {
     (digits.trim_end_matches('0').to_owned(), first)
 }
 
-/// The numbers of a JSON text, in order. A deserialiser meets them in the same order, but knows them as doubles only.
+/// Iterates over the number literals in JSON text. The deserializer visits them in the same order, but loses precision.
 struct Numbers<'a>(&'a str);
 
 impl<'a> Iterator for Numbers<'a> {
@@ -231,7 +232,7 @@ impl<'a> Iterator for Numbers<'a> {
     }
 }
 
-/// Reads one value beside its text.
+/// Deserializes one value, taking its number literals from the source text.
 struct Reader<'a, 'text>(&'a mut Numbers<'text>);
 
 impl Reader<'_, '_> {

@@ -1,6 +1,6 @@
-//! Callboard's protocol: Rust types and gRPC stubs generated from `proto/callboard`, and the JSON that it carries.
+//! Callboard's protocol: Rust types and gRPC stubs generated from `proto/callboard`, and a JSON value type.
 //!
-//! Conversions between these messages and the vocabulary of `callboard-types` live with whoever uses the message.
+//! Conversions between these messages and `callboard-types` are in the crates that use the messages.
 
 #![allow(
     missing_docs,
