@@ -1,8 +1,8 @@
-//! What every [`StateStore`] must do, as tests that any implementation can run.
+//! The conformance suite: tests that every [`StateStore`] implementation must pass.
 //!
-//! An implementation writes a [`Fixture`] and calls [`state_store_conformance!`](crate::state_store_conformance), which
-//! turns each rule below into a test of its own. A rule only uses the trait, so it cannot ask more of SQL than of
-//! memory or the other way round.
+//! An implementation provides a [`Fixture`] and calls [`state_store_conformance!`](crate::state_store_conformance),
+//! which turns each rule below into a separate test. Rules use only the trait, so they apply equally to the SQL and
+//! in-memory stores.
 
 use std::sync::Arc;
 
@@ -36,16 +36,16 @@ pub use spill::*;
 /// Opens the implementation under test.
 #[async_trait]
 pub trait Fixture: Send {
-    /// The store, empty at first; the same one on each call.
+    /// Returns the store, which is initially empty. Every call returns the same store.
     async fn store(&mut self) -> Arc<dyn StateStore>;
-    /// The same data through another handle. Implementations that persist close the first handle and open anew.
+    /// Returns a new handle to the same data. Persistent implementations close the first handle and reopen the store.
     async fn reopened(&mut self) -> Arc<dyn StateStore>;
 }
 
 /// Opens an implementation that several nodes use at the same time.
 #[async_trait]
 pub trait SharedFixture: Send {
-    /// A handle of a node of its own on the same data. Earlier handles stay open.
+    /// Returns a handle to the same data for an additional node. Earlier handles stay open.
     async fn node(&mut self) -> Arc<dyn StateStore>;
 }
 
@@ -139,7 +139,7 @@ macro_rules! state_store_conformance {
     };
 }
 
-/// An id in the default system and the type `Counter`.
+/// Returns the id of a `Counter` actor in the default system.
 fn id(key: &str) -> ActorId {
     ActorId::parse("default", "Counter", key).expect("a valid key")
 }
@@ -152,7 +152,7 @@ fn claim(number: u32, epoch: u64) -> ShardClaim {
     ShardClaim { shard: shard(number), epoch: Epoch(epoch), node: NodeId(1) }
 }
 
-/// The opened store with shard 0 claimed at epoch 1.
+/// Opens the store and claims shard 0 at epoch 1.
 async fn claimed(fixture: &mut impl Fixture) -> Arc<dyn StateStore> {
     let store = fixture.store().await;
     let answer = store.claim(&[claim(0, 1)]).await.expect("claim");
@@ -176,7 +176,7 @@ fn record(revision: u64, data: &[u8]) -> ActorRecord {
     }
 }
 
-/// A turn of an actor on shard 0 at epoch 1 that takes it from `previous` to the next revision.
+/// Builds a commit on shard 0 at epoch 1 that advances an actor from `previous` to the next revision.
 fn turn(key: &str, previous: u64, data: &[u8]) -> ActorCommit {
     ActorCommit {
         id: id(key),

@@ -1,12 +1,14 @@
-//! A store whose values nobody can read without a key, in front of any other.
+//! Encryption at rest, as a wrapper around any store.
 //!
-//! What users' code wrote is encrypted: states, tags, outcomes, accepted calls, what turns set going, messages, past states
-//! and dead letters. Names, keys, revisions and times stay readable, because stores search by them. Each value is bound to
-//! its row and can be read in no other. Values from before there was a key are read as they are.
+//! All user data is encrypted: states, tags, outcomes, accepted calls, side effects, messages, past states and dead
+//! letters. Names, actor keys, revisions and times stay in plaintext, because stores search by them. Each value is
+//! bound to its row and cannot be decrypted in another row. Values that were written before encryption was enabled are
+//! returned unchanged.
 //!
-//! A value that cannot be read is never taken for none. Where one actor's rows are asked for, the request is
-//! [rejected](Error::Rejected). A page of rows holds those of many actors, so a damaged row comes as it is stored, which no
-//! decoder takes; only if the node lacks the key is the page rejected, since nothing is wrong with the rows then.
+//! A value that cannot be decrypted is never treated as absent. A request for one actor's rows is
+//! [rejected](Error::Rejected). A page holds rows of many actors, so a damaged row in it is returned still encrypted,
+//! and fails later when it is decoded. A page is rejected only if the node lacks the key, because in that case the rows
+//! are intact.
 
 use std::sync::Arc;
 
@@ -30,26 +32,27 @@ mod value;
 pub use keys::Keys;
 use page::Page;
 
-/// A store in front of another one, which gets to see no plain value if there is a key.
+/// A wrapper that encrypts values before they reach the inner store, provided that a key is configured.
 pub struct Encrypted {
     store: Arc<dyn StateStore>,
     keys: Keys,
 }
 
 impl Encrypted {
-    /// Makes sure that these are the keys of a store, and changes nothing.
+    /// Checks that `keys` contains every key that the store was written with. Changes nothing.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the name of a key that is missing or another one; what keeps the store from being read.
+    /// Returns [`Error::Refused`] with the name of a key that is missing or wrong, or the store's error if reading
+    /// fails.
     pub async fn check(store: &dyn StateStore, keys: &Keys) -> Result<(), Error> {
         known::check(store, keys).await
     }
 
-    /// Opens a store with the keys of a node, the first of which writes from now on. Without keys nothing is encrypted, and
-    /// what was is refused.
+    /// Opens a store with a node's keys. The first key encrypts new values. With no keys, values are written in
+    /// plaintext, and a store that holds encrypted values is rejected.
     ///
     /// # Errors
-    /// As for [`check`](Self::check), and what keeps the store from being written.
+    /// The same as for [`check`](Self::check), or the store's error if writing fails.
     pub async fn open(store: Arc<dyn StateStore>, keys: Keys) -> Result<Self, Error> {
         known::check(&*store, &keys).await?;
         known::record(&*store, &keys).await?;
@@ -110,7 +113,7 @@ impl StateStore for Encrypted {
         limit: usize,
     ) -> Result<Vec<InboxEntry>, Error> {
         let mut entries = self.store.inbox_index(shard, after, limit).await?;
-        // A call from before there was a key seems a little smaller than it is.
+        // This slightly underestimates calls that were stored before encryption was enabled.
         let extra = self.keys.writer().map_or(0, |_| value::EXTRA_BYTES as u64);
         entries.iter_mut().for_each(|entry| entry.bytes = entry.bytes.saturating_sub(extra));
         Ok(entries)

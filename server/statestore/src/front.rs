@@ -1,8 +1,9 @@
-//! A store in front of another, for tests that hold up or break some of its methods.
+//! Helps tests wrap a store, in order to delay some of its methods or make them fail.
 
-/// Implements [`StateStore`](crate::StateStore) for a type with the methods that are given; those that read, and
-/// those that look after the store, are passed on to a field: `state_store_front!(Type, field, { methods })`. Those to
-/// give are `claim` and `commit`, and `lanes` and `lane` where they matter.
+/// Implements [`StateStore`](crate::StateStore) for a wrapper type: `state_store_front!(Type, field, { methods })`.
+///
+/// Read and maintenance methods are delegated to `field`. `methods` must define `claim` and `commit`, and may define
+/// `write_partitions` and `write_partition`.
 #[macro_export]
 macro_rules! state_store_front {
     ($front:ty, $behind:ident, { $($own:tt)* }) => {

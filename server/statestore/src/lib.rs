@@ -1,5 +1,6 @@
-//! Durability of actor state, without a database: the [`StateStore`] contract, its records, [encryption](encrypted) for any
-//! store, a memory store for tests and the conformance suite that every implementation passes.
+//! Durable storage of actor state, independent of any database. This crate contains the [`StateStore`] contract and its
+//! records, [encryption](encrypted) for any store, an in-memory store for tests, and the conformance suite that every
+//! implementation must pass.
 //!
 //! The data plane's commit writer is the only caller of [`StateStore::commit`]. Nothing here is called on a task that a
 //! request can cancel.
@@ -23,104 +24,106 @@ pub use record::{
 use async_trait::async_trait;
 use callboard_types::{ActorId, Epoch, Millis, ShardId, limits};
 
-/// Why a store could not do what it was asked.
+/// An error from a store.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nothing was changed, and the same request may succeed later: locked, out of space, out of reach.
-    #[error("the store is not available: {0}. Nothing was changed; the request is repeated")]
+    /// A transient failure: the store is locked, full or unreachable. Nothing was changed, and a retry may succeed.
+    #[error("the store is not available: {0}. Nothing was changed; the request will be retried")]
     Unavailable(String),
-    /// The connection was lost while a commit was under way: it may have happened or not.
+    /// The connection was lost during a commit, so the commit may or may not have been applied.
     #[error("the outcome of a commit is not known: {0}")]
     OutcomeUnknown(String),
-    /// The store does not take this request, and would not the next time. Nothing was changed, and it serves on.
-    #[error("the store does not take this: {0}. Nothing was changed")]
+    /// The store rejected the request and would reject a retry too. Nothing was changed, and the store remains usable.
+    #[error("the store rejected the request: {0}. Nothing was changed")]
     Rejected(String),
-    /// Nobody can say any more what is stored, or who owns it (a failed write or sync, a corrupt file, a lost lock): the
-    /// node must stop. Nothing that a request holds leads to this.
-    #[error("the store failed for good: {0}. The node stops; restart it when the cause is mended")]
+    /// The store's contents or ownership can no longer be trusted, for example after a failed write or sync, file
+    /// corruption or a lost lock. The node must stop. The contents of a request never cause this error.
+    #[error("the store failed permanently: {0}. The node is stopping; fix the cause and restart it")]
     Fatal(String),
-    /// The store was opened wrongly: weak durability settings, a newer schema, another cluster's data, a taken lock.
+    /// The store cannot be opened. Causes include weak durability settings, a newer schema, another cluster's data, and
+    /// a lock held by another process.
     #[error("the store cannot be used: {0}")]
     Refused(String),
 }
 
-/// What claiming a shard led to.
+/// The result of claiming a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claimed {
-    /// The fence row now holds the claimed epoch. Outcomes of calls created before `low_water` may be gone.
+    /// The fence row holds the claimed epoch. Outcomes of calls created before `low_water` may have been deleted.
     Held {
-        /// Only rises.
+        /// The shard's low-water mark. It never decreases.
         low_water: Millis,
     },
-    /// The fence row holds a higher epoch, or the same one for another node: somebody else owns the shard. Whoever gives
-    /// epochs out raises above the stored one.
+    /// Another node owns the shard: the fence row holds a higher epoch, or the same epoch for another node. To take the
+    /// shard, the control plane must assign an epoch above the stored one.
     Lost {
         /// The epoch in the row.
         stored: Epoch,
     },
 }
 
-/// True if a page of rows of these sizes ended with its limit, or with the row with which it had
-/// [`PAGE_BYTES`](limits::PAGE_BYTES): there may be more.
+/// Returns true if a page with rows of these sizes is full, so that more rows may follow. A page is full when it has
+/// `limit` rows or at least [`PAGE_BYTES`](limits::PAGE_BYTES).
 #[must_use]
 pub fn is_full_page(limit: usize, sizes: impl Iterator<Item = usize>) -> bool {
     let (rows, bytes) = sizes.fold((0, 0), |(rows, bytes), size| (rows + 1, bytes + size));
     rows >= limit || bytes >= limits::PAGE_BYTES
 }
 
-/// Keeps actors, their outcomes and their accepted calls.
+/// Stores actors, their outcomes and their accepted calls.
 ///
 /// # Contract
 /// * Keys are compared byte for byte; two different [`ActorId`]s never share a row.
-/// * [`commit`](Self::commit) is atomic over everything that it reports as [`Verdict::Committed`], and durable on
-///   return: it survives loss of power. Items that lost their fence or do not fit the stored revision are left out and
-///   reported; the rest of the batch is committed all the same.
+/// * [`commit`](Self::commit) is atomic over all items that it reports as [`CommitResult::Committed`]. They are durable
+///   when it returns, even across a power loss. Items that fail the fence check or the revision check are skipped and
+///   reported, and the rest of the batch is still committed.
 /// * A batch holds at most one [`ActorCommit`] per actor.
-/// * A shard is claimed before anything of it is loaded or committed, in its own committed transaction.
-/// * An error of kind [`Error::Unavailable`] or [`Error::Rejected`] means that nothing of the batch was changed. A batch
-///   that is rejected may hold items that are not, if they come alone.
-/// * A read never ends in [`Error::Fatal`], unless the store has failed before.
-/// * A call accepted in a batch can be answered in the same batch. A shard never uses a sequence of its inbox or of its
-///   outbox twice while the first row is there; that is a defect of the caller and ends in [`Error::Fatal`], since the
-///   alternative is a lost call.
-/// * The ends of outbox rows and the steps of broadcasts can be repeated without harm: a commit of nothing else whose
-///   outcome is not known may be reported as [`Error::Unavailable`] though it happened.
-/// * After [`Error::Fatal`] the store is not to be used any more; it may answer everything with the same error.
-/// * Dropping the future of any method cancels waiting, never work: a commit that was handed over happens as a whole.
+/// * A shard is claimed, in a separate committed transaction, before any of its data is loaded or committed.
+/// * [`Error::Unavailable`] and [`Error::Rejected`] mean that no part of the batch was applied. Some items of a
+///   rejected batch may succeed when they are committed alone.
+/// * A read never returns [`Error::Fatal`], unless the store has already failed.
+/// * A call that is accepted in a batch can be completed in the same batch.
+/// * A shard never reuses an inbox or outbox sequence number while the first row with that number exists. Reuse is a
+///   bug in the caller. It returns [`Error::Fatal`], because otherwise a call would be lost.
+/// * Outbox completions and broadcast steps are idempotent. If a batch contains nothing else and its outcome is
+///   unknown, the store may report [`Error::Unavailable`] even though the batch was applied.
+/// * The store must not be used after [`Error::Fatal`]. It may return the same error for every later request.
+/// * Dropping a method's future cancels only the wait, never the work: a submitted commit is still applied as a whole.
 #[async_trait]
 pub trait StateStore: Send + Sync + 'static {
-    /// How many commits the store carries out at a time. Requests that concern one shard take effect in the order in
-    /// which they were made, whatever their lanes.
+    /// Returns the number of write partitions, which is how many commits the store can run concurrently. Requests for
+    /// one shard always take effect in the order in which they were made.
     fn lanes(&self) -> usize {
         1
     }
 
-    /// The lane of a shard, below [`lanes`](Self::lanes). Batches whose shards share no lane are committed side by side;
-    /// a batch with shards of several lanes waits for all of them.
+    /// Returns a shard's write partition, which is less than [`write_partitions`](Self::write_partitions). Batches that
+    /// share no partition are committed concurrently. A batch that spans several partitions waits for all of them.
     fn lane(&self, _shard: &ShardId) -> usize {
         0
     }
 
-    /// Raises the fence rows of shards to the given epochs. One answer per claim, in order. Claiming the epoch that is
-    /// already held is a success.
+    /// Raises the fence rows of shards to the given epochs. Returns one result per claim, in order. Repeating a
+    /// successful claim succeeds.
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error>;
 
-    /// Commits a batch. One verdict per item of `batch.actors`, then one per item of `batch.inbox`, of
-    /// `batch.outbox_done` and of `batch.broadcasts`. An actor's outbox rows and history are written if and only if its
-    /// row is.
+    /// Commits a batch. Returns one result per item, in this order: `batch.actors`, `batch.inbox`, `batch.outbox_done`,
+    /// `batch.broadcasts`. An actor's outbox rows and history are written if and only if the actor's own row is
+    /// written.
     async fn commit(&self, batch: CommitBatch) -> Result<Vec<Verdict>, Error>;
 
-    /// Reads actors. One answer per id, in order; `None` if the actor has no row.
+    /// Reads actors. Returns one entry per id, in order, which is `None` if the actor has no row.
     async fn load(&self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error>;
 
-    /// Reads the spilled packs that may hold an outcome of a call created at the given time (`from` to `until`, both
-    /// included), per query in order; packs of one query in no particular order. A lookup is cheap if an actor's packs
-    /// cover short spans of time, which they do if the oldest outcomes are spilled first. `Millis(0)` stands for a time
-    /// that is not known: all packs of the actor are read.
+    /// Reads the spill packs that may hold the outcome of a call created at the given time, which are the packs with
+    /// `from <= time <= until`. Returns one unordered list per query, in query order.
+    ///
+    /// `Millis(0)` means that the time is unknown, and reads all of the actor's packs. A lookup is cheap if each pack
+    /// covers a short time span, which is the case if the oldest outcomes are spilled first.
     async fn spilled(&self, queries: &[(ActorId, Millis)])
     -> Result<Vec<Vec<bytes::Bytes>>, Error>;
 
-    /// Reads accepted calls of a shard with a sequence above `after`, in sequence, at most `limit`.
+    /// Reads up to `limit` accepted calls of a shard whose sequence number is greater than `after`, in order.
     async fn inbox(
         &self,
         shard: &ShardId,
@@ -128,7 +131,7 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<InboxRow>, Error>;
 
-    /// Says which calls [`inbox`](Self::inbox) would read, without reading them.
+    /// Lists the calls that [`inbox`](Self::inbox) would return, without their contents.
     async fn inbox_index(
         &self,
         shard: &ShardId,
@@ -136,21 +139,25 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<InboxEntry>, Error>;
 
-    /// Raises the low-water time of shards. It never goes down. A claim whose epoch is not the stored one changes
-    /// nothing and is no error: the shard's owner raises it.
+    /// Raises the low-water mark of shards to `to`. The mark never decreases. A claim whose epoch differs from the
+    /// stored one is ignored without an error, because only the shard's owner raises the mark.
     async fn raise_low_water(&self, claims: &[ShardClaim], to: Millis) -> Result<(), Error>;
 
-    /// Forgets that shards of a type were ever claimed. For types that are gone: nobody raises their low-water times any
-    /// more, and they would keep everybody's outcomes.
+    /// Deletes the fence rows of a deleted type. Nothing raises that type's low-water marks any more, so the rows would
+    /// keep the outcomes of all other types from expiring.
     async fn forget_shards(&self, system: &str, actor_type: &str) -> Result<(), Error>;
 
-    /// Drops spilled outcomes that lie below the low-water times of all shards that were ever claimed, and ids of
-    /// messages that came `DELIVERED_WINDOW_MS` before that and are done, a bounded piece at a time. True if there may be
-    /// more to drop. A shard whose time is not raised any more keeps everybody's
-    /// outcomes. The caller spaces the pieces: commits wait while one is dropped.
+    /// Deletes a bounded amount of expired data. Returns true if more may remain.
+    ///
+    /// Spilled outcomes expire when they are older than the lowest low-water mark of all shards that were ever claimed.
+    /// The ids of completed broadcasts expire when they are older than that mark by `DELIVERED_WINDOW_MS`. A single
+    /// shard whose mark stops rising therefore blocks all expiry.
+    ///
+    /// Commits wait while this runs, so the caller should pause between calls.
     async fn expire(&self) -> Result<bool, Error>;
 
-    /// Lists actors of a type that are not deleted by key, from above `after`, with the prefix, at most `limit`.
+    /// Lists up to `limit` actors of a type whose keys start with `prefix` and are greater than `after`, in key order.
+    /// Deleted actors are skipped.
     async fn list(
         &self,
         system: &str,
@@ -160,8 +167,9 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<ActorSummary>, Error>;
 
-    /// Reads outbox rows of a shard that are due at `until` or before, in order of (due time, sequence), from above
-    /// `after`, a [page](is_full_page) of at most `limit`. Due times are 0 or later, sequences 1 or higher.
+    /// Reads a [page](is_full_page) of up to `limit` outbox rows of a shard that are due at or before `until`. Rows are
+    /// ordered by (due time, sequence number) and start after `after`. Due times are at least 0, and sequence numbers
+    /// at least 1.
     async fn outbox(
         &self,
         shard: &ShardId,
@@ -170,8 +178,9 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<OutboxRow>, Error>;
 
-    /// Reads the first outbox rows of one actor, in order of (due time, sequence): a [page](is_full_page) of at most
-    /// `limit`, and true if it is full. There is no index for this, so the database reads all rows of the shard.
+    /// Reads the first [page](is_full_page) of up to `limit` outbox rows of one actor, ordered by (due time, sequence
+    /// number). Also returns whether the page is full. No index supports this query, so the database scans all of the
+    /// shard's outbox rows.
     async fn outbox_of(
         &self,
         shard: &ShardId,
@@ -179,16 +188,16 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<(Vec<OutboxRow>, bool), Error>;
 
-    /// When the first delayed outbox row of a shard is due that is due later than `after`, if there is one; and the highest
-    /// sequence of its rows, 0 if it has none.
+    /// Returns the earliest due time after `after` among a shard's outbox rows, if there is one, and the rows' highest
+    /// sequence number (0 if there are no rows).
     async fn outbox_ends(
         &self,
         shard: &ShardId,
         after: Millis,
     ) -> Result<(Option<Millis>, u64), Error>;
 
-    /// Reads the messages that a shard still delivers, in sequence, from above `after`, a [page](is_full_page) of at most
-    /// `limit`.
+    /// Reads a [page](is_full_page) of up to `limit` messages that a shard is still delivering, in sequence order,
+    /// starting after `after`.
     async fn broadcasts(
         &self,
         shard: &ShardId,
@@ -196,10 +205,11 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<BroadcastRow>, Error>;
 
-    /// The keys of a shard's actors that have a row and are not deleted, in order, from above `after`, at most `limit`.
+    /// Returns up to `limit` keys of a shard's stored actors, in order, starting after `after`. Deleted actors are
+    /// skipped.
     async fn keys(&self, shard: &ShardId, after: &str, limit: usize) -> Result<Vec<String>, Error>;
 
-    /// Reads past states of an actor, at most `limit`.
+    /// Reads up to `limit` past states of an actor.
     async fn history(
         &self,
         id: &ActorId,
@@ -207,8 +217,8 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<HistoryRow>, Error>;
 
-    /// Reads dead letters of a system by id, from above `after`, a [page](is_full_page) of at most `limit`. An empty type
-    /// stands for all.
+    /// Reads a [page](is_full_page) of up to `limit` dead letters of a system, in id order, starting after `after`. An
+    /// empty `source_type` matches all types.
     async fn dead_letters(
         &self,
         system: &str,
@@ -220,9 +230,9 @@ pub trait StateStore: Send + Sync + 'static {
     /// Reads one dead letter.
     async fn dead_letter(&self, id: &str) -> Result<Option<DeadLetterRow>, Error>;
 
-    /// Keeps dead letters that belong to no commit. One that is there already stays as it is.
+    /// Inserts dead letters outside of a commit. An existing dead letter with the same id is left unchanged.
     async fn bury(&self, letters: Vec<DeadLetterRow>) -> Result<(), Error>;
 
-    /// Forgets a dead letter. True if it was there.
+    /// Deletes a dead letter. Returns true if it existed.
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error>;
 }

@@ -1,7 +1,7 @@
-//! The reference implementation: every rule of [`StateStore`], in plain maps behind one lock.
+//! The reference implementation of [`StateStore`], using plain maps behind one lock.
 //!
-//! For tests only, because nothing survives the process. Handles are cheap clones that share the same data, so a test
-//! can look at a commit through a second handle, or hand the "stored" data to a restarted node.
+//! It is for tests only, because nothing survives the process. Handles are cheap clones that share the same data, so a
+//! test can inspect a commit through a second handle, or pass the data to a restarted node.
 
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ mod tables;
 
 use tables::Tables;
 
-/// A store that lives as long as its handles.
+/// An in-memory store. Its data is dropped with the last handle.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
     tables: Arc<Mutex<Tables>>,
 }
 
 impl MemoryStore {
-    /// An empty store.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -275,7 +275,7 @@ impl StateStore for MemoryStore {
     }
 }
 
-/// The first rows, until there are enough of them or enough bytes.
+/// Collects rows until the page reaches the row limit or the byte limit.
 fn page<T>(rows: impl Iterator<Item = T>, limit: usize, size: impl Fn(&T) -> usize) -> Vec<T> {
     let mut before = 0;
     let fits = |row: &T| {

@@ -1,5 +1,5 @@
-//! What is written and read. Encoded parts (outcomes, packs, inbox records, tags) belong to the data plane; a store
-//! carries them without looking inside.
+//! The records that a store reads and writes. The data plane defines the encoded parts (outcomes, spill packs, inbox
+//! records and tags); a store treats them as opaque bytes.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId};
 pub struct StateBlob {
     /// The media type of `data`.
     pub content_type: String,
-    /// Full name of the protobuf message in `data`; empty for others.
+    /// The full name of the protobuf message in `data`, or empty if `data` is not protobuf.
     pub type_url: String,
     /// The encoded state.
     pub data: Bytes,
@@ -22,13 +22,13 @@ pub struct StateBlob {
 pub struct ActorRecord {
     /// How many turns the actor has had.
     pub revision: Revision,
-    /// Its state; `None` if no turn ever set one.
+    /// The actor's state, or `None` if no turn has set one.
     pub state: Option<StateBlob>,
-    /// Its tags, encoded; empty if there are none.
+    /// The encoded tags, or empty if there are none.
     pub tags: Bytes,
-    /// Its newest outcomes, encoded.
+    /// The actor's most recent outcomes, encoded.
     pub outcomes: Bytes,
-    /// The latest creation time among outcomes that were spilled; 0 if none was.
+    /// The latest call creation time among the spilled outcomes, or 0 if none were spilled.
     pub spilled_until: Millis,
     /// When the row was last written.
     pub updated_at: Millis,
@@ -36,7 +36,7 @@ pub struct ActorRecord {
     pub deleted: bool,
 }
 
-/// Several outcomes of one actor that no longer travel in its row.
+/// A group of one actor's older outcomes that were moved ("spilled") out of its row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpillPack {
     /// The earliest creation time in the pack.
@@ -47,35 +47,36 @@ pub struct SpillPack {
     pub data: Bytes,
 }
 
-/// The turns of one actor that are committed together: the row after the last of them.
+/// The combined result of one actor's turns that are committed together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActorCommit {
-    /// Whose row.
+    /// The actor's id.
     pub id: ActorId,
-    /// The number of its shard: the same for as long as the actor has a row.
+    /// The actor's shard number. It never changes while the actor has a row.
     pub shard: u32,
     /// The epoch under which the turns ran.
     pub epoch: Epoch,
-    /// The revision that the stored row must have; zero if there must be no row.
+    /// The revision that the stored row must have, or zero if the row must not exist.
     pub previous: Revision,
-    /// The row.
+    /// The actor's row after the last turn.
     pub record: ActorRecord,
-    /// Outcomes that leave the row with this commit.
+    /// The outcomes that this commit moves out of the row.
     pub spill: Vec<SpillPack>,
-    /// Accepted calls of the shard (by sequence) that these turns answered.
+    /// The sequence numbers of the inbox calls that these turns completed.
     pub inbox_done: Vec<u64>,
-    /// What these turns set going, in order.
+    /// The side effects of these turns, in order.
     pub outbox: Vec<OutboxInsert>,
-    /// Accepted calls that these turns gave up, kept for operators.
+    /// Dead letters for the accepted calls that failed permanently in these turns.
     pub letters: Vec<DeadLetterRow>,
-    /// Past states to keep, oldest first; empty unless the type keeps history.
+    /// The past states to store, oldest first. Empty unless the type keeps history.
     pub history: Vec<HistoryInsert>,
-    /// Past states to forget. A deletion forgets all.
+    /// The cutoff for deleting past states. Deleting the actor deletes all of them.
     pub forget: Option<Forget>,
 }
 
 impl ActorCommit {
-    /// The past states that are to be stored: none of a deleted actor, and none that the commit itself forgets.
+    /// Returns the past states to store. Returns none for a deleted actor, and skips those that this commit's cutoff
+    /// deletes.
     pub fn kept_history(&self) -> impl Iterator<Item = &HistoryInsert> {
         let forgotten = |past: &&HistoryInsert| {
             self.record.deleted || self.forget.is_some_and(|forget| forget.covers(past))
@@ -84,63 +85,63 @@ impl ActorCommit {
     }
 }
 
-/// Something that a committed turn set going: an effect, a broadcast, the next call of a chain.
+/// A side effect of a committed turn: an effect, a broadcast, or the next call of a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutboxInsert {
-    /// Its place among the shard's. A shard never uses a sequence twice while the first row is there.
+    /// The row's sequence number within the shard. A number is never reused while its row exists.
     pub sequence: u64,
-    /// When it is due; 0 for at once.
+    /// The due time, or 0 for immediately.
     pub due_at: Millis,
-    /// What it is, encoded.
+    /// The encoded side effect.
     pub item: Bytes,
 }
 
-/// Something that is still to be delivered, as it is read back.
+/// A stored side effect that has not been delivered yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutboxRow {
-    /// The key of the actor that set it going.
+    /// The key of the actor that triggered it.
     pub key: String,
-    /// Its place among the shard's.
+    /// The row's sequence number within the shard.
     pub sequence: u64,
-    /// When it is due; 0 for at once.
+    /// The due time, or 0 for immediately.
     pub due_at: Millis,
-    /// What it is, encoded.
+    /// The encoded side effect.
     pub item: Bytes,
 }
 
-/// The end of an outbox row: it was delivered, or it was given up.
+/// The completion of an outbox row that was delivered or has failed permanently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutboxDone {
-    /// The shard of the actor that set it going.
+    /// The shard of the actor that triggered the side effect.
     pub shard: ShardId,
     /// The epoch under which the shard is owned.
     pub epoch: Epoch,
-    /// Its place.
+    /// The row's sequence number.
     pub sequence: u64,
-    /// Kept for operators if it was given up, whether or not the row was still there. A letter that is there already
-    /// stays as it is.
+    /// The dead letter to insert if delivery failed permanently. It is inserted even if the outbox row no longer
+    /// exists. An existing dead letter with the same id is left unchanged.
     pub dead: Option<DeadLetterRow>,
 }
 
-/// A row of an outbox that could not be delivered, or an accepted call that was given up.
+/// An outbox row that could not be delivered, or an accepted call that failed permanently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterRow {
-    /// Names it: unique, and in the order in which letters died.
+    /// A unique id. Ids sort by the time of failure.
     pub id: String,
-    /// The actor that set it going; of a call from outside, the actor that was called.
+    /// The actor that triggered the delivery. For an external call, the actor that was called.
     pub source: ActorId,
-    /// What it was and why it died, encoded.
+    /// The encoded call and the reason for its failure.
     pub letter: Bytes,
-    /// When it was given up.
+    /// The time of the final failure.
     pub died_at: Millis,
 }
 
-/// A past state to keep.
+/// A past state to store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryInsert {
-    /// The revision that had it.
+    /// The actor's revision at this state.
     pub revision: Revision,
-    /// When its turn was settled.
+    /// The time at which the host's result for the turn was applied.
     pub at: Millis,
     /// The state; `None` if there was none.
     pub state: Option<StateBlob>,
@@ -148,94 +149,94 @@ pub struct HistoryInsert {
     pub tags: Bytes,
 }
 
-/// Which past states of an actor are forgotten with a commit: those that one of the two names.
+/// Selects the past states that a commit deletes. A state is deleted if it matches either field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forget {
-    /// Those below this revision.
+    /// States with a lower revision are deleted.
     pub below: Revision,
-    /// Those of before this time.
+    /// States with an earlier time are deleted.
     pub before: Millis,
 }
 
 impl Forget {
-    /// True if it names this past state.
+    /// Returns true if this cutoff deletes the given past state.
     #[must_use]
     pub fn covers(&self, past: &HistoryInsert) -> bool {
         past.revision < self.below || past.at < self.before
     }
 }
 
-/// A past state as it is read back.
+/// A stored past state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryRow {
-    /// The revision that had it.
+    /// The actor's revision at this state.
     pub revision: Revision,
-    /// When its turn was settled.
+    /// The time at which the host's result for the turn was applied.
     pub at: Millis,
     /// Size of the state in bytes.
     pub state_bytes: u64,
-    /// The state; `None` if there was none, or if only the list was asked for.
+    /// The state, or `None` if there was none or the query was [`HistoryAt::Below`].
     pub state: Option<StateBlob>,
-    /// The tags, encoded; empty if only the list was asked for.
+    /// The encoded tags, or empty if the query was [`HistoryAt::Below`].
     pub tags: Bytes,
 }
 
-/// Which past states are asked for.
+/// A query for past states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HistoryAt {
-    /// The list below this revision, the newest first, without states.
+    /// All entries below this revision, newest first, without their states and tags.
     Below(Revision),
-    /// The one of this revision.
+    /// The entry with this revision.
     Revision(Revision),
-    /// The newest one at or before this time; of several at that time, the one with the highest revision.
+    /// The newest entry at or before this time. Ties go to the highest revision.
     Time(Millis),
 }
 
-/// A change of what a shard knows of a message that it delivers to its subscribers.
+/// An update to a shard's progress in delivering a message to its subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BroadcastChange {
     /// The shard.
     pub shard: ShardId,
-    /// The epoch under which it is owned.
+    /// The epoch under which the shard is owned.
     pub epoch: Epoch,
-    /// Names the message within the shard.
+    /// The message's id, unique within the shard.
     pub id: String,
-    /// What happens.
+    /// The update to apply.
     pub step: BroadcastStep,
 }
 
-/// A step in the delivery of a message to the subscribers of a shard. The last two are without effect on a message that
-/// is done or never came.
+/// A step in delivering a message to a shard's subscribers. `Advance` and `Done` have no effect on a message that is
+/// complete or unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BroadcastStep {
-    /// The message came, with its place among the shard's. Without effect if the id is known already, done or not.
+    /// Records a new message. Has no effect if the id is already recorded, even if that delivery is complete.
     Record {
-        /// Messages are delivered in this order.
+        /// The message's position in the shard's delivery order.
         sequence: u64,
-        /// When it came.
+        /// The time at which the message arrived.
         at: Millis,
         /// The message, encoded.
         item: Bytes,
     },
-    /// Subscribers up to and including this key have it.
+    /// Moves the delivery cursor forward.
     Advance {
-        /// The key.
+        /// The key of the last subscriber that has received the message.
         cursor: String,
     },
-    /// Every subscriber has it. The id is remembered until [`expire`](crate::StateStore::expire) drops it, when every
-    /// low-water time has passed the moment at which it came by
-    /// [`DELIVERED_WINDOW_MS`](callboard_types::limits::DELIVERED_WINDOW_MS).
+    /// Marks the message as delivered to every subscriber. Its id is kept for deduplication until
+    /// [`expire`](crate::StateStore::expire) deletes it. That happens once every low-water mark is more than
+    /// [`DELIVERED_WINDOW_MS`](callboard_types::limits::DELIVERED_WINDOW_MS) past the message's arrival.
     Done,
 }
 
-/// A message that a shard still delivers.
+/// A message that a shard is still delivering.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BroadcastRow {
-    /// Names the message within the shard.
+    /// The message's id, unique within the shard.
     pub id: String,
-    /// Its place among the shard's.
+    /// The message's position in the shard's delivery order.
     pub sequence: u64,
-    /// Subscribers up to and including this key have it; empty at the beginning.
+    /// The key of the last subscriber that has received the message. Initially empty.
     pub cursor: String,
     /// The message, encoded.
     pub item: Bytes,
@@ -244,67 +245,67 @@ pub struct BroadcastRow {
 /// An accepted asynchronous call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InboxInsert {
-    /// Whom it is for.
+    /// The target actor.
     pub id: ActorId,
-    /// The number of its shard.
+    /// The target's shard number.
     pub shard: u32,
-    /// The epoch under which it was accepted.
+    /// The epoch under which the call was accepted.
     pub epoch: Epoch,
-    /// Its place among the accepted calls of the shard.
+    /// The call's sequence number in the shard's inbox.
     pub sequence: u64,
     /// The call, encoded.
     pub call: Bytes,
 }
 
-/// An accepted call as it is read back.
+/// A stored accepted call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InboxRow {
-    /// Whom it is for.
+    /// The target actor.
     pub id: ActorId,
-    /// Its place among the accepted calls of the shard.
+    /// The call's sequence number in the shard's inbox.
     pub sequence: u64,
     /// The call, encoded.
     pub call: Bytes,
 }
 
-/// Where an accepted call is, without the call.
+/// The metadata of an accepted call, without its contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InboxEntry {
-    /// Its place among the accepted calls of the shard.
+    /// The call's sequence number in the shard's inbox.
     pub sequence: u64,
-    /// Whom it is for.
+    /// The target actor's key.
     pub key: String,
-    /// Its size when encoded.
+    /// The size of the encoded call.
     pub bytes: u64,
 }
 
-/// What one transaction takes.
+/// The writes of one transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommitBatch {
-    /// Actors, each at most once.
+    /// Actor commits, at most one per actor.
     pub actors: Vec<ActorCommit>,
     /// Newly accepted calls.
     pub inbox: Vec<InboxInsert>,
-    /// Ends of outbox rows.
+    /// Completed outbox rows.
     pub outbox_done: Vec<OutboxDone>,
-    /// Messages of channels.
+    /// Delivery progress of channel messages.
     pub broadcasts: Vec<BroadcastChange>,
 }
 
 impl CommitBatch {
-    /// How many items it has.
+    /// Returns the number of items.
     #[must_use]
     pub fn len(&self) -> usize {
         self.actors.len() + self.inbox.len() + self.outbox_done.len() + self.broadcasts.len()
     }
 
-    /// True if it has none.
+    /// Returns true if the batch has no items.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The fence that each item needs, in the order of the verdicts.
+    /// Returns the shard and epoch that each item requires, in the same order as the commit results.
     pub fn fences(&self) -> impl Iterator<Item = (ShardId, Epoch)> {
         let of = |id: &ActorId, number| ShardId {
             system: Arc::clone(&id.system),
@@ -319,10 +320,10 @@ impl CommitBatch {
     }
 }
 
-/// What became of an item of a batch.
+/// The result of committing one item of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is durable.
+    /// The item is durable.
     Committed,
     /// The shard's fence row holds another epoch: this node no longer owns the shard. Nothing of the item was written.
     FenceLost {
@@ -334,8 +335,8 @@ pub enum Verdict {
         /// The revision in the row; zero if there is none.
         stored: Revision,
     },
-    /// The store does not take the item, whatever comes with it. Whoever commits a batch again in parts finds this out; a
-    /// store answers with [`Error::Rejected`](crate::Error::Rejected).
+    /// The store rejects this item in any batch. A store never returns this variant: it fails the whole batch with
+    /// [`Error::Rejected`](crate::Error::Rejected), and the caller identifies the item by retrying the batch in parts.
     Rejected,
 }
 
@@ -346,19 +347,19 @@ pub struct ShardClaim {
     pub shard: ShardId,
     /// The epoch.
     pub epoch: Epoch,
-    /// The owner, for people who read the table.
+    /// The node that claims the shard. Only one node can hold a given epoch.
     pub node: NodeId,
 }
 
-/// One line of a listing.
+/// One entry of an actor listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActorSummary {
-    /// Its name.
+    /// The actor's id.
     pub id: ActorId,
-    /// How many turns it has had.
+    /// The number of turns that the actor has had.
     pub revision: Revision,
-    /// Size of its state in bytes.
+    /// The size of the actor's state in bytes.
     pub state_bytes: u64,
-    /// When it was last written.
+    /// The time of the last write.
     pub updated_at: Millis,
 }

@@ -1,4 +1,5 @@
-//! An encrypted store keeps every rule, and no value of it can be read without its key or in another row.
+//! Tests that an encrypted store passes the conformance suite, and that its values cannot be read without the key or
+//! from another row.
 
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ async fn opened(store: &MemoryStore, keys: &str) -> Result<Encrypted, Error> {
 }
 
 async fn encrypted(store: &MemoryStore, keys: &str) -> Encrypted {
-    opened(store, keys).await.expect("these are its keys")
+    opened(store, keys).await.expect("the keys match the store")
 }
 
 fn shard() -> ShardId {
@@ -54,7 +55,7 @@ fn id(key: &str) -> ActorId {
     ActorId::parse("default", "Note", key).expect("a valid key")
 }
 
-/// The first turn of an actor.
+/// Builds the commit of an actor's first turn.
 fn turn(key: &str, record: ActorRecord) -> ActorCommit {
     ActorCommit {
         id: id(key),
@@ -133,10 +134,10 @@ async fn an_accepted_call_that_was_moved_comes_as_something_that_no_decoder_take
     commit(&store, Vec::new(), vec![call(1, Bytes::from_static(b"call"))]).await;
     let stored = behind.inbox(&shard(), 0, 1).await.expect("raw").remove(0).call;
     commit(&behind, Vec::new(), vec![call(2, stored.clone())]).await;
-    let rows = store.inbox(&shard(), 0, 9).await.expect("the others are read");
+    let rows = store.inbox(&shard(), 0, 9).await.expect("the other rows are readable");
     assert_eq!((&*rows[0].call, &rows[1].call), (&b"call"[..], &stored));
 
-    // Nothing is wrong with the row, so nobody may give it up.
+    // The row itself is intact, so a node without the key must fail instead of discarding it.
     let without_key = started_before_there_was_a_key.inbox(&shard(), 0, 9).await;
     assert!(matches!(without_key, Err(Error::Rejected(_))), "{without_key:?}");
 }
@@ -161,7 +162,7 @@ async fn a_new_first_key_writes_and_the_old_one_still_reads() {
     assert!(error.to_string().contains("another key \"second\""), "{error}");
 }
 
-/// Rows are longer in the store than for whoever reads them, and both count where a page ends.
+/// Encrypted rows are longer than their plaintext, and both sizes affect where a page ends.
 #[tokio::test]
 async fn whoever_reads_pages_until_one_is_not_full_finds_every_row() {
     let store = encrypted(&MemoryStore::new(), FIRST).await;

@@ -1,4 +1,4 @@
-//! The memory store keeps every rule.
+//! Runs the conformance suite against the in-memory store.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Rules about the messages that a shard delivers to its subscribers, and about the keys of those.
+//! Rules for the messages that a shard delivers to its subscribers, and for listing the subscribers' keys.
 
 use std::sync::Arc;
 
@@ -47,7 +47,8 @@ async fn rows(store: &Arc<dyn StateStore>, after: u64, limit: usize) -> Vec<Broa
     store.broadcasts(&shard(0), after, limit).await.expect("broadcasts")
 }
 
-/// Messages come by sequence with how far each got, for their shard only, and go when everybody has them.
+/// Messages are returned in sequence order with their cursors, only for their own shard, and disappear once they are
+/// done.
 pub async fn broadcasts_are_walked_in_sequence_and_go_when_done(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     store.claim(&[claim(1, 1)]).await.expect("claim");
@@ -57,7 +58,7 @@ pub async fn broadcasts_are_walked_in_sequence_and_go_when_done(fixture: &mut im
     let all = [row("m1", 4, ""), row("m3", 5, ""), row("m2", 9, "")];
     assert_eq!(rows(&store, 0, 100).await, all);
     assert_eq!(rows(&store, 4, 1).await, all[1..2]);
-    // The later of two steps counts, and steps of one message may share a batch with its beginning.
+    // The later of two steps wins, and a message's steps may be in the same batch as its `Record` step.
     let steps = vec![advance("m3", "k"), advance("m3", "\u{e9}"), record("m4", 10), done("m1")];
     apply(&store, steps).await;
     apply(&store, vec![advance("m4", "b"), done("m2"), done("never came")]).await;
@@ -71,7 +72,7 @@ pub async fn broadcasts_are_walked_in_sequence_and_go_when_done(fixture: &mut im
     assert_eq!(elsewhere, [row("m1", 1, "")]);
 }
 
-/// A message that comes again changes nothing, whether it is under way or done.
+/// Recording a message again changes nothing, whether its delivery is in progress or done.
 pub async fn a_broadcast_is_recorded_once(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     apply(&store, vec![record("m", 1), record("m", 2)]).await;
@@ -84,14 +85,14 @@ pub async fn a_broadcast_is_recorded_once(fixture: &mut impl Fixture) {
     let steps = vec![record("m", 4), advance("m", "x"), record("other", 5)];
     apply(&store, steps).await;
     assert_eq!(rows(&store, 0, 10).await, [row("other", 5, "")]);
-    // An id means nothing outside of its shard.
+    // Ids are scoped to their shard.
     store.claim(&[claim(1, 1)]).await.expect("claim");
     apply(&store, vec![BroadcastChange { shard: shard(1), ..record("m", 1) }]).await;
     let elsewhere = store.broadcasts(&shard(1), 0, 10).await.expect("broadcasts");
     assert_eq!(elsewhere, [row("m", 1, "")]);
 }
 
-/// Whoever lost the shard neither records nor moves anything.
+/// A node that lost the shard can neither record messages nor advance them.
 pub async fn broadcast_steps_need_the_fence(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     apply(&store, vec![record("m", 1)]).await;
@@ -109,7 +110,8 @@ pub async fn broadcast_steps_need_the_fence(fixture: &mut impl Fixture) {
     assert_eq!(rows(&store, 0, 10).await, [row("m", 1, "b")]);
 }
 
-/// Ids of messages that are done are dropped long after every shard's low-water time has passed them; others stay.
+/// The id of a completed message expires one delivery window after every shard's low-water mark has passed it. Other
+/// ids are kept.
 pub async fn ids_of_done_broadcasts_are_dropped_when_nobody_repeats_them(
     fixture: &mut impl Fixture,
 ) {
@@ -135,7 +137,7 @@ pub async fn ids_of_done_broadcasts_are_dropped_when_nobody_repeats_them(
     assert_eq!(came_again(&store).await, ["old"]);
 }
 
-/// The keys of a shard come in byte order and pages, without those of other shards and types and of the deleted.
+/// A shard's keys are returned in byte order and in pages. Other shards, other types and deleted actors are excluded.
 pub async fn keys_are_those_of_the_living_actors_of_a_shard(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     store.claim(&[claim(1, 1)]).await.expect("claim");
@@ -162,7 +164,8 @@ pub async fn keys_are_those_of_the_living_actors_of_a_shard(fixture: &mut impl F
     assert_eq!(store.keys(&other, "", 100).await.expect("keys"), [""; 0]);
 }
 
-/// A deleted actor keeps its row with revision and outcomes, says so, and is listed again once it has had a turn.
+/// A deleted actor keeps its revision and outcomes in a row that is flagged as deleted. It is listed again after its
+/// next turn.
 pub async fn a_deleted_actor_keeps_its_revision_and_is_not_listed(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let deletion = |key: &str, previous| {
@@ -171,7 +174,7 @@ pub async fn a_deleted_actor_keeps_its_revision_and_is_not_listed(fixture: &mut 
         one
     };
     commit(&store, vec![turn("a", 0, b"1"), turn("b", 0, b"1"), deletion("never", 0)]).await;
-    // Alone and among others: these are different paths through some stores.
+    // Some stores use different code paths for a single item and for a larger batch, so test both.
     commit(&store, vec![deletion("a", 1)]).await;
     commit(&store, vec![deletion("b", 1), turn("c", 0, b"1")]).await;
     drop(store);
@@ -188,7 +191,8 @@ pub async fn a_deleted_actor_keeps_its_revision_and_is_not_listed(fixture: &mut 
         }
     };
     assert_eq!(listed().await, ["c"]);
-    // A tombstone takes outcomes without a turn, and a fresh life goes on from its revision.
+    // A tombstone's outcomes can be updated without a turn, and a recreated actor continues from the tombstone's
+    // revision.
     let mut outcome = deletion("b", 1);
     outcome.previous = Revision(2);
     outcome.record.outcomes = Bytes::from_static(b"one more");
@@ -197,7 +201,7 @@ pub async fn a_deleted_actor_keeps_its_revision_and_is_not_listed(fixture: &mut 
     assert_eq!(loaded, [Some(turn("a", 2, b"again").record), Some(outcome.record)]);
     assert_eq!(listed().await, ["a", "c"]);
     assert_eq!(store.keys(&shard(0), "", 10).await.expect("keys"), ["a", "c"]);
-    // Even without a new revision.
+    // An actor can also be recreated without a new revision.
     let mut back = turn("b", 1, b"back");
     back.previous = Revision(2);
     commit(&store, vec![back.clone()]).await;

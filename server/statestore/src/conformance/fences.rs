@@ -1,10 +1,11 @@
-//! Rules about who may write: claims, fences and the low-water time.
+//! Rules for write ownership: claims, fences and the low-water mark.
 
 use super::{Fixture, claim, claimed, commit, load, shard, turn};
 use crate::{Claimed, CommitBatch, InboxInsert, Verdict};
 use callboard_types::{Epoch, Millis, ShardId};
 
-/// Raising and repeating a claim succeed; a lower one is told the stored epoch. Other shards are not touched.
+/// A claim with a higher or equal epoch succeeds, and one with a lower epoch gets the stored epoch back. Other shards
+/// are unaffected.
 pub async fn a_claim_raises_the_epoch_and_never_lowers_it(fixture: &mut impl Fixture) {
     let store = fixture.store().await;
     let held = Claimed::Held { low_water: Millis(0) };
@@ -18,7 +19,7 @@ pub async fn a_claim_raises_the_epoch_and_never_lowers_it(fixture: &mut impl Fix
     assert_eq!(store.claim(&[claim(0, 3)]).await.expect("old"), [lost]);
 }
 
-/// A shard that nobody claimed has no fence row, so nothing can be written to it.
+/// An unclaimed shard has no fence row, so nothing can be written to it.
 pub async fn a_commit_without_a_claim_is_refused(fixture: &mut impl Fixture) {
     let store = fixture.store().await;
     let batch =
@@ -28,7 +29,7 @@ pub async fn a_commit_without_a_claim_is_refused(fixture: &mut impl Fixture) {
     assert_eq!(load(&store, "a").await, None);
 }
 
-/// Items of a shard that moved on are left out, the others are committed.
+/// Items whose epoch differs from the fence row's are skipped, and the others are committed.
 pub async fn a_lost_fence_excludes_only_its_items(fixture: &mut impl Fixture) {
     let store = fixture.store().await;
     store.claim(&[claim(0, 1), claim(1, 5)]).await.expect("claim");
@@ -56,7 +57,7 @@ pub async fn a_lost_fence_excludes_only_its_items(fixture: &mut impl Fixture) {
     assert_eq!(store.inbox(&shard(0), 0, 10).await.expect("inbox").len(), 1);
 }
 
-/// Low-water times are durable, per shard, survive a claim and ignore lower values.
+/// Low-water marks are durable, are kept per shard, survive a claim, and never decrease.
 pub async fn the_low_water_time_only_rises(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     store.claim(&[claim(1, 1)]).await.expect("claim");
@@ -68,7 +69,7 @@ pub async fn the_low_water_time_only_rises(fixture: &mut impl Fixture) {
     let held = |at| Claimed::Held { low_water: Millis(at) };
     let answers = store.claim(&[claim(0, 2), claim(1, 1)]).await.expect("claim");
     assert_eq!(answers, [held(1_000), held(0)]);
-    // Unless the type is gone.
+    // The mark is reset only when the type is deleted.
     let ShardId { system, actor_type, .. } = shard(0);
     store.forget_shards(&system, "Other").await.expect("another type");
     assert_eq!(store.claim(&[claim(0, 2)]).await.expect("claim"), [held(1_000)]);
@@ -76,7 +77,7 @@ pub async fn the_low_water_time_only_rises(fixture: &mut impl Fixture) {
     assert_eq!(store.claim(&[claim(0, 1)]).await.expect("claim"), [held(0)]);
 }
 
-/// Raising under an epoch that is no longer stored changes nothing and is no error.
+/// Raising the mark with a stale epoch changes nothing and is not an error.
 pub async fn only_the_owner_raises_the_low_water_time(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     store.claim(&[claim(0, 2)]).await.expect("next epoch");

@@ -19,7 +19,7 @@ fn state(revision: u64) -> StateBlob {
     }
 }
 
-/// The state of a revision, settled a second after that of the one before.
+/// Builds the history entry of a revision. Each revision is one second later than the previous one.
 fn past(revision: u64) -> HistoryInsert {
     HistoryInsert {
         revision: Revision(revision),
@@ -38,7 +38,7 @@ fn line(revision: u64) -> HistoryRow {
     HistoryRow { state: None, tags: Bytes::new(), ..whole(revision) }
 }
 
-/// A turn that keeps the past states of these revisions.
+/// Builds a turn that stores these past states.
 fn keeping(key: &str, previous: u64, history: Vec<HistoryInsert>) -> ActorCommit {
     ActorCommit { history, ..turn(key, previous, b"x") }
 }
@@ -52,7 +52,8 @@ async fn revisions(store: &Arc<dyn StateStore>, key: &str) -> Vec<u64> {
     rows.into_iter().map(|row| row.revision.0).collect()
 }
 
-/// The list is newest first and light; a revision is found by number, and a time by the last one that it had by then.
+/// Listings are newest first and omit the states. An entry can be read by revision, or as the newest one at a given
+/// time.
 pub async fn past_states_are_found_by_revision_and_time(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let history = (1..=3).map(past).collect();
@@ -79,7 +80,8 @@ pub async fn past_states_are_found_by_revision_and_time(fixture: &mut impl Fixtu
     assert_eq!(read(&store, "absent", below(9)).await, []);
 }
 
-/// A commit forgets what lies below a revision or before a time, also among what it brings; a deletion forgets all.
+/// A commit deletes the past states below a revision or before a time, including its own new ones. Deleting the actor
+/// deletes all of them.
 pub async fn past_states_are_forgotten_with_a_commit(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let all = || (1..=5).map(past).collect::<Vec<_>>();
@@ -102,7 +104,7 @@ pub async fn past_states_are_forgotten_with_a_commit(fixture: &mut impl Fixture)
     assert_eq!(revisions(&store, "b").await, [0; 0]);
 }
 
-/// Whoever is left out of a batch neither keeps nor forgets anything.
+/// An actor that is skipped in a batch neither stores nor deletes any history.
 pub async fn an_excluded_actor_keeps_its_past(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     commit(&store, vec![keeping("a", 0, vec![past(1)]), keeping("b", 0, vec![past(1)])]).await;

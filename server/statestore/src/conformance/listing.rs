@@ -13,7 +13,7 @@ async fn keys(store: &Arc<dyn StateStore>, prefix: &str, after: &str, limit: usi
     rows.into_iter().map(|row| row.id.key.to_string()).collect()
 }
 
-/// Order is by the bytes of the key; pages follow each other without gap or repetition; sizes are told.
+/// Keys are in byte order, pages have no gaps or duplicates, and entries report their state size.
 pub async fn a_listing_is_in_byte_order_and_pages(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let mut stored = ["b", "a", "B", "a b", "\u{e9}", "z", "\u{1f600}", "\u{ffee}", "10", "9"];
@@ -35,7 +35,7 @@ pub async fn a_listing_is_in_byte_order_and_pages(fixture: &mut impl Fixture) {
     assert_eq!(rows[0].updated_at, Millis(1_700_000_000_000));
 }
 
-/// `%` and `_` stand for themselves, and the prefix is compared byte for byte.
+/// `%` and `_` are not wildcards, and the prefix is compared byte for byte.
 pub async fn a_prefix_is_taken_literally(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let stored = ["%a", "_a", "a%1", "a_1", "ab1", "A_1", "e\u{301}", "\u{e9}", "user-1", "user-2"];
@@ -52,7 +52,7 @@ pub async fn a_prefix_is_taken_literally(fixture: &mut impl Fixture) {
     assert_eq!(keys(&store, "user-", "a", 100).await, ["user-1", "user-2"]);
 }
 
-/// Types and systems whose names extend or resemble another's do not show up in its listing.
+/// A type's listing excludes the actors of types and systems with similar names.
 pub async fn a_listing_stays_within_its_type(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     commit(&store, vec![turn("a", 0, b"")]).await;

@@ -1,4 +1,4 @@
-//! Rules about what turns set going: outbox rows, their ends, dead letters.
+//! Rules for side effects: outbox rows, their completion, and dead letters.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ fn item(sequence: u64, due_at: i64) -> OutboxInsert {
     OutboxInsert { sequence, due_at: Millis(due_at), item: Bytes::from(format!("item {sequence}")) }
 }
 
-/// A turn that sets rows going.
+/// Builds a turn that writes these outbox rows.
 fn sending(key: &str, previous: u64, outbox: Vec<OutboxInsert>) -> ActorCommit {
     ActorCommit { outbox, ..turn(key, previous, b"sent") }
 }
@@ -40,7 +40,7 @@ async fn end(store: &Arc<dyn StateStore>, outbox_done: Vec<OutboxDone>) -> Vec<V
     store.commit(batch).await.expect("end")
 }
 
-/// All rows of a shard.
+/// Returns all outbox rows of a shard.
 async fn rows(store: &Arc<dyn StateStore>, number: u32) -> Vec<OutboxRow> {
     let rows = store.outbox(&shard(number), (Millis(i64::MIN), 0), EVER, 10_000).await;
     rows.expect("outbox")
@@ -50,7 +50,8 @@ async fn sequences(store: &Arc<dyn StateStore>) -> Vec<u64> {
     rows(store, 0).await.into_iter().map(|row| row.sequence).collect()
 }
 
-/// Whoever is left out of a batch sends nothing; the others' rows are there with their state, as they were given.
+/// An actor that is skipped in a batch writes no outbox rows. The rows of the other actors are stored unchanged,
+/// together with their state.
 pub async fn outbox_rows_are_written_if_and_only_if_the_state_is(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     store.claim(&[claim(1, 9)]).await.expect("claim");
@@ -80,13 +81,13 @@ pub async fn outbox_rows_are_written_if_and_only_if_the_state_is(fixture: &mut i
     };
     assert_eq!(rows(&store, 0).await, [row(4, 0), row(5, 7_000)]);
     assert_eq!(rows(&store, 1).await, []);
-    // One turn of one actor alone takes another path through some stores.
+    // Some stores use a different code path for a single turn.
     commit(&store, vec![sending("good", 1, vec![item(8, 0)])]).await;
     assert_eq!(sequences(&store).await, [4, 8, 5]);
     assert_eq!(load(&store, "good").await.expect("row").revision, Revision(2));
 }
 
-/// Rows come by due time and then by sequence, in pages, and not before they are asked for.
+/// Rows are paged in order of due time and then sequence number. Rows that are due after `until` are not returned.
 pub async fn outbox_rows_come_in_the_order_in_which_they_are_due(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let sent = [item(3, 0), item(1, 500), item(2, 0), item(9, 0), item(7, 500), item(8, 90)];
@@ -110,7 +111,7 @@ pub async fn outbox_rows_come_in_the_order_in_which_they_are_due(fixture: &mut i
     assert_eq!(page((0, u64::MAX), i64::MAX, 100).await, [8, 1, 7]);
 }
 
-/// Rows that are large come in smaller pages, and none is left out.
+/// Large rows produce shorter pages, and no row is skipped.
 pub async fn a_page_ends_with_its_bytes_too(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let large = |sequence, due_at| OutboxInsert {
@@ -142,7 +143,7 @@ pub async fn a_page_ends_with_its_bytes_too(fixture: &mut impl Fixture) {
     assert_eq!(ids(of_type.expect("read")), ["l2"]);
 }
 
-/// Where the next delayed row is due, and where sequences go on.
+/// The store reports an outbox's next due time and highest sequence number.
 pub async fn the_ends_of_an_outbox_are_known(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let ends = |after| {
@@ -161,7 +162,7 @@ pub async fn the_ends_of_an_outbox_are_known(fixture: &mut impl Fixture) {
     assert_eq!(other, (None, 0));
 }
 
-/// The rows of one actor are read in the order of their due times, without those of its neighbours.
+/// One actor's rows are returned in order of due time, without the rows of other actors.
 pub async fn the_outbox_of_one_actor_is_read(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let late = 1 << 41;
@@ -177,7 +178,7 @@ pub async fn the_outbox_of_one_actor_is_read(fixture: &mut impl Fixture) {
     assert_eq!(read("b", 9).await, (Vec::new(), false));
 }
 
-/// A row that was delivered goes for good, under the fence of its shard; that it is gone already is no error.
+/// Completing a delivery deletes its row, subject to the shard's fence. A row that is already deleted is not an error.
 pub async fn an_ended_delivery_goes_under_its_fence(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let sent = (1..=4).map(|sequence| item(sequence, 0)).collect();
@@ -195,7 +196,8 @@ pub async fn an_ended_delivery_goes_under_its_fence(fixture: &mut impl Fixture) 
     assert_eq!(sequences(&store).await, [2, 4]);
 }
 
-/// Turns, accepted calls and ended deliveries share a commit; verdicts come in the order of the batch's lists.
+/// Turns, accepted calls and completed deliveries can share a commit. The results follow the order of the batch's
+/// lists.
 pub async fn a_batch_mixes_turns_and_ended_deliveries(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let sent = (1..=700).map(|sequence| item(sequence, 0)).collect();
@@ -214,7 +216,7 @@ pub async fn a_batch_mixes_turns_and_ended_deliveries(fixture: &mut impl Fixture
     assert_eq!(store.inbox(&shard(0), 0, 10).await.expect("inbox").len(), 1);
 }
 
-/// A caller that gives a second row the sequence of a waiting one is stopped before it overwrites the first.
+/// Reusing the sequence number of a pending row fails, and does not overwrite that row.
 pub async fn an_outbox_sequence_used_twice_loses_no_row(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     commit(&store, vec![sending("first", 0, vec![item(7, 0)])]).await;
@@ -228,7 +230,7 @@ pub async fn an_outbox_sequence_used_twice_loses_no_row(fixture: &mut impl Fixtu
     assert_eq!(load(&store, "second").await, None);
 }
 
-/// What could not be delivered stays for operators, by id and by type of its source, until one of them drops it.
+/// Dead letters are kept until they are deleted. They can be read by id, and listed by source type.
 pub async fn dead_letters_stay_until_they_are_dropped(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let sent = (1..=4).map(|sequence| item(sequence, 0)).collect();
@@ -245,10 +247,10 @@ pub async fn dead_letters_stay_until_they_are_dropped(fixture: &mut impl Fixture
     let lost = Verdict::FenceLost { stored: Epoch(1) };
     let done = Verdict::Committed;
     assert_eq!(end(&store, ends).await, [done, done, done, lost, done]);
-    // Repeated after an answer that was lost: the letter is there once, as it was.
+    // A retry after a lost response leaves the original dead letter unchanged.
     let again = DeadLetterRow { letter: Bytes::from_static(b"other"), ..counter("0c") };
     assert_eq!(end(&store, vec![dead(3, again)]).await, [done]);
-    // A call that was given up, in a commit that counts and in one that does not.
+    // A failed call's dead letter is stored only if its actor's commit succeeds.
     let giving_up = |key, previous, id| {
         let letters = vec![letter(id, "default", "Ledger")];
         ActorCommit { letters, ..turn(key, previous, b"gave up") }

@@ -12,7 +12,7 @@ fn mismatch(stored: u64) -> Verdict {
     Verdict::RevisionMismatch { stored: Revision(stored) }
 }
 
-/// An actor whose row moved on is left out and told the stored revision; the others are committed.
+/// An actor with a stale revision is skipped and gets the stored revision back. The others are committed.
 pub async fn a_revision_mismatch_excludes_only_that_actor(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     commit(&store, vec![turn("a", 0, b"1"), turn("b", 0, b"1")]).await;
@@ -27,13 +27,13 @@ pub async fn a_revision_mismatch_excludes_only_that_actor(fixture: &mut impl Fix
     assert_eq!(load(&store, "a").await, Some(record(2, b"2")));
     assert_eq!(load(&store, "b").await, Some(record(1, b"1")));
     assert_eq!(load(&store, "c").await, Some(record(1, b"1")));
-    // The revision that was just stored is no licence to store it once more.
+    // Repeating the commit that was just applied is a mismatch too.
     let again =
         CommitBatch { actors: vec![turn("a", 1, b"2")], inbox: vec![], ..CommitBatch::default() };
     assert_eq!(store.commit(again).await.expect("commit"), [mismatch(2)]);
 }
 
-/// Neither the spilled outcomes nor the answered calls of an excluded actor are touched.
+/// A skipped actor spills no outcomes and completes no inbox calls.
 pub async fn an_excluded_actor_leaves_no_trace(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let batch = CommitBatch {
@@ -56,7 +56,8 @@ pub async fn an_excluded_actor_leaves_no_trace(fixture: &mut impl Fixture) {
     assert_eq!(packs, [vec![], vec![Bytes::from_static(b"good")]]);
 }
 
-/// A commit that expects a row where there is none writes nothing, alone or among others.
+/// A commit that expects an existing row writes nothing if the row is missing, whether it is alone or in a larger
+/// batch.
 pub async fn a_missing_row_is_a_mismatch_for_a_later_revision(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     for companions in [vec![], vec![turn("there", 0, b"1")]] {
@@ -70,7 +71,7 @@ pub async fn a_missing_row_is_a_mismatch_for_a_later_revision(fixture: &mut impl
     assert!(load(&store, "there").await.is_some());
 }
 
-/// Every second actor of a large batch is stale: exactly those are left out.
+/// Every second actor of a large batch is stale, and exactly those are skipped.
 pub async fn many_mismatches_in_a_large_batch_are_all_found(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let key = |n: u64| format!("actor-{n:04}");
@@ -94,7 +95,8 @@ pub async fn many_mismatches_in_a_large_batch_are_all_found(fixture: &mut impl F
     assert_eq!(sum, 450);
 }
 
-/// Case, Unicode normal forms, trailing space, wildcards and control characters make different actors.
+/// Keys that differ only in case, Unicode normalisation, trailing spaces, wildcards or control characters are different
+/// actors.
 pub async fn look_alike_keys_never_share_a_row(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let keys = [
@@ -137,7 +139,7 @@ pub async fn look_alike_keys_never_share_a_row(fixture: &mut impl Fixture) {
     }
 }
 
-/// No state, an empty state, empty tags and a state without a type come back as they were.
+/// A missing state, an empty state, empty tags and a state without a type are all read back unchanged.
 pub async fn empty_values_are_not_missing_values(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let mut none = turn("none", 0, b"");
@@ -176,7 +178,7 @@ pub async fn big_states_come_back_whole(fixture: &mut impl Fixture) {
     assert_eq!(load(&store, "big").await, Some(record(2, b"small now")));
 }
 
-/// 700 loads, a third of them misses: one answer per id, in the order asked.
+/// Loading 700 ids, a third of which do not exist, returns one entry per id, in request order.
 pub async fn several_hundred_loads_answer_in_order(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let key = |n: u64| format!("actor-{n}");
@@ -192,7 +194,7 @@ pub async fn several_hundred_loads_answer_in_order(fixture: &mut impl Fixture) {
     assert!(store.load(&[]).await.expect("nothing").is_empty());
 }
 
-/// The same id twice, and ids of other types and systems with the same key, each get their own answer.
+/// A repeated id, and ids with the same key in other types and systems, each get their own entry.
 pub async fn a_load_may_repeat_an_actor(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
@@ -206,7 +208,7 @@ pub async fn a_load_may_repeat_an_actor(fixture: &mut impl Fixture) {
     assert_eq!(rows, [here.clone(), None, None, here]);
 }
 
-/// What one handle committed, another one reads.
+/// A commit through one handle is visible through another.
 pub async fn a_commit_is_seen_through_another_handle(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let mut first = turn("a", 0, b"1");
@@ -226,7 +228,7 @@ pub async fn a_commit_is_seen_through_another_handle(fixture: &mut impl Fixture)
     commit(&store, vec![turn("a", 1, b"2")]).await;
 }
 
-/// A batch far beyond any statement's size limit, with everything in it, is one commit.
+/// A batch that far exceeds any statement's size limit is committed as a whole.
 pub async fn large_batches_commit_whole(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let whole = |n: u64| {
@@ -250,7 +252,7 @@ pub async fn large_batches_commit_whole(fixture: &mut impl Fixture) {
     assert_eq!(packs[0].len(), 2);
 }
 
-/// Many callers at a time, also on the same actor: each revision is granted exactly once.
+/// When many callers commit the same actor concurrently, each revision is committed exactly once.
 pub async fn commits_at_the_same_time_all_take_effect(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let caller = |store: Arc<dyn StateStore>| async move {
@@ -275,7 +277,7 @@ pub async fn commits_at_the_same_time_all_take_effect(fixture: &mut impl Fixture
     assert_eq!(stored, Revision(won));
 }
 
-/// Accepted calls are read per shard in sequence, in pages, from above a sequence, with big numbers.
+/// A shard's accepted calls are paged in sequence order, including sequence numbers beyond 32-bit signed integers.
 pub async fn accepted_calls_come_back_in_sequence(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let sequences = [9, 2, 10, 1, 3_000_000_000, 100];
@@ -304,7 +306,8 @@ pub async fn accepted_calls_come_back_in_sequence(fixture: &mut impl Fixture) {
     assert_eq!((first.id, first.call), (id("b"), Bytes::from_static(b"call 1")));
 }
 
-/// The row of an answered call goes in the transaction that stores the outcome, also when both are in one batch.
+/// A completed call's inbox row is deleted in the transaction that stores its outcome, even if the same batch inserts
+/// the row.
 pub async fn an_answered_call_leaves_the_inbox_with_its_outcome(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let batch = CommitBatch {
@@ -328,7 +331,7 @@ pub async fn an_answered_call_leaves_the_inbox_with_its_outcome(fixture: &mut im
     assert!(load(&store, "a").await.is_some());
 }
 
-/// A caller that gives a second call the sequence of a waiting one is stopped before it overwrites the first.
+/// Reusing the sequence number of a pending call fails, and does not overwrite that call.
 pub async fn a_sequence_used_twice_loses_no_call(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let accept = |key| CommitBatch {

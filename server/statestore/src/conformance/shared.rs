@@ -1,5 +1,5 @@
-//! Rules about nodes that share a store: who may write when owners change, and that nothing is kept in a node's memory
-//! which another one has changed.
+//! Rules for nodes that share a store: only the current owner can write, and no node serves cached data that another
+//! node has changed.
 
 use std::sync::{
     Arc,
@@ -12,7 +12,7 @@ use callboard_types::{Epoch, Millis, NodeId, Revision};
 use super::{SharedFixture, accepted, claim, commit, id, load, pack, record, shard, turn};
 use crate::{ActorCommit, Claimed, CommitBatch, ShardClaim, StateStore, Verdict};
 
-/// A claim of shard 0 by a node of its own for each epoch.
+/// Builds a claim whose node id equals its epoch, so that each epoch has a different node.
 fn takeover(number: u32, epoch: u64) -> ShardClaim {
     ShardClaim { node: NodeId(epoch), ..claim(number, epoch) }
 }
@@ -42,7 +42,7 @@ pub async fn what_one_node_commits_the_next_owner_loads(fixture: &mut impl Share
     commit(&first, vec![at_epoch(3, turn("a", 2, b"3"))]).await;
 }
 
-/// A node that claims or commits with an epoch that was overtaken is told the one that counts.
+/// A claim or commit with a stale epoch gets the current epoch back.
 pub async fn a_higher_epoch_is_reported_with_its_value(fixture: &mut impl SharedFixture) {
     let (first, second) = (fixture.node().await, fixture.node().await);
     first.claim(&[takeover(0, 1), takeover(1, 1)]).await.expect("claim");
@@ -60,7 +60,7 @@ pub async fn a_higher_epoch_is_reported_with_its_value(fixture: &mut impl Shared
     assert_eq!(answers, [Claimed::Lost { stored: Epoch(41) }, HELD]);
 }
 
-/// An epoch that was given out twice fences nobody off, so the second node does not get it.
+/// Two nodes with the same epoch could not be fenced from each other, so the second node's claim fails.
 pub async fn an_epoch_belongs_to_one_node(fixture: &mut impl SharedFixture) {
     let (first, second) = (fixture.node().await, fixture.node().await);
     let of = |node| ShardClaim { node: NodeId(node), ..claim(0, 7) };
@@ -71,8 +71,8 @@ pub async fn an_epoch_belongs_to_one_node(fixture: &mut impl SharedFixture) {
     commit(&first, vec![at_epoch(7, turn("a", 0, b"1"))]).await;
 }
 
-/// A claim waits for commits under way or shuts them out: what the new owner loads stays as it is, and holds everything
-/// that the old owner was told is committed.
+/// A claim either waits for commits in progress or fences them off. The state that the new owner loads therefore
+/// includes every commit that was acknowledged to the old owner, and no late commit changes it.
 pub async fn nothing_of_an_old_epoch_is_committed_once_a_new_one_is_claimed(
     fixture: &mut impl SharedFixture,
 ) {
@@ -89,21 +89,21 @@ pub async fn nothing_of_an_old_epoch_is_committed_once_a_new_one_is_claimed(
             tokio::task::yield_now().await;
         }
         loop {
-            // A claim may be told that the row is in use; it is then made again.
+            // A claim can fail while the fence row is locked, so retry it.
             match new.claim(&[takeover(0, next)]).await {
                 Ok(answers) => break assert_eq!(answers, [HELD]),
                 Err(error) => assert!(matches!(error, crate::Error::Unavailable(_)), "{error}"),
             }
         }
         let loaded = load(&new, "a").await.expect("row").revision;
-        assert_eq!(writing.await.expect("writer"), Epoch(next), "the epoch that it is told");
+        assert_eq!(writing.await.expect("writer"), Epoch(next), "the old owner gets the new epoch");
         let told = acknowledged.load(Ordering::Acquire);
-        assert_eq!(loaded, Revision(told), "what was acknowledged is what is loaded");
+        assert_eq!(loaded, Revision(told), "the loaded revision is the acknowledged one");
         assert_eq!(load(&new, "a").await.expect("row").revision, loaded, "a late commit");
     }
 }
 
-/// Commits turns of an actor until the fence is lost; returns the epoch that is stored then.
+/// Commits an actor's turns until the fence is lost, and returns the stored epoch.
 async fn write_until_lost(
     store: Arc<dyn StateStore>,
     epoch: u64,
@@ -118,12 +118,12 @@ async fn write_until_lost(
             [Verdict::FenceLost { stored }] => return stored,
             ref other => panic!("{other:?}"),
         }
-        // A store in memory never makes anybody wait.
+        // The in-memory store never yields, so yield here to let the claim run.
         tokio::task::yield_now().await;
     }
 }
 
-/// Whoever comes last, the row ends with the highest epoch, and exactly its claimant may write.
+/// Regardless of the order of the claims, the highest epoch wins, and only its node can write.
 pub async fn of_nodes_that_claim_at_once_the_highest_epoch_stays(fixture: &mut impl SharedFixture) {
     let mut nodes = vec![];
     for _ in 0..4 {
@@ -157,7 +157,7 @@ pub async fn of_nodes_that_claim_at_once_the_highest_epoch_stays(fixture: &mut i
     }
 }
 
-/// Nodes with shards of their own never disturb each other, packs and accepted calls included.
+/// Nodes that own different shards do not interfere with each other, even when they write packs and accepted calls.
 pub async fn nodes_commit_side_by_side(fixture: &mut impl SharedFixture) {
     const COMMITS: u64 = 40;
     let mut tasks = vec![];
@@ -189,8 +189,8 @@ pub async fn nodes_commit_side_by_side(fixture: &mut impl SharedFixture) {
     }
 }
 
-/// Spilled outcomes belong to the store, not to the node that spilled them; a node that expires sees everybody's
-/// low-water times, and others go on spilling into what was emptied.
+/// Spilled outcomes are visible to every node. Expiry respects the low-water marks of all nodes, and other nodes can
+/// keep spilling into a table that was emptied.
 pub async fn outcomes_that_one_node_spilled_another_finds_and_expires(
     fixture: &mut impl SharedFixture,
 ) {
@@ -219,7 +219,7 @@ pub async fn outcomes_that_one_node_spilled_another_finds_and_expires(
     first.raise_low_water(&[takeover(0, 1)], far).await.expect("raise");
     while second.expire().await.expect("expire") {}
     assert_eq!(found(&first).await.len(), 0);
-    // The first node does not know that its table was emptied.
+    // The first node has not observed that its table was emptied.
     commit(&first, vec![spill(1, "two")]).await;
     assert_eq!(found(&second).await, [Bytes::from_static(b"two")]);
     assert_eq!(found(&first).await, [Bytes::from_static(b"two")]);

@@ -1,4 +1,4 @@
-//! Rules about outcomes that left their actor's row.
+//! Rules for outcomes that were spilled out of their actor's row.
 
 use std::sync::Arc;
 
@@ -33,7 +33,8 @@ async fn expire_all(store: &Arc<dyn StateStore>) {
     while store.expire().await.expect("expire") {}
 }
 
-/// Both ends of a pack count, overlapping packs are all returned, other actors' are not, answers come in order.
+/// A pack's time range includes both ends. All overlapping packs are returned, other actors' packs are not, and results
+/// are in query order.
 pub async fn spilled_outcomes_are_found_by_creation_time(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let packs = vec![
@@ -59,7 +60,7 @@ pub async fn spilled_outcomes_are_found_by_creation_time(fixture: &mut impl Fixt
     assert_eq!(counts[30..36], [2, 0, 0, 0, 0, 0]);
 }
 
-/// Without expiry nothing is ever lost, however many windows pass: a full ring must not overwrite.
+/// Nothing is lost without expiry, however many outcome windows pass. A full ring must not overwrite old packs.
 pub async fn spilled_outcomes_survive_long_after_the_ring_wrapped(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     for n in 0..120_i64 {
@@ -67,7 +68,7 @@ pub async fn spilled_outcomes_survive_long_after_the_ring_wrapped(fixture: &mut 
         let revision = u64::try_from(n).expect("small");
         spill(&store, "a", revision, vec![pack(at, at + 5, &format!("{n}"))]).await;
     }
-    // Nothing may go: the low-water time has not moved.
+    // Nothing may expire, because the low-water mark has not moved.
     expire_all(&store).await;
     drop(store);
     let store = fixture.reopened().await;
@@ -76,7 +77,7 @@ pub async fn spilled_outcomes_survive_long_after_the_ring_wrapped(fixture: &mut 
     }
 }
 
-/// One shard with a low low-water time keeps the outcomes of all of them.
+/// One shard with an old low-water mark keeps the outcomes of all shards from expiring.
 pub async fn one_low_shard_keeps_every_outcome(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     store.claim(&[claim(1, 1)]).await.expect("claim");
@@ -90,7 +91,7 @@ pub async fn one_low_shard_keeps_every_outcome(fixture: &mut impl Fixture) {
     assert_eq!(found(&store, "a", NOW).await, [""; 0]);
 }
 
-/// Old packs go, young ones stay, and the space is used again.
+/// Old packs are deleted, recent ones are kept, and the space is reused.
 pub async fn expiry_drops_only_what_lies_below_the_low_water_time(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let minute = |n: i64| NOW + n * MINUTE;
@@ -108,7 +109,7 @@ pub async fn expiry_drops_only_what_lies_below_the_low_water_time(fixture: &mut 
         for n in (32..40).step_by(4) {
             assert_eq!(found(&store, "a", minute(base + n)).await, ["x"], "minute {n}");
         }
-        // An implementation may keep packs a little longer, but not those of the last round.
+        // An implementation may keep packs a little longer than required, but the previous round's packs must be gone.
         for n in (0..40).step_by(4) {
             let old = found(&store, "a", minute(base - 200 + n)).await;
             assert_eq!(old, [""; 0], "minute {n} of round {}", round - 1);

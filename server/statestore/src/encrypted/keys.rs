@@ -1,4 +1,4 @@
-//! The keys that a node has, and how they are written down.
+//! A node's encryption keys, and the format of the key file.
 
 use std::{fmt, sync::Arc};
 
@@ -10,23 +10,24 @@ use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 
 use super::usage::Usage;
 
-/// Bytes of a key.
+/// The length of a key.
 const KEY_BYTES: usize = 32;
-/// Bytes of a key's name, which each value carries.
+/// The length of the key name that is stored with each value.
 pub(super) const NAME_BYTES: usize = 16;
-/// Keys that a node may have.
+/// The maximum number of keys.
 const KEYS_MAX: usize = 256;
 
-/// People paste keys with padding and without.
+/// Accepts keys with or without base64 padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// The name of a key, filled up with zeros.
+/// A key's name, padded with zeros.
 pub(super) type Name = [u8; NAME_BYTES];
 
-/// The keys of a node: the first one writes, all of them read. None by default: values are written as they are.
+/// A node's encryption keys. The first key encrypts, and all keys decrypt. The default is no keys, which leaves values
+/// in plaintext.
 #[derive(Clone, Debug, Default)]
 pub struct Keys(Arc<[Key]>);
 
@@ -40,40 +41,41 @@ pub(super) struct Key {
 // === impl Keys ===
 
 impl Keys {
-    /// Reads keys, one a line: `NAME:KEY` with the 32 bytes of the key in base64 or as hexadecimal digits.
+    /// Parses one key per line, as `NAME:KEY`. `KEY` is 32 bytes in base64 or hexadecimal.
     ///
     /// # Errors
-    /// The line that is no key and why, without what it says.
+    /// Returns the number of the invalid line and the reason. The error never includes the line's contents.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut keys: Vec<Key> = Vec::new();
         let lines = text.lines().map(str::trim).enumerate();
         for (at, line) in lines.filter(|(_, line)| !line.is_empty()) {
             let key = Key::parse(line).map_err(|why| format!("line {} {why}", at + 1))?;
             if keys.iter().any(|other| other.name == key.name) {
-                return Err(format!("line {} has the name of an earlier key", at + 1));
+                return Err(format!("line {} repeats the name of an earlier key", at + 1));
             }
             keys.push(key);
         }
         match keys.len() {
-            0 => Err("there is no key; write one with `echo \"first:$(openssl rand -base64 32)\"`"
+            0 => Err("there is no key; generate one with `echo \"first:$(openssl rand -base64 32)\"`"
                 .to_owned()),
             count if count > KEYS_MAX => Err(format!("there are more than {KEYS_MAX} keys")),
             _ => Ok(Self(keys.into())),
         }
     }
 
-    /// The name of the key that encrypts, and how many values this process has encrypted with it since the previous call.
+    /// Returns the name of the encryption key, and the number of values that this process has encrypted with it since
+    /// the previous call.
     #[must_use]
     pub fn take_encryption_count(&self) -> Option<(String, u64)> {
         self.writer().map(|key| (shown(&key.name), key.usage.take()))
     }
 
-    /// The key that values are written with, if there is one.
+    /// Returns the key that encrypts new values, if there is one.
     pub(super) fn writer(&self) -> Option<&Key> {
         self.0.first()
     }
 
-    /// The key of this name.
+    /// Returns the key with this name.
     pub(super) fn named(&self, name: &Name) -> Option<&Key> {
         self.0.iter().find(|key| key.name == *name)
     }
@@ -88,7 +90,8 @@ impl Key {
         let is_fine = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
         if !(1..=NAME_BYTES).contains(&said.len()) || !said.bytes().all(is_fine) {
             return Err(format!(
-                "begins with no name: 1 to {NAME_BYTES} ASCII letters, digits, '.', '_' or '-', then a colon"
+                "has an invalid key name: use 1 to {NAME_BYTES} ASCII letters, digits, '.', '_' or '-', \
+                     followed by a colon"
             ));
         }
         let mut name = Name::default();
@@ -96,7 +99,8 @@ impl Key {
         let bytes = hexadecimal(key).or_else(|| BASE64.decode(key).ok()).unwrap_or_default();
         if bytes.len() != KEY_BYTES {
             return Err(format!(
-                "has no key of {KEY_BYTES} bytes in base64 or hexadecimal digits; make one with `openssl rand -base64 32`"
+                "has no key of {KEY_BYTES} bytes in base64 or hexadecimal; generate one with `openssl rand \
+                     -base64 32`"
             ));
         }
         let secret = UnboundKey::new(&AES_256_GCM, &bytes).map_err(|_| "has no usable key")?;
@@ -110,13 +114,14 @@ impl fmt::Debug for Key {
     }
 }
 
-/// The name of a key for people. One that was read from a store can hold anything.
+/// Formats a key name for display. It is escaped, because a name read from a store can contain any bytes.
 pub(super) fn shown(name: &[u8]) -> String {
     let text = String::from_utf8_lossy(name);
     text.trim_end_matches('\0').escape_debug().to_string()
 }
 
-/// The bytes of a key that is written as digits. None for anything else: 64 digits would be base64 of other bytes, too.
+/// Decodes a key of 64 hexadecimal digits, or returns `None`. Try this before base64: 64 digits are also valid base64,
+/// for different bytes.
 fn hexadecimal(text: &str) -> Option<Vec<u8>> {
     if text.len() != 2 * KEY_BYTES || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
         return None;
@@ -136,7 +141,7 @@ mod tests {
     fn keys_are_read_however_people_save_them() {
         let text = format!("\r\n  new:{HEX} \r\n\n\told : {SAME}=\r\nolder:{SAME}");
         let keys = Keys::parse(&text).expect("three keys");
-        assert_eq!(format!("{keys:?}"), "Keys([new, old, older])", "and no key is printed");
+        assert_eq!(format!("{keys:?}"), "Keys([new, old, older])", "no key material is printed");
         assert_eq!(hexadecimal(HEX), BASE64.decode(SAME).ok());
     }
 
@@ -147,9 +152,9 @@ mod tests {
             (String::new(), "openssl rand"),
             (SAME.to_owned(), "line 1 is not NAME:KEY"),
             (format!("a:{SAME}\n\nb:{short}"), "line 3 has no key of 32 bytes"),
-            (format!(":{SAME}"), "line 1 begins with no name"),
-            (format!("a-name-of-17-byte:{SAME}"), "line 1 begins with no name"),
-            (format!("a:{SAME}\na:{HEX}"), "line 2 has the name"),
+            (format!(":{SAME}"), "line 1 has an invalid key name"),
+            (format!("a-name-of-17-byte:{SAME}"), "line 1 has an invalid key name"),
+            (format!("a:{SAME}\na:{HEX}"), "line 2 repeats the name"),
         ];
         for (text, expected) in refused {
             let error = Keys::parse(&text).expect_err(expected);

@@ -1,7 +1,8 @@
-//! Which keys a store was written with. The store says so itself, so that no node starts on it without them.
+//! Records in the store which keys it was written with, so that a node without those keys does not start.
 //!
-//! Each key that ever wrote has a letter among the dead ones, under a system that no actor can have: every store keeps
-//! letters until they are dropped, and the first one under an id stays.
+//! Each key that was ever used to encrypt has a marker, stored as a dead letter under a system name that no actor can
+//! have. This works with every store: dead letters are kept until they are deleted, and the first insert for an id
+//! wins.
 
 use bytes::Bytes;
 use callboard_types::{ActorId, Millis};
@@ -13,21 +14,21 @@ use super::{
 };
 use crate::{DeadLetterRow, Error, StateStore};
 
-/// The system of these letters. Names of systems hold no brackets.
+/// The system name of key markers. Real system names cannot contain parentheses.
 const SYSTEM: &str = "(encryption)";
-/// What their ids begin with.
+/// The id prefix of key markers.
 const ID: &str = "(encryption key) ";
-/// What they say, encrypted with their key.
+/// The plaintext of a marker, which is stored encrypted with the marker's key.
 const PROOF: &[u8] = b"this key wrote here";
-/// Letters that are read at once.
+/// The number of markers to read per page.
 const PAGE: usize = 100;
 
-/// True for the letter of a key, which is nobody's to see or to drop.
+/// Returns true for the id of a key marker, which users must not be able to read or delete.
 pub(super) fn is_key(id: &str) -> bool {
     id.starts_with(ID)
 }
 
-/// Makes sure that a node has every key that the store was written with.
+/// Checks that the node has every key that the store was written with.
 pub(super) async fn check(store: &dyn StateStore, keys: &Keys) -> Result<(), Error> {
     let mut after = String::new();
     loop {
@@ -40,7 +41,7 @@ pub(super) async fn check(store: &dyn StateStore, keys: &Keys) -> Result<(), Err
     }
 }
 
-/// Has the store say that the key which writes from now on does so.
+/// Stores a marker for the current encryption key.
 pub(super) async fn record(store: &dyn StateStore, keys: &Keys) -> Result<(), Error> {
     let Some(key) = keys.writer() else {
         return Ok(());
@@ -54,7 +55,7 @@ pub(super) async fn record(store: &dyn StateStore, keys: &Keys) -> Result<(), Er
         keys.seal(&place(&source, &id), &mut letter)?;
         store.bury(vec![DeadLetterRow { id, source, letter, died_at: Millis(0) }]).await?;
     }
-    // Another node may have been first, with another key of that name.
+    // Another node may have stored its marker first, for a different key with the same name.
     check(store, keys).await
 }
 
@@ -68,12 +69,14 @@ fn prove(keys: &Keys, mut row: DeadLetterRow) -> Result<(), Error> {
     let why = match opened {
         Ok(()) if row.letter == PROOF => return Ok(()),
         Err(Unreadable::NoKey(_)) => format!(
-            "it holds values that are encrypted with the key \"{name}\", which this node does not have. Add its line to \
-             store.encryption_keys_file, below the first one if another key writes by now"
+            "it holds values that are encrypted with the key \"{name}\", which this node does not have. Add \
+                 that key to store.encryption_keys_file. The first key in the file encrypts new values, so if \
+                 this is an old key, add it below the first line"
         ),
         Ok(()) | Err(Unreadable::Damaged) => format!(
-            "it holds values that are encrypted with another key \"{name}\" than this node has under that name. Put the \
-             right one into store.encryption_keys_file; a new key needs a new name"
+            "it holds values that are encrypted with another key \"{name}\", which differs from this node's \
+                 key of that name. Put the original key into store.encryption_keys_file, and give any new key a \
+                 new name"
         ),
     };
     Err(Error::Refused(why))

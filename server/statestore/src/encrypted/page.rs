@@ -1,11 +1,11 @@
-//! Pages that end where the reader thinks they do.
+//! Builds pages whose size limit applies to the decrypted rows.
 
 use callboard_types::limits::PAGE_BYTES;
 
 use crate::{Error, is_full_page};
 
-/// A page of rows under way. Encrypted rows are longer, so the store behind may end a page before its plain rows have
-/// [`PAGE_BYTES`]; whoever reads it would take it for the last one.
+/// A page that is being filled. Encrypted rows are longer, so the inner store may end a page before the decrypted rows
+/// reach [`PAGE_BYTES`]. The caller would mistake such a short page for the last one.
 pub(super) struct Page<R> {
     pub(super) rows: Vec<R>,
     bytes: usize,
@@ -18,13 +18,13 @@ impl<R> Page<R> {
         Self { rows: Vec::new(), bytes: 0, limit, size }
     }
 
-    /// How many rows it still takes.
+    /// Returns the number of rows that still fit.
     pub(super) fn room(&self) -> usize {
         self.limit - self.rows.len()
     }
 
-    /// Adds the rows that the store found for the [room](Self::room) there was. True if the page is not full, and there may
-    /// be more rows for it.
+    /// Decrypts and adds the rows that the store returned for a limit of [`remaining`](Self::remaining). Returns true
+    /// if the page is not full and the store may have more rows.
     pub(super) fn add(
         &mut self,
         found: Vec<R>,

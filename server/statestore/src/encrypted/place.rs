@@ -1,8 +1,8 @@
-//! Where a value stands. It is authenticated with the value, which can be read nowhere else.
+//! The location of a value, used as associated data in encryption, so that the value cannot be decrypted anywhere else.
 
 use callboard_types::{ActorId, ShardId};
 
-/// What kind of value it is. The numbers are part of what is stored.
+/// The kind of value. The numbers are part of the stored format.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     State = 1,
@@ -18,13 +18,13 @@ pub(super) enum Kind {
     Agreed = 11,
 }
 
-/// The kind of a value, and what names its row, so written that two places never look alike.
+/// A value's kind and row key, encoded so that two different locations never produce the same bytes.
 #[derive(Clone, Debug)]
 pub(super) struct Place(Vec<u8>);
 
 impl Place {
     fn new(kind: Kind) -> Self {
-        /// Room for most places.
+        /// An initial capacity that is enough for most locations.
         const BYTES: usize = 160;
         let mut bytes = Vec::with_capacity(BYTES);
         bytes.push(kind as u8);
@@ -35,12 +35,12 @@ impl Place {
         Self::new(kind).text(&id.system).text(&id.actor_type).text(&id.key)
     }
 
-    /// Something of the control plane's.
+    /// Returns the location of a control plane value.
     pub(super) fn agreed(name: &str) -> Self {
         Self::new(Kind::Agreed).text(name)
     }
 
-    /// A row of a shard that has a name and a sequence there.
+    /// Returns the location of a row that is identified by a shard, a name and a sequence number.
     pub(super) fn in_shard(kind: Kind, shard: &ShardId, name: &str, sequence: u64) -> Self {
         let names = Self::new(kind).text(&shard.system).text(&shard.actor_type).text(name);
         names.number(u64::from(shard.number)).number(sequence)

@@ -1,6 +1,6 @@
-//! Which parts of rows are encrypted, and what each is bound to.
+//! Defines which parts of each row are encrypted, and which associated data each part is bound to.
 //!
-//! Whatever is bound to a value must come with it whenever it is read, and must not change while the value stays.
+//! The associated data must be available whenever the value is read, and must not change while the value is stored.
 
 use callboard_types::{ActorId, Millis, Revision, ShardId};
 
@@ -26,7 +26,8 @@ fn letter(row: &DeadLetterRow) -> Place {
     Place::of(Kind::Letter, &row.source).text(&row.id)
 }
 
-/// A row of a page that was read: damage is left to whoever decodes it, a missing key is not.
+/// Handles a decryption error in a page: ignores a damaged row, which fails later in its decoder, but reports a missing
+/// key.
 fn left_if_damaged(opened: Result<(), Unreadable>) -> Result<(), Error> {
     match opened {
         Err(why @ Unreadable::NoKey(_)) => Err(why.into()),
@@ -34,7 +35,7 @@ fn left_if_damaged(opened: Result<(), Unreadable>) -> Result<(), Error> {
     }
 }
 
-// === What is written ===
+// === Encryption ===
 
 impl Keys {
     pub(super) fn seal_batch(&self, batch: &mut CommitBatch) -> Result<(), Error> {
@@ -89,7 +90,7 @@ impl Keys {
     }
 }
 
-// === What is read ===
+// === Decryption ===
 
 impl Keys {
     pub(super) fn open_record(&self, id: &ActorId, record: &mut ActorRecord) -> Result<(), Error> {

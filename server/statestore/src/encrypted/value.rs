@@ -1,4 +1,4 @@
-//! One value, encrypted: AES-256-GCM with a nonce that is drawn for it, and the name of its key.
+//! Encrypts single values with AES-256-GCM and a random nonce. Each encrypted value carries the name of its key.
 
 use std::io;
 
@@ -16,24 +16,24 @@ use super::{
 };
 use crate::{Error, StateBlob};
 
-/// What an encrypted value begins with. No encoded value does: each begins with the number of its version, or how many items
-/// follow, and whoever decodes this finds a number that is out of all bounds.
+/// The prefix of every encrypted value. No plaintext value has it: those start with a version number or an item count,
+/// and these bytes decode to a number that is far out of range.
 const MARK: [u8; 4] = [0xff, 0xca, 0xb0, 0x01];
-/// What the type URL of an encrypted state begins with.
+/// The prefix of an encrypted state's type URL.
 const STATE_MARK: &str = "callboard-encrypted:";
 
 const TAG_BYTES: usize = 16;
-/// What stands before the ciphertext.
+/// The length of the header before the ciphertext.
 const HEAD_BYTES: usize = MARK.len() + NAME_BYTES + NONCE_LEN;
-/// How much longer a value is when it is encrypted.
+/// The number of bytes that encryption adds to a value.
 pub(super) const EXTRA_BYTES: usize = HEAD_BYTES + TAG_BYTES;
 
-/// Why an encrypted value cannot be read.
+/// The reason why a value cannot be decrypted.
 #[derive(Debug)]
 pub(super) enum Unreadable {
-    /// The node does not have the key of this name.
+    /// The node does not have the key with this name.
     NoKey(String),
-    /// It was damaged, written with another key of that name, or belongs elsewhere.
+    /// The value is corrupt, was encrypted with a different key of the same name, or belongs to another row.
     Damaged,
 }
 
@@ -44,13 +44,13 @@ impl From<Unreadable> for Error {
                 "a value is encrypted with the key \"{name}\", which this node does not have; add it to the node's \
                  store.encryption_keys_file and restart the node"
             ),
-            Unreadable::Damaged => "an encrypted value is damaged, or was written elsewhere".into(),
+            Unreadable::Damaged => "an encrypted value is damaged, or was copied from another row".into(),
         })
     }
 }
 
 impl Keys {
-    /// The value as it is stored. An empty one says that there is nothing, and stays as it is.
+    /// Encrypts a value in place. An empty value means "absent" and is left unchanged.
     pub(super) fn seal(&self, place: &Place, value: &mut Bytes) -> Result<(), Error> {
         let Some(key) = self.writer().filter(|_| !value.is_empty()) else {
             return Ok(());
@@ -67,8 +67,7 @@ impl Keys {
         Ok(())
     }
 
-    /// The value as it was before it was stored. One that was never encrypted stays as it is, and so does one that cannot be
-    /// read.
+    /// Decrypts a value in place. The value is left unchanged if it was never encrypted, or if decryption fails.
     pub(super) fn open(&self, place: &Place, value: &mut Bytes) -> Result<(), Unreadable> {
         let Some(rest) = value.strip_prefix(&MARK) else {
             return Ok(());
@@ -79,7 +78,8 @@ impl Keys {
         Ok(())
     }
 
-    /// A state as it is stored. Its data keep their length, which listings tell; the rest stands in the type URL.
+    /// Encrypts a state in place. The data keeps its length, because listings report it. The key name, nonce and tag
+    /// are stored in the type URL.
     pub(super) fn seal_state(&self, place: Place, state: &mut StateBlob) -> Result<(), Error> {
         let Some(key) = self.writer() else {
             return Ok(());
@@ -94,7 +94,7 @@ impl Keys {
         Ok(())
     }
 
-    /// A state as it was before it was stored.
+    /// Decrypts a state in place.
     pub(super) fn open_state(&self, place: Place, state: &mut StateBlob) -> Result<(), Unreadable> {
         let Some(rest) = state.type_url.strip_prefix(STATE_MARK) else {
             return Ok(());
@@ -109,7 +109,7 @@ impl Keys {
         Ok(())
     }
 
-    /// What a ciphertext with its tag stands for.
+    /// Decrypts a ciphertext that ends with its authentication tag.
     fn decrypt(
         &self,
         name: &Name,
@@ -126,7 +126,7 @@ impl Keys {
     }
 }
 
-/// For what the control plane writes: delayed calls have arguments, too.
+/// Encrypts the control plane's data, which includes the arguments of delayed calls.
 impl Cipher for Keys {
     fn seal(&self, place: &str, plain: Vec<u8>) -> io::Result<Vec<u8>> {
         let mut value = Bytes::from(plain);
@@ -147,7 +147,7 @@ impl Cipher for Keys {
 }
 
 impl Key {
-    /// Encrypts data where they are.
+    /// Encrypts `data` in place and returns the authentication tag.
     fn encrypt(
         &self,
         nonce: [u8; NONCE_LEN],
@@ -158,13 +158,13 @@ impl Key {
         let nonce = Nonce::assume_unique_for_key(nonce);
         let tag = self.secret.seal_in_place_separate_tag(nonce, Aad::from(place.bytes()), data);
         let tag = tag.map_err(|_| Error::Rejected("a value is too long to be encrypted".into()))?;
-        tag.as_ref().try_into().map_err(|_| Error::Rejected("a tag has another length".into()))
+        tag.as_ref().try_into().map_err(|_| Error::Rejected("the authentication tag has an unexpected length".into()))
     }
 }
 
 fn draw() -> Result<[u8; NONCE_LEN], Error> {
     let mut nonce = [0; NONCE_LEN];
     let drawn = SystemRandom::new().fill(&mut nonce);
-    drawn.map_err(|_| Error::Unavailable("the system has no random bytes".into()))?;
+    drawn.map_err(|_| Error::Unavailable("the system's random number generator failed".into()))?;
     Ok(nonce)
 }

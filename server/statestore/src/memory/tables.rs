@@ -1,4 +1,4 @@
-//! The maps, and what a commit does to them.
+//! The in-memory store's maps, and the code that applies a commit to them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -11,7 +11,8 @@ use crate::{
     OutboxRow, SpillPack, Verdict,
 };
 
-/// Packs, and ids of messages, that one [`StateStore::expire`](crate::StateStore::expire) drops at most.
+/// The maximum number of spill packs and message ids that one [`StateStore::expire`](crate::StateStore::expire) call
+/// deletes.
 const EXPIRE_MAX: usize = 256;
 
 #[derive(Debug, Default)]
@@ -26,7 +27,7 @@ pub(super) struct Tables {
     broadcasts: BTreeMap<(ShardId, String), Message>,
 }
 
-/// The row of an actor, and its shard.
+/// An actor's record and its shard number.
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) shard: u32,
@@ -51,7 +52,7 @@ pub(super) struct Fence {
     pub(super) low_water: Millis,
 }
 
-/// A message of a channel; done if it has no row any more.
+/// A channel message. `row` is `None` once delivery is complete.
 #[derive(Debug)]
 struct Message {
     at: Millis,
@@ -77,7 +78,7 @@ impl Tables {
         let inbox: Vec<_> = batch.inbox.into_iter().filter(|_| is_included()).collect();
         let ended: Vec<_> = batch.outbox_done.into_iter().filter(|_| is_included()).collect();
         let changes: Vec<_> = batch.broadcasts.into_iter().filter(|_| is_included()).collect();
-        // Calls are accepted first, so that a turn of the same batch can answer one.
+        // Inserts inbox rows first, so that a turn in the same batch can complete one of them.
         inbox.into_iter().for_each(|insert| self.accept(insert));
         actors.into_iter().for_each(|commit| self.commit_actor(commit));
         ended.into_iter().for_each(|done| self.end_delivery(done));
@@ -93,7 +94,7 @@ impl Tables {
         }
     }
 
-    /// A second row of a waiting sequence would overwrite the first.
+    /// Fails if the batch reuses the sequence number of a pending row, which would overwrite that row.
     fn refuse_used_sequences(
         &self,
         batch: &CommitBatch,
@@ -180,7 +181,7 @@ impl Tables {
                 row.cursor = cursor;
             }
             (BroadcastStep::Done, Some(message)) => message.row = None,
-            // Known already, done, or never heard of.
+            // The message is already recorded, already complete, or unknown.
             (BroadcastStep::Record { .. } | BroadcastStep::Advance { .. }, _)
             | (BroadcastStep::Done, None) => {}
         }
@@ -204,7 +205,7 @@ impl Tables {
         self.history.range(range).map(|(_, past)| past)
     }
 
-    /// Drops a piece of what lies below every low-water time. True if there may be more.
+    /// Deletes a bounded amount of data that is older than every low-water mark. Returns true if more may remain.
     pub(super) fn expire(&mut self) -> bool {
         let Some(low_water) = self.fences.values().map(|row| row.low_water).min() else {
             return false;
@@ -228,7 +229,7 @@ impl Tables {
     }
 }
 
-/// A past state with everything.
+/// Converts a history entry to a row that includes the state and tags.
 pub(super) fn past(past: &HistoryInsert) -> HistoryRow {
     HistoryRow {
         revision: past.revision,
