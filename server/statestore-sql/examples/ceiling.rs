@@ -1,14 +1,15 @@
-//! What the store alone can do, in the shape of durable calls: the ceiling that the data plane is measured against.
+//! Benchmarks the store alone with a workload like that of durable calls. The result is an upper bound for the data
+//! plane's throughput.
 //!
-//! `cargo run --release -p callboard-statestore-sql --example ceiling [FOLDER|URL] [SECONDS] [PAGE_SIZE] [BATCH]`
+//! `cargo run --release -p callboard-statestore-sql --example ceiling [DIRECTORY|URL] [SECONDS] [PAGE_SIZE] [BATCH]`
 //!
-//! With the URL of a PostgreSQL database (`tests/scripts/postgres.sh start` prints one) it also commits on all lanes side
-//! by side. The page size only counts for SQLite.
+//! Given the URL of a PostgreSQL database (`tests/scripts/postgres.sh start` prints one), it also commits on all write
+//! partitions concurrently. The page size applies only to SQLite.
 //!
-//! Each commit takes one turn of each of some actors out of 1,000: a state of 100 bytes, eight inline outcomes of 170
-//! bytes, and for every seventh turn a pack of seven outcomes that leaves the row. Low-water times rise and expiry runs
-//! beside it. Then the same where each turn sends an effect of 200 bytes, which the next commit ends. Then single
-//! commits, cold loads and lookups.
+//! Each commit writes one turn each for a subset of 1,000 actors. A turn has a 100-byte state and eight inline outcomes
+//! of 170 bytes, and every seventh turn spills a pack of seven outcomes. Low-water marks rise and expiry runs
+//! concurrently. The benchmark is then repeated with a 200-byte effect per turn, which the next commit completes.
+//! Finally it measures single commits, cold loads and outcome lookups.
 
 #![expect(clippy::print_stdout, reason = "a measurement prints its result")]
 
@@ -90,7 +91,7 @@ async fn open(place: &str, page_size: u32) -> Result<SqlStore, callboard_statest
     SqlStore::open_sqlite(options).await
 }
 
-/// Commits on every lane at the same time, each with actors and a shard of its own.
+/// Commits on all write partitions concurrently, each with its own shard and actors.
 async fn side_by_side(
     store: &Arc<SqlStore>,
     size: usize,
@@ -128,7 +129,7 @@ async fn side_by_side(
     let elapsed = Tick::now().micros_since(start);
     let rows = commits * size as u64;
     println!(
-        "{lanes} lanes, commit of {size:>3}: {:>6} rows/s, {:>5} commits/s, {:.1} CPU-us per row",
+        "{lanes} write partitions, commit of {size:>3}: {:>6} rows/s, {:>5} commits/s, {:.1} CPU-us per row",
         rows * 1_000_000 / elapsed,
         commits * 1_000_000 / elapsed,
         (cpu_micros() - cpu) as f64 / rows as f64,
@@ -142,10 +143,10 @@ struct Bench {
     next: usize,
     started: i64,
     shard: u32,
-    /// Each turn sends one.
+    /// Whether each turn sends an effect.
     effects: bool,
     sequence: u64,
-    /// Those that the next commit ends.
+    /// The sequence numbers of the effects that the next commit completes.
     sent: Vec<u64>,
 }
 
@@ -174,7 +175,7 @@ impl Bench {
         size: usize,
         spill: bool,
     ) -> Result<(), Box<dyn std::error::Error>> {
-        // A step that shares no factor with the number of actors visits all of them, far apart.
+        // A stride that is coprime with the number of actors visits all of them, in scattered order.
         let places: Vec<usize> =
             (0..size).map(|n| (self.next + n) * 389 % self.ids.len()).collect();
         self.next += size;
@@ -275,8 +276,8 @@ impl Bench {
     }
 }
 
-/// Keeps a window of twenty seconds, so that expiry has work during a short run, and tells how long emptying a table
-/// takes: for that long commits wait.
+/// Expires outcomes after twenty seconds, so that expiry has work during a short run. Prints the longest expiry so far,
+/// since commits wait for that long.
 async fn expire(store: Arc<SqlStore>) {
     let mut longest = 0;
     loop {
@@ -368,7 +369,7 @@ fn file_kib(folder: &std::path::Path, name: &str) -> u64 {
     std::fs::metadata(folder.join(name)).map_or(0, |file| file.len() / 1_024)
 }
 
-/// CPU time of the whole process.
+/// Returns the CPU time of the whole process.
 fn cpu_micros() -> u64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();

@@ -1,4 +1,4 @@
-//! Rows on their way from either database to the data plane.
+//! Decodes the rows of any database into the store's record types.
 
 use std::sync::Arc;
 
@@ -11,16 +11,17 @@ use callboard_types::{ActorId, Millis, Revision, ShardId};
 
 use crate::{counter::unsigned, jobs::Listing};
 
-/// Reads columns by place. A column that does not hold what the schema says means a damaged or foreign database.
+/// Reads a row's columns by index. A column of an unexpected type means that the database is damaged or is not
+/// Callboard's.
 pub(crate) trait Columns {
     fn number(&self, index: usize) -> Result<i64, Error>;
     fn number_if_any(&self, index: usize) -> Result<Option<i64>, Error>;
     fn text(&self, index: usize) -> Result<&str, Error>;
     fn bytes(&self, index: usize) -> Result<Bytes, Error>;
-    /// Text that a host chose, which not every database keeps as text.
+    /// Reads text that a host supplied, which some databases store as bytes.
     fn foreign_text(&self, index: usize) -> Result<Option<String>, Error>;
 
-    /// The place of a row in the request, which is the number of an element of an array.
+    /// Reads a column that holds the row's position in the request's parameter arrays.
     fn place(&self, index: usize) -> Result<usize, Error> {
         Ok(usize::try_from(self.number(index)?).unwrap_or(usize::MAX))
     }
@@ -30,7 +31,8 @@ pub(crate) trait Columns {
     }
 }
 
-/// From the second column: revision, time, spilled until, content type, type URL, tags, outcomes, state, deleted.
+/// Decodes an actor. The columns, from index 1, are: revision, update time, spilled until, content type, type URL,
+/// tags, outcomes, state, deleted.
 pub(crate) fn actor(row: &impl Columns) -> Result<ActorRecord, Error> {
     let revision = row.number(1)?;
     Ok(ActorRecord {
@@ -44,7 +46,7 @@ pub(crate) fn actor(row: &impl Columns) -> Result<ActorRecord, Error> {
     })
 }
 
-/// Content type, type URL and data in these columns.
+/// Decodes a state from the given columns: content type, type URL and data.
 fn state(row: &impl Columns, columns: [usize; 3]) -> Result<Option<StateBlob>, Error> {
     let Some(content_type) = row.foreign_text(columns[0])? else {
         return Ok(None);
@@ -53,7 +55,7 @@ fn state(row: &impl Columns, columns: [usize; 3]) -> Result<Option<StateBlob>, E
     Ok(Some(StateBlob { content_type, type_url, data: row.bytes(columns[2])? }))
 }
 
-/// Sequence, key, call.
+/// Decodes an inbox row from the columns: sequence, key, call.
 pub(crate) fn call(shard: &ShardId, row: &impl Columns) -> Result<InboxRow, Error> {
     let id = ActorId {
         system: Arc::clone(&shard.system),
@@ -63,7 +65,7 @@ pub(crate) fn call(shard: &ShardId, row: &impl Columns) -> Result<InboxRow, Erro
     Ok(InboxRow { id, sequence: row.counter(0)?, call: row.bytes(2)? })
 }
 
-/// Sequence, key, size of the call.
+/// Decodes an inbox entry from the columns: sequence, key, call size.
 pub(crate) fn entry(row: &impl Columns) -> Result<InboxEntry, Error> {
     Ok(InboxEntry {
         sequence: row.counter(0)?,
@@ -72,7 +74,7 @@ pub(crate) fn entry(row: &impl Columns) -> Result<InboxEntry, Error> {
     })
 }
 
-/// Key, revision, time, size of the state; in the order of keys.
+/// Decodes a listing from rows in key order, with the columns: key, revision, update time, state size.
 pub(crate) fn summaries(
     listing: &Listing,
     rows: &[impl Columns],
@@ -80,7 +82,7 @@ pub(crate) fn summaries(
     let mut summaries = Vec::with_capacity(rows.len());
     for row in rows {
         let key = row.text(0)?;
-        // Keys with the prefix stand together: the first one without it ends the listing.
+        // Keys with the prefix are contiguous, so the first key without it ends the listing.
         if !key.starts_with(&listing.prefix) {
             break;
         }
@@ -98,7 +100,7 @@ pub(crate) fn summaries(
     Ok(summaries)
 }
 
-/// Key, sequence, due time, item.
+/// Decodes an outbox row from the columns: key, sequence, due time, item.
 pub(crate) fn delivery(row: &impl Columns) -> Result<OutboxRow, Error> {
     Ok(OutboxRow {
         key: row.text(0)?.to_owned(),
@@ -108,13 +110,13 @@ pub(crate) fn delivery(row: &impl Columns) -> Result<OutboxRow, Error> {
     })
 }
 
-/// The next due time, the last sequence; none of an empty outbox.
+/// Decodes an outbox's next due time and highest sequence number. Both columns are null for an empty outbox.
 pub(crate) fn ends(row: &impl Columns) -> Result<(Option<Millis>, u64), Error> {
     let last = row.number_if_any(1)?.map_or(0, unsigned);
     Ok((row.number_if_any(0)?.map(Millis), last))
 }
 
-/// Id, sequence, cursor, item.
+/// Decodes a broadcast from the columns: id, sequence, cursor, item.
 pub(crate) fn broadcast(row: &impl Columns) -> Result<BroadcastRow, Error> {
     Ok(BroadcastRow {
         id: row.text(0)?.to_owned(),
@@ -124,7 +126,7 @@ pub(crate) fn broadcast(row: &impl Columns) -> Result<BroadcastRow, Error> {
     })
 }
 
-/// Id, system, type, key, time, letter.
+/// Decodes a dead letter from the columns: id, system, type, key, failure time, payload.
 pub(crate) fn letter(row: &impl Columns) -> Result<DeadLetterRow, Error> {
     Ok(DeadLetterRow {
         id: row.text(0)?.to_owned(),
@@ -138,7 +140,7 @@ pub(crate) fn letter(row: &impl Columns) -> Result<DeadLetterRow, Error> {
     })
 }
 
-/// Revision, time, size of the state.
+/// Decodes a history entry without its state, from the columns: revision, time, state size.
 pub(crate) fn past_line(row: &impl Columns) -> Result<HistoryRow, Error> {
     Ok(HistoryRow {
         revision: Revision(row.counter(0)?),
@@ -149,7 +151,7 @@ pub(crate) fn past_line(row: &impl Columns) -> Result<HistoryRow, Error> {
     })
 }
 
-/// The same, and content type, type URL, tags, state.
+/// Decodes a full history entry: the columns of [`history_entry`], then content type, type URL, tags, state.
 pub(crate) fn past_state(row: &impl Columns) -> Result<HistoryRow, Error> {
     let state = state(row, [3, 4, 6])?;
     Ok(HistoryRow { state, tags: row.bytes(5)?, ..past_line(row)? })

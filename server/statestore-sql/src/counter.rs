@@ -1,16 +1,16 @@
-//! Unsigned numbers in databases that only have signed ones.
+//! Conversions for storing unsigned numbers in databases that have only signed integers.
 
-/// A counter as the database keeps it. No counter gets near the largest number; one that did would stay there.
+/// Converts a counter for storage. Saturates at `i64::MAX`, which no counter reaches in practice.
 pub(crate) fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-/// Reads a counter.
+/// Converts a stored counter back.
 pub(crate) fn unsigned(value: i64) -> u64 {
     u64::try_from(value).unwrap_or(0)
 }
 
-/// An id as the database keeps it: the same bits.
+/// Converts an id for storage, keeping its bits unchanged.
 pub(crate) fn bits(id: u64) -> i64 {
     id.cast_signed()
 }

@@ -1,7 +1,7 @@
-//! All rows of a store, in pieces that a store of any kind can load. Values stay as they are stored, encrypted or not.
+//! Dumps and restores all rows of a store, in chunks that can be loaded into any supported database. Values are copied
+//! as stored, so encrypted values stay encrypted.
 //!
-//! Both directions have connections of their own, on the task of whoever asks. Nobody else ever uses those, so dropping
-//! the work half way harms no commit.
+//! Dumps and restores run on the caller's task and use dedicated connections, so cancelling one cannot affect a commit.
 
 mod load;
 mod snapshot;
@@ -15,16 +15,16 @@ pub use load::Loader;
 pub(crate) use load::UNFINISHED;
 pub use snapshot::Snapshot;
 
-/// Rows of one table. Backups hold it, so its encoding is frozen.
+/// A chunk of rows from one table. It is stored in backups, so its encoding must not change.
 #[derive(Serialize, Deserialize)]
 struct Piece {
     table: String,
-    /// Named, so that a later schema can load it and fill in its own.
+    /// The column names. They let a later schema load the chunk and use defaults for its new columns.
     columns: Vec<String>,
     rows: Vec<Vec<Cell>>,
 }
 
-/// A value. Text is bytes as well: databases differ in what they keep as text.
+/// One value of a row. Text is stored as bytes, because databases differ in which columns they keep as text.
 #[derive(Serialize, Deserialize)]
 enum Cell {
     Null,

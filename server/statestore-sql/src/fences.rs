@@ -1,31 +1,31 @@
-//! Fence rows in memory, and what claims do to them.
+//! An in-memory copy of fence rows, and the logic for claiming shards.
 //!
-//! Only the process that holds a SQLite folder writes its fence rows, so its copy is the table. Where nodes share a
-//! database, a copy lives as long as the transaction that has locked the rows.
+//! With SQLite, only the process that has locked the data directory writes fence rows, so its copy is always current.
+//! With a shared database, a copy is valid only during the transaction that locked the rows.
 
 use std::{collections::HashMap, sync::Arc};
 
 use callboard_statestore::{Claimed, CommitBatch, ShardClaim, Verdict};
 use callboard_types::{ActorId, Epoch, Millis, NodeId, ShardId};
 
-/// One row.
+/// One fence row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fence {
     pub(crate) epoch: Epoch,
-    /// The owner, for people and against an epoch that was given out twice.
+    /// The shard's owner. It helps operators, and guards against an epoch that was assigned twice.
     pub(crate) node: NodeId,
     pub(crate) low_water: Millis,
 }
 
-/// Rows by shard.
+/// Fence rows by shard.
 #[derive(Debug, Default)]
 pub(crate) struct Fences(pub(crate) HashMap<ShardId, Fence>);
 
-/// Rows that are to be written and then taken over with [`Fences::apply`].
+/// Rows to write to the database, and then to pass to [`Fences::apply`].
 pub(crate) type Changes = HashMap<ShardId, Fence>;
 
 impl Fences {
-    /// What claims lead to, and the rows that must be written for it.
+    /// Returns the result of each claim, and the rows that must be written.
     pub(crate) fn claim(&self, claims: &[ShardClaim]) -> (Vec<Claimed>, Changes) {
         let mut changes = Changes::new();
         let one = |claim: &ShardClaim| {
@@ -46,7 +46,7 @@ impl Fences {
         (claims.iter().map(one).collect(), changes)
     }
 
-    /// The rows to write so that the low-water times of held shards are at least `to`.
+    /// Returns the rows to write to raise the low-water marks of held shards to at least `to`.
     pub(crate) fn raise(&self, claims: &[ShardClaim], to: Millis) -> Changes {
         let mut changes = Changes::new();
         for claim in claims {
@@ -61,17 +61,17 @@ impl Fences {
         changes
     }
 
-    /// Takes over rows that were written.
+    /// Updates the copy with rows that were written.
     pub(crate) fn apply(&mut self, changes: Changes) {
         self.0.extend(changes);
     }
 
-    /// True if a shard is held in this epoch.
+    /// Returns true if the shard's fence row holds this epoch.
     pub(crate) fn holds(&self, shard: &ShardId, epoch: Epoch) -> bool {
         self.stored(shard) == epoch
     }
 
-    /// The verdicts on the items of a batch, as far as fences say.
+    /// Checks each item of a batch against the fences only, and returns the provisional results.
     pub(crate) fn verdicts(&self, batch: &CommitBatch) -> Vec<Verdict> {
         let verdict = |(shard, epoch)| match self.stored(&shard) {
             stored if stored == epoch => Verdict::Committed,
@@ -84,19 +84,19 @@ impl Fences {
         self.0.get(shard).map_or(Epoch::ZERO, |row| row.epoch)
     }
 
-    /// Every shard and its epoch.
+    /// Returns every shard with its epoch.
     pub(crate) fn epochs(&self) -> Vec<(ShardId, Epoch)> {
         self.0.iter().map(|(shard, row)| (shard.clone(), row.epoch)).collect()
     }
 
-    /// The lowest low-water time of any shard; the smallest time if there is no shard.
+    /// Returns the lowest low-water mark of all shards, or the minimum time if there are no shards.
     pub(crate) fn low_water(&self) -> Millis {
         let lowest = self.0.values().map(|row| row.low_water).min();
         lowest.unwrap_or(Millis(i64::MIN))
     }
 }
 
-/// The shard of an actor, by number.
+/// Builds the id of an actor's shard from the shard number.
 pub(crate) fn shard_of(id: &ActorId, number: u32) -> ShardId {
     ShardId { system: Arc::clone(&id.system), actor_type: Arc::clone(&id.actor_type), number }
 }

@@ -1,4 +1,4 @@
-//! Whether the store still works, known to every handle.
+//! Tracks whether the store has failed or is closing.
 
 use std::sync::{
     OnceLock,
@@ -7,8 +7,8 @@ use std::sync::{
 
 use callboard_statestore::Error;
 
-/// What a failed read means to whoever asked. Whatever the database says, nothing was changed and no commit is in doubt: the
-/// writers find out by themselves if the store has failed.
+/// Converts a read's error for the caller, downgrading a fatal error to a rejection. A read changes nothing and leaves
+/// no commit in doubt. If the store has really failed, the writers detect that themselves.
 pub(crate) fn of_read(error: Error) -> Error {
     match error {
         Error::Fatal(why) | Error::Rejected(why) => {
@@ -19,7 +19,7 @@ pub(crate) fn of_read(error: Error) -> Error {
     }
 }
 
-/// True if driver and database do not understand each other about a value: nothing was changed, and other values are fine.
+/// Returns true if the driver could not encode or decode a value. Nothing was changed, and other values are unaffected.
 pub(crate) fn is_misunderstood(error: &sqlx::Error) -> bool {
     matches!(
         error,
@@ -34,11 +34,11 @@ pub(crate) fn is_misunderstood(error: &sqlx::Error) -> bool {
 }
 
 fn rejected(request: &'static str, why: &str) {
-    tracing::warn!(%why, request, "the store did not take a request and goes on");
+    tracing::warn!(%why, request, "the store rejected a request; other requests are unaffected");
     metrics::counter!(crate::measures::REJECTED_TOTAL, "request" => request).increment(1);
 }
 
-/// Shared by the handles and the store's tasks.
+/// The store's health, shared by its handles and tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     failed: OnceLock<String>,
@@ -46,18 +46,18 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Takes note of how a write failed, and remembers an error that ends the store.
+    /// Records a write error. A fatal error marks the store as failed.
     pub(crate) fn note(&self, error: &Error) {
         match error {
             Error::Fatal(why) if self.failed.set(why.clone()).is_ok() => {
-                tracing::error!(%why, "the store failed for good");
+                tracing::error!(%why, "the store failed permanently");
             }
             Error::Rejected(why) => rejected("write", why),
             _ => {}
         }
     }
 
-    /// Notes that the store is being closed.
+    /// Marks the store as closing.
     pub(crate) fn close(&self) {
         self.closing.store(true, Ordering::Release);
     }
@@ -66,8 +66,8 @@ impl Health {
         self.closing.load(Ordering::Acquire)
     }
 
-    /// Refuses work if the store has failed. After a failed write or sync, what the file holds is unknown: repeating
-    /// would report success for pages that never reached the disk.
+    /// Returns an error if the store has failed. After a failed write or sync the file's contents are unknown, and a
+    /// retry could report success for pages that never reached the disk.
     pub(crate) fn check(&self) -> Result<(), Error> {
         match self.failed.get() {
             Some(why) => Err(Error::Fatal(why.clone())),
@@ -75,12 +75,12 @@ impl Health {
         }
     }
 
-    /// Why a task of the store does not answer.
+    /// Returns the error to report when one of the store's tasks has stopped.
     pub(crate) fn gone(&self) -> Error {
         match self.failed.get() {
             Some(why) => Error::Fatal(why.clone()),
             None if self.is_closing() => Error::Unavailable("the store is closed".into()),
-            None => Error::Fatal("a task of the store ended; see the log".into()),
+            None => Error::Fatal("a store task stopped unexpectedly; see the log".into()),
         }
     }
 }

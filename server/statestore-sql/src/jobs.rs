@@ -1,5 +1,5 @@
-//! What the tasks of a store are asked to do. Requests travel over bounded channels, so that a caller that stops
-//! waiting cancels nothing.
+//! The requests that a store's tasks handle. They are sent over bounded channels, so a caller that stops waiting does
+//! not cancel the work.
 
 use std::sync::Arc;
 
@@ -11,29 +11,29 @@ use callboard_statestore::{
 use callboard_types::{ActorId, Epoch, Millis, ShardId};
 use tokio::sync::oneshot;
 
-/// Where the answer to a request goes.
+/// The channel for a request's result.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Error>>;
 
-/// What the writing side is asked to do.
+/// A request for the writer.
 #[derive(Debug)]
 pub(crate) enum Job {
     Claim(Vec<ShardClaim>, Reply<Vec<Claimed>>),
     Commit(CommitBatch, Reply<Vec<Verdict>>),
     RaiseLowWater(Vec<ShardClaim>, Millis, Reply<()>),
     Expire(Reply<bool>),
-    /// Records the name of the cluster, or compares it with the recorded one.
+    /// Records the cluster id, or compares it with the recorded one.
     BindCluster(String, Reply<()>),
-    /// System and type.
+    /// Deletes the fence rows of the given system and type.
     ForgetShards(String, String, Reply<()>),
     Bury(Vec<DeadLetterRow>, Reply<()>),
     DropDeadLetter(String, Reply<bool>),
-    /// Copies the rest of the log into the database while no commit adds to it, so that the log starts over. A server
-    /// looks after its own log.
+    /// Checkpoints the rest of SQLite's write-ahead log while no commit is appending to it, so that the log can
+    /// restart. Database servers manage their own logs.
     FinishCheckpoint(Reply<()>),
     Close,
 }
 
-/// What a reader is asked to do.
+/// A request for a reader.
 #[derive(Debug)]
 pub(crate) enum Question {
     Load(Vec<ActorId>, Reply<Vec<Option<ActorRecord>>>),
@@ -49,18 +49,18 @@ pub(crate) enum Question {
     History(ActorId, HistoryAt, usize, Reply<Vec<HistoryRow>>),
     DeadLetters(Letters, Reply<Vec<DeadLetterRow>>),
     DeadLetter(String, Reply<Option<DeadLetterRow>>),
-    /// The name of the cluster that the data belongs to, if it was recorded.
+    /// Reads the id of the cluster that owns the data, if one is recorded.
     Cluster(Reply<Option<String>>),
-    /// The size of the database in bytes.
+    /// Reads the size of the database in bytes.
     Size(Reply<u64>),
-    /// Every fence row's epoch.
+    /// Reads the epoch of every fence row.
     Epochs(Reply<Vec<(ShardId, Epoch)>>),
-    /// A pool of sea-orm's own, for work that takes long. Whoever asks closes it.
+    /// Opens a separate sea-orm pool for long-running work. The caller must close it.
     Orm(Reply<sea_orm::DatabaseConnection>),
     Close,
 }
 
-/// Which actors to list.
+/// The parameters of an actor listing.
 #[derive(Debug)]
 pub(crate) struct Listing {
     pub(crate) system: Arc<str>,
@@ -71,7 +71,7 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// The key to start from, and whether it is left out itself.
+    /// Returns the key to start from, and whether that key itself is excluded.
     pub(crate) fn start(&self) -> (&String, bool) {
         match self.after >= self.prefix {
             true => (&self.after, true),
@@ -80,7 +80,7 @@ impl Listing {
     }
 }
 
-/// Which outbox rows to read.
+/// The parameters of an outbox query.
 #[derive(Debug)]
 pub(crate) struct Deliveries {
     pub(crate) shard: ShardId,
@@ -89,20 +89,20 @@ pub(crate) struct Deliveries {
     pub(crate) limit: usize,
 }
 
-/// Which dead letters to list.
+/// The parameters of a dead letter query.
 #[derive(Debug)]
 pub(crate) struct Letters {
     pub(crate) system: Arc<str>,
-    /// Empty for all.
+    /// The source actor type, or empty for all types.
     pub(crate) source_type: Arc<str>,
     pub(crate) after: String,
     pub(crate) limit: usize,
 }
 
-/// The refusal for data of another cluster.
+/// Returns the error for a store that holds another cluster's data.
 pub(crate) fn foreign(place: &str, stored: &str, ours: &str) -> Error {
     Error::Refused(format!(
-        "{place} holds the data of cluster {stored}, and this node belongs to cluster {ours}. Give the node the store \
-         of its own cluster; a new cluster needs an empty one"
+        "{place} holds the data of cluster {stored}, and this node belongs to cluster {ours}. Point the node \
+             at its own cluster's store; a new cluster needs an empty store"
     ))
 }

@@ -1,24 +1,28 @@
-//! The state store on SQL databases, through sea-orm: SQLite for one node; PostgreSQL, MariaDB or MySQL for nodes that share
-//! a database.
+//! The state store on SQL databases: SQLite for a single node, and PostgreSQL, MariaDB or MySQL for nodes that share a
+//! database. Commits and reads run on sqlx. sea-orm connects, migrates and builds statement text.
 //!
-//! # How it is built
-//! A store owns a thread with a runtime of its own, and on it tasks with connections that nobody else touches.
-//! [`SqlStore`] is a handle that sends them work over bounded channels: a caller on any runtime waits for the answer
-//! without running SQL on its own thread, and one that stops waiting cancels nothing, because no statement ever runs
-//! on a future that the caller holds. What is asked stands in `jobs.rs`; `sqlite/` and `shared/` answer it, the
-//! latter in the dialects of `postgres/` and `mysql/`.
+//! # Structure
+//! Each store owns a thread with its own runtime. Tasks on that thread own all of the store's connections. [`SqlStore`]
+//! is a handle that sends them requests over bounded channels, so a caller on any runtime waits for the result without
+//! running SQL on its own thread. A caller that stops waiting cancels nothing, because no statement runs on a future
+//! that the caller holds.
 //!
-//! # What a commit writes
-//! Rows of actors and accepted calls always take the same few statements (`commit.rs` of either database). What turns
-//! set going, past states, ended deliveries and steps of messages are statements of their own (`workflow.rs`), which a
-//! batch without them does not pay for. Rows are read back by one function each for all databases (`columns.rs`).
+//! The requests are defined in `requests.rs`, and handled in `sqlite/` and `shared/`. `shared/` uses the dialects in
+//! `postgres/` and `mysql/`.
 //!
-//! # What keeps commits safe
-//! * Fence rows (`fences.rs`). A data folder has one writing process, which holds its lock and compares the writer epoch;
-//!   in a shared database each commit locks the fence rows of its batch and reads their epochs.
-//! * Weak durability settings are refused, and what the database really runs with is read back.
-//! * After an error that leaves the data in doubt the store refuses everything (`health.rs`).
-//! * A commit whose answer was lost is looked up before anything else happens to its shards (`shared/fate.rs`).
+//! # Statements of a commit
+//! Actor rows and accepted calls always use the same few statements (`commit.rs` in either backend). Side effects, past
+//! states, completed deliveries and broadcast steps use separate statements (`workflow.rs`), which run only if the
+//! batch has such items. All databases share the code that decodes rows (`columns.rs`).
+//!
+//! # Commit safety
+//! * Commits are checked against fence rows (`fences.rs`). With SQLite, a single process writes: it holds the data
+//!   directory's lock and checks the writer epoch. With a shared database, each commit locks the fence rows of its
+//!   batch and reads their epochs.
+//! * Weak durability settings are rejected, and the settings in effect are read back from the database.
+//! * After an error that leaves the data in doubt, the store rejects every request (`health.rs`).
+//! * If a commit's response is lost, its status is looked up before any other work on its shards
+//!   (`shared/commit_status.rs`).
 
 use std::sync::{
     Arc,
@@ -60,13 +64,13 @@ use shared::{
     address::{Address, Family},
 };
 
-/// Jobs that wait for the writer, and questions that wait for each reader, before callers wait in turn.
+/// The capacity of the request queues of the writer and of each reader. Callers wait when a queue is full.
 const WAITING_MAX: usize = 64;
 
 /// A store in a SQL database.
 ///
-/// Dropping it lets running work finish and closes the database soon after; [`close`](Self::close) waits for that, which
-/// matters to whoever opens the same data folder next.
+/// Dropping it lets running work finish and closes the database in the background. Use [`close`](Self::close) to wait
+/// for that, for example before reopening the same data directory.
 #[derive(Debug)]
 pub struct SqlStore {
     writer: mpsc::Sender<Job>,
@@ -78,30 +82,32 @@ pub struct SqlStore {
 }
 
 impl SqlStore {
-    /// Opens the SQLite database in a data folder: takes the folder's lock, brings the schema up to date, verifies the
-    /// durability settings and raises the writer epoch.
+    /// Opens the SQLite database in a data directory. Locks the directory, migrates the schema, verifies the durability
+    /// settings and increments the writer epoch.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a folder in use, data of a newer release, weak settings or a foreign file;
-    /// [`Error::Unavailable`] if the disk is full; [`Error::Fatal`] if the database is damaged.
+    /// Returns [`Error::Refused`] if the directory is in use, the data is from a newer release, the settings are too
+    /// weak, or the file is not a Callboard database. Returns [`Error::Unavailable`] if the disk is full, and
+    /// [`Error::Fatal`] if the database is damaged.
     #[boxed]
     pub async fn open_sqlite(options: SqliteOptions) -> Result<Self, Error> {
         options.check()?;
         sqlite::start(options).await
     }
 
-    /// Opens a database that the nodes of a cluster share: verifies the server's durability settings, brings
-    /// the schema up to date under a lock, and connects its writers and readers.
+    /// Opens a database that the nodes of a cluster share. Verifies the server's durability settings, migrates the
+    /// schema under a lock, and connects the writers and readers.
     ///
-    /// Connections that are lost later are made again; until then requests end with [`Error::Unavailable`].
+    /// Connections that are lost later are reopened. Until then, requests fail with [`Error::Unavailable`].
     ///
     /// # Errors
-    /// [`Error::Refused`] for a server that is too old, a replica, weak settings, a wrong password or data of a newer
-    /// release; [`Error::Unavailable`] if the server cannot be reached or is starting up.
+    /// Returns [`Error::Refused`] if the server is too old or a replica, its settings are too weak, the password is
+    /// wrong, or the data is from a newer release. Returns [`Error::Unavailable`] if the server is unreachable or
+    /// starting up.
     #[boxed]
     pub async fn open_shared(options: SharedOptions) -> Result<Self, Error> {
         let address = Address::parse(&options.url)
-            .map_err(|why| Error::Refused(format!("store.url is not readable: {why}")))?;
+            .map_err(|why| Error::Refused(format!("store.url is invalid: {why}")))?;
         let dialect: &'static dyn Dialect = match address.family {
             Family::Postgres => &postgres::Postgres,
             Family::MySql => &mysql::MySql,
@@ -109,49 +115,50 @@ impl SqlStore {
         shared::start(options, address, dialect).await
     }
 
-    /// Says which cluster this node belongs to. The first node to say so records it in the store.
+    /// Binds the store to this node's cluster. The first node to call this records the cluster id in the store.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the store holds the data of another cluster; what else keeps it from being written.
+    /// Returns [`Error::Refused`] if the store holds another cluster's data, or the error of the failed write.
     #[boxed]
     pub async fn bind_cluster(&self, cluster: &str) -> Result<(), Error> {
         self.write(|reply| Job::BindCluster(cluster.to_owned(), reply)).await
     }
 
-    /// The cluster whose data the store holds; `None` if no node has said so yet.
+    /// Returns the id of the cluster whose data the store holds, or `None` if the store is not bound yet.
     ///
     /// # Errors
-    /// As for every read.
+    /// Fails if the store cannot be read.
     #[boxed]
     pub async fn cluster_id(&self) -> Result<Option<String>, Error> {
         self.ask(Question::Cluster).await
     }
 
-    /// The epoch in the fence row of every shard that was ever claimed, in no particular order. A control plane that is
-    /// rebuilt from the store gives out epochs above these.
+    /// Returns the stored epoch of every shard that was ever claimed, in no particular order. A control plane that is
+    /// rebuilt from the store assigns epochs above these.
     ///
     /// # Errors
-    /// As for every read.
+    /// Fails if the store cannot be read.
     #[boxed]
     pub async fn highest_epochs(&self) -> Result<Vec<(ShardId, Epoch)>, Error> {
         self.ask(Question::Epochs).await
     }
 
-    /// How many bytes the database takes, as it says itself; a shared one with whatever else is in it.
+    /// Returns the size in bytes that the database reports. For a shared database, this includes any tables that are
+    /// not Callboard's.
     ///
     /// # Errors
-    /// As for every read.
+    /// Fails if the store cannot be read.
     #[boxed]
     pub async fn size(&self) -> Result<u64, Error> {
         self.ask(Question::Size).await
     }
 
-    /// Finishes what was accepted, closes the database and gives up the data folder. Later calls are refused with
+    /// Finishes the queued requests, closes the database and unlocks the data directory. Later calls fail with
     /// [`Error::Unavailable`].
     #[boxed]
     pub async fn close(&self) {
         self.health.close();
-        // A task that has ended already cannot take the message, and need not.
+        // Sending fails only if the task has already stopped, which is fine.
         for reader in &self.readers {
             let _ended = reader.send(Question::Close).await;
         }

@@ -1,4 +1,4 @@
-//! The dialect of MariaDB and MySQL, alone, with replicas or as a Galera cluster.
+//! The dialect for MariaDB and MySQL: a single server, a primary with replicas, or a Galera cluster.
 
 mod classify;
 mod session;
@@ -16,7 +16,7 @@ use crate::shared::{
     dialect::{Session, Target, Unusable},
 };
 
-/// Whatever the server's defaults are.
+/// Session settings that override the server's defaults.
 const POOL_SETTINGS: &str =
     "SET autocommit = ON, sql_mode = STRICT_ALL_TABLES, default_storage_engine = InnoDB";
 

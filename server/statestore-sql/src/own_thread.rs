@@ -1,4 +1,4 @@
-//! A thread with a runtime of its own for each open store, so that no SQL runs where calls are served.
+//! Gives each open store its own thread and runtime, so that no SQL runs on the threads that serve calls.
 
 use std::{future::Future, thread};
 
@@ -7,10 +7,11 @@ use tokio::{runtime, sync::oneshot};
 
 use crate::SqlStore;
 
-/// Runs the whole life of a store on a new thread and waits until it says that the database is open.
+/// Starts a thread that runs `run` for the store's whole lifetime, and waits until `run` reports that the database is
+/// open.
 ///
 /// # Errors
-/// What `live` says instead, or [`Error::Refused`] if there is no thread or runtime to be had.
+/// Returns the error that `run` reports, or [`Error::Refused`] if the thread or runtime cannot be created.
 pub(crate) async fn start<Life: Future<Output = ()>>(
     live: impl FnOnce(oneshot::Sender<Result<SqlStore, Error>>) -> Life + Send + 'static,
 ) -> Result<SqlStore, Error> {

@@ -1,4 +1,4 @@
-//! The dialect of PostgreSQL, and of the databases that speak its protocol.
+//! The dialect for PostgreSQL and for databases that use its protocol.
 
 mod classify;
 mod session;
@@ -16,7 +16,7 @@ use crate::shared::{
     dialect::{Session, Target, Unusable},
 };
 
-/// Prepared statements per connection: those of `sql.rs`, of which some exist per spill table.
+/// The size of each connection's prepared statement cache. Some statements in `sql.rs` exist once per spill table.
 const STATEMENTS: usize = 256;
 
 /// A statement that turns off the time limits, for the transaction if `$local` and otherwise for the session. It selects
@@ -46,8 +46,8 @@ impl Dialect for Postgres {
         Ok(Box::new(settings::open(&adjusted(options, &target.url, target.modes), target).await?))
     }
 
-    /// A `begin` that is cancelled can give a connection with an open transaction back to the pool, and what the next user
-    /// writes is then acknowledged and lost; so every connection that comes back is rolled back first.
+    /// Configures the pool to roll back every connection that is released. A cancelled `begin` can return a connection
+    /// with an open transaction, and the next user's writes would then be acknowledged but lost.
     fn pool(&self, target: &Target) -> ConnectOptions {
         let (mut options, modes) = (ConnectOptions::new(&target.url), target.modes);
         let url = target.url.clone();
@@ -74,7 +74,8 @@ impl Dialect for Postgres {
     }
 }
 
-/// PgBouncer refuses settings at the start of a connection, and in transaction mode loses what was prepared.
+/// Adjusts the connection options to work with PgBouncer, which rejects startup parameters and, in transaction mode,
+/// loses prepared statements.
 fn adjusted(mut options: PgConnectOptions, url: &str, modes: Modes) -> PgConnectOptions {
     if !url.contains("&sslrootcert=") {
         // The URL already includes PGSSLROOTCERT where it applies. The driver would read its value `system` as a file name.

@@ -1,13 +1,13 @@
-//! Which table an outcome pack goes to, where it is searched, and when a table may be emptied.
+//! Decides which spill table an outcome pack goes to, which tables a lookup searches, and when a table can be emptied.
 //!
-//! The spill tables form a ring over time: a pack belongs to the table of the moment at which its youngest call was
-//! created. Emptying a whole table is much cheaper than deleting rows, so a table is emptied as soon as every shard's
-//! low-water time has passed everything in it.
+//! The spill tables form a ring over time. Each table covers one period, and a pack goes to the table whose period
+//! contains the creation time of its newest call. Emptying a whole table is much cheaper than deleting rows, so a table
+//! is emptied as soon as every shard's low-water mark has passed everything in it.
 //!
-//! Safety does not rest on that happening in time. Each table has one number, the end of the latest period that it ever
-//! took since it was empty. If the ring comes round to a table that still holds older packs, new ones join them and
-//! the number rises: the old packs then live longer than needed, which costs space and nothing else. For the same
-//! reason the width of a period may differ from one opening to the next.
+//! Correctness does not depend on emptying tables in time. Each table has an upper bound: the end of the latest period
+//! that was written to it since it was last empty. If the ring wraps around to a table that still holds older packs,
+//! the new packs are added and the bound rises. The old packs are then kept longer than needed, which only costs space.
+//! For the same reason, the period length may change when the store is reopened.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
@@ -17,25 +17,26 @@ use std::{
 use callboard_migrations::tables::SPILL_TABLES;
 use callboard_types::Millis;
 
-/// A pack that covers more than this is "wide". Packs of busy actors are narrow, so that a lookup reads a short range
-/// of them; wide ones are searched as a whole but are few, since an actor makes at most a handful per second.
+/// A pack that spans more time than this is "wide". Busy actors produce narrow packs, which a lookup finds with a short
+/// range scan. A lookup scans all of an actor's later wide packs, but an actor can produce only a few of those per
+/// second.
 const NARROW_MS: i64 = 250;
 
-/// Periods that may lie between the newest pack and a low-water time before they become wider.
+/// The maximum number of periods between the newest pack and a low-water mark. Beyond that, periods are made longer.
 const WIDEN_FROM: i64 = SPILL_TABLES as i64 * 7 / 8;
 
-/// What each spill table holds; shared by the writer and the readers.
+/// The upper bound of each spill table's contents, shared by the writer and the readers.
 #[derive(Debug)]
 pub(crate) struct Ring {
     width: AtomicI64,
-    /// The latest end of a pack.
+    /// The latest end time of any pack.
     newest: AtomicI64,
     holds_until: [AtomicI64; SPILL_TABLES],
 }
 
 impl Ring {
-    /// An empty ring for an outcome window: eighty periods cover the window, the others the calls from clocks that are
-    /// ahead and the time until somebody expires.
+    /// Creates an empty ring for an outcome window. Eighty periods cover the window. The remaining tables leave slack
+    /// for callers whose clocks are ahead, and for delays in expiry.
     pub(crate) fn new(window: Duration) -> Self {
         let width = i64::try_from(window.as_millis() / 80).unwrap_or(i64::MAX);
         Self {
@@ -45,7 +46,7 @@ impl Ring {
         }
     }
 
-    /// The table of a pack that ends at `until`, and the end of its period.
+    /// Returns the table for a pack that ends at `until`, and the end of that pack's period.
     pub(crate) fn place(&self, until: Millis) -> (usize, i64) {
         let width = self.width.load(Ordering::Relaxed);
         self.newest.fetch_max(until.0, Ordering::Relaxed);
@@ -54,8 +55,11 @@ impl Ring {
         (slot, period.saturating_add(1).saturating_mul(width))
     }
 
-    /// A low-water time is about to rise to this. Types may ask for outcomes to be remembered longer than others: if the
-    /// ring came round within that time, no table would ever be empty, so its periods become wider.
+    /// Lengthens the periods if `low_water` lags too far behind the newest pack. Call this before raising a low-water
+    /// mark.
+    ///
+    /// Some types keep outcomes longer than others. If the ring wrapped around within that time, no table could ever be
+    /// emptied.
     pub(crate) fn follow(&self, low_water: Millis) {
         let lag = self.newest.load(Ordering::Relaxed).saturating_sub(low_water.0);
         if lag > self.width.load(Ordering::Relaxed).saturating_mul(WIDEN_FROM) {
@@ -63,28 +67,27 @@ impl Ring {
         }
     }
 
-    /// Notes that a table holds, or is about to hold, packs that end before `end`.
+    /// Records that a table holds, or is about to hold, packs that end before `end`.
     pub(crate) fn extend(&self, slot: usize, end: i64) {
         self.holds_until[slot].fetch_max(end, Ordering::AcqRel);
     }
 
-    /// Notes that a table is empty.
+    /// Records that a table is empty.
     pub(crate) fn emptied(&self, slot: usize) {
         self.holds_until[slot].store(0, Ordering::Release);
     }
 
-    /// The end of what a table holds; 0 if it is empty.
+    /// Returns a table's upper bound, or 0 if it is empty.
     pub(crate) fn holds_until(&self, slot: usize) -> i64 {
         self.holds_until[slot].load(Ordering::Acquire)
     }
 
-    /// The tables that may hold a pack with an outcome of a call created at `created`.
+    /// Returns the tables that may hold the outcome of a call created at `created`.
     pub(crate) fn candidates(&self, created: Millis) -> impl Iterator<Item = usize> {
         (0..SPILL_TABLES).filter(move |slot| self.holds_until(*slot) > created.0)
     }
 
-    /// A table of which nothing is needed when no call created before `low_water` is served, and whether there are
-    /// more of them.
+    /// Returns a table whose contents are all older than `low_water`, and whether there are more such tables.
     pub(crate) fn expired(&self, low_water: Millis) -> (Option<usize>, bool) {
         let over = |slot: &usize| (1..=low_water.0).contains(&self.holds_until(*slot));
         let mut slots = (0..SPILL_TABLES).filter(over);
@@ -92,12 +95,12 @@ impl Ring {
     }
 }
 
-/// True if a pack covers more time than [`NARROW_MS`].
+/// Returns true if a pack spans more time than [`NARROW_MS`].
 pub(crate) fn is_wide(from: Millis, until: Millis) -> bool {
     until.0.saturating_sub(from.0) > NARROW_MS
 }
 
-/// The latest end that a narrow pack with a call created at `created` can have.
+/// Returns the latest possible end of a narrow pack that contains a call created at `created`.
 pub(crate) fn narrow_end(created: Millis) -> i64 {
     created.0.saturating_add(NARROW_MS)
 }
@@ -116,7 +119,7 @@ mod tests {
         ring.extend(slot, end);
         assert_eq!(ring.expired(Millis(end - 1)), (None, false));
         assert_eq!(ring.expired(Millis(end)), (Some(slot), false));
-        // The ring comes round before anybody expired: the later period now decides.
+        // The ring wraps around before expiry runs, so the later period sets the bound.
         let (same, later) = ring.place(Millis(1_000_000 + 128 * 7_500));
         assert_eq!(same, slot);
         ring.extend(same, later);

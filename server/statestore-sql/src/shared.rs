@@ -1,17 +1,19 @@
-//! Nodes that share a database: everything that is the same whichever it is.
+//! The backend for nodes that share a database server. This module holds the code that is common to all such databases.
 //!
-//! # How it is built
-//! Writers (`lane.rs`), each with a connection of its own; `dispatch.rs` gives them jobs so that those of one shard run
-//! in the order in which they came. Readers (`reader.rs`) beside them. A connection (`link.rs`) that is lost is made
-//! again when it is next needed, to the host that takes writes by then (`server.rs`); what was lost with it is told apart
-//! by whether COMMIT had been sent (`fate.rs`).
+//! # Structure
+//! Each write partition has a writer with its own connection (`partition_writer.rs`). `dispatch.rs` assigns requests to
+//! the writers, so that each shard's requests run in arrival order. Readers (`reader.rs`) have separate connections.
 //!
-//! A kind of database brings a [`Dialect`]: how a session is set up, what its errors mean, and the texts of those
-//! statements (`sql.rs`) that standard SQL has no fast form for.
+//! A lost connection (`link.rs`) is reopened when it is next needed, to whichever host accepts writes at that time
+//! (`server.rs`). If the connection was lost after COMMIT was sent, the commit's status is looked up
+//! (`commit_status.rs`).
 //!
-//! The order of locks is the same everywhere: fence rows by key, actor rows by key, the spill table's row. What follows the
-//! locked fence rows sees everything that an earlier holder of the shard has written, or ends in a conflict, after which the
-//! whole transaction is run again.
+//! Each kind of database provides a [`Dialect`]. It configures sessions, classifies errors, and supplies the statements
+//! (`sql.rs`) that have no efficient form in standard SQL.
+//!
+//! Locks are always taken in the same order: fence rows by key, actor rows by key, then the spill table's row. Once a
+//! transaction has locked its fence rows, it either sees all writes of the shard's earlier owners, or fails with a
+//! conflict and is retried as a whole.
 
 pub(crate) mod address;
 mod commit;

@@ -1,8 +1,9 @@
-//! One node, one data folder: SQLite in the node's own process.
+//! The SQLite backend, which runs inside a single node's process and stores its files in the data directory.
 //!
-//! One writer task (`writer.rs`), two reader tasks (`reader.rs`) and a checkpointer (`checkpoint.rs`), each with a
-//! connection (`lane.rs`). The data folder is locked (`folder.rs`); commits compare the writer epoch and the shard
-//! fences; weak durability settings are refused and what the database really runs with is read back (`connect.rs`).
+//! It has one writer task (`writer.rs`), two reader tasks (`reader.rs`) and a checkpointer (`checkpoint.rs`), each with
+//! its own connection (`connection.rs`). The data directory is locked (`data_dir.rs`), and commits check the writer
+//! epoch and the shard fences. Weak durability settings are rejected, and the settings in effect are read back
+//! (`connect.rs`).
 
 mod checkpoint;
 mod classify;

@@ -1,4 +1,5 @@
-//! What a batch brings beside the rows of actors, put in the order in which either database takes it.
+//! Collects a batch's outbox rows, dead letters, history changes and broadcast steps, in the form that both backends
+//! write.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use callboard_statestore::{
 };
 use callboard_types::{ActorId, Millis, Revision, ShardId};
 
-/// Rows that turns set going, with their turns.
+/// Returns the new outbox rows, each with its actor's commit.
 pub(crate) fn sent<'a>(actors: &[&'a ActorCommit]) -> Vec<(&'a ActorCommit, &'a OutboxInsert)> {
     let rows = |item: &&'a ActorCommit| {
         let item = *item;
@@ -18,7 +19,7 @@ pub(crate) fn sent<'a>(actors: &[&'a ActorCommit]) -> Vec<(&'a ActorCommit, &'a 
     actors.iter().flat_map(rows).collect()
 }
 
-/// Letters of accepted calls and of deliveries that were given up.
+/// Returns the dead letters of failed accepted calls and failed deliveries.
 pub(crate) fn letters<'a>(
     actors: &[&'a ActorCommit],
     ended: &[&'a OutboxDone],
@@ -27,7 +28,7 @@ pub(crate) fn letters<'a>(
     of_calls.chain(ended.iter().filter_map(|done| done.dead.as_ref())).collect()
 }
 
-/// What happens to past states.
+/// A batch's changes to state history.
 #[derive(Debug, Default)]
 pub(crate) struct Pasts<'a> {
     pub(crate) forget_below: Vec<(&'a ActorId, Revision)>,
@@ -60,20 +61,20 @@ impl<'a> Pasts<'a> {
     }
 }
 
-/// Actors whose row becomes a tombstone, and those whose row stops being one without a new revision. A row with a new
-/// revision stops by itself.
+/// Returns the actors whose deletion mark must be set (true) or cleared (false). Clearing is needed only without a new
+/// revision, because a new revision invalidates the mark.
 pub(crate) fn tombstones<'a>(actors: &[&'a ActorCommit]) -> Vec<(&'a ActorId, bool)> {
     let without_turn = |item: &&&ActorCommit| item.record.revision == item.previous;
     let changed = actors.iter().filter(|item| item.record.deleted || without_turn(item));
     changed.map(|item| (&item.id, item.record.deleted)).collect()
 }
 
-/// The steps of a batch's messages.
+/// A batch's broadcast steps, grouped by kind.
 #[derive(Debug, Default)]
 pub(crate) struct Steps<'a> {
-    /// Shard, id, sequence, when it came, the message.
+    /// New messages: shard, id, sequence, arrival time, message.
     pub(crate) records: Vec<(&'a ShardId, &'a str, u64, Millis, &'a Bytes)>,
-    /// The last cursor of each.
+    /// The last cursor of each message.
     pub(crate) cursors: BTreeMap<(&'a ShardId, &'a str), &'a str>,
     pub(crate) done: Vec<(&'a ShardId, &'a str)>,
 }

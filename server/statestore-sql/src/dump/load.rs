@@ -1,6 +1,7 @@
-//! Fills an empty store, a transaction per piece.
+//! Restores a dump into an empty store, with one transaction per chunk.
 //!
-//! Until that is finished the store belongs to a cluster that does not exist, so no node of any release serves from it.
+//! Until the restore finishes, the store is bound to a placeholder cluster, so that no node of any release serves from
+//! it.
 
 use async_recursion::async_recursion as boxed;
 use callboard_migrations::tables::{SpillSlot, StoreMeta};
@@ -17,10 +18,10 @@ use super::{
 };
 use crate::{SqlStore, jobs::Question, postgres::NO_TIME_LIMITS_IN_TRANSACTION};
 
-/// The name of that cluster.
+/// The placeholder cluster id of a store whose restore has not finished.
 pub(crate) const UNFINISHED: &str = "(unfinished restore)";
 
-/// Loads the pieces of a [`Snapshot`](super::Snapshot). The store must be opened anew to know of them.
+/// Loads the chunks of a [`Snapshot`](super::Snapshot). The store must be reopened before it sees the loaded data.
 #[derive(Debug)]
 pub struct Loader {
     pool: DatabaseConnection,
@@ -29,17 +30,17 @@ pub struct Loader {
 }
 
 impl Loader {
-    /// Begins on a store that is empty, or holds nothing but a restore that was never finished.
+    /// Starts a restore. The store must be empty, or hold only an unfinished restore.
     ///
     /// # Errors
-    /// The store has data, and is left as it is; or what the database says.
+    /// Fails without changing anything if the store has data. Also returns database errors.
     #[boxed]
     pub async fn begin(store: &SqlStore) -> Result<Self, Error> {
         let cluster = store.cluster_id().await?;
         let in_use = |whose: &str| {
             failed(format!(
-                "it holds the data of {whose}, and a full backup needs an empty one. To keep that data and rebuild the \
-                 control plane alone, use `callboard cluster recover --backup FILE`"
+                "it holds the data of {whose}, and restoring a full backup needs an empty store. To keep \
+                     that data and rebuild only the control plane, use `callboard cluster recover --backup FILE`"
             ))
         };
         if let Some(cluster) = cluster.as_ref().filter(|cluster| *cluster != UNFINISHED) {
@@ -59,16 +60,16 @@ impl Loader {
         Ok(loader)
     }
 
-    /// Inserts the rows of a piece.
+    /// Inserts the rows of one chunk.
     ///
     /// # Errors
-    /// The piece is of a newer release, or what the database says.
+    /// Fails if the chunk comes from a newer release, or if the database fails.
     #[boxed]
     pub async fn load(&mut self, piece: &[u8]) -> Result<(), Error> {
         let piece: Piece = postcard::from_bytes(piece).map_err(failed)?;
         let newer = |name: &str| {
             failed(format!(
-                "it has no place for {name:?}; restore with the release that made the backup"
+                "it has no table or column {name:?}; restore with the release that made the backup"
             ))
         };
         let table = self.tables.iter().find(|table| table.name.to_string() == piece.table);
@@ -97,16 +98,16 @@ impl Loader {
         run(&self.pool, &insert).await.map(drop)
     }
 
-    /// Makes sure that the store has as many rows as were loaded.
+    /// Checks that the store has exactly as many rows as were loaded, and closes the connections.
     ///
     /// # Errors
-    /// It has not, or what the database says.
+    /// Fails if the counts differ, or if the database fails.
     #[boxed]
     pub async fn end(self) -> Result<(), Error> {
         let (stored, loaded) = (self.count().await?, self.loaded);
         if stored != loaded {
             return Err(failed(format!(
-                "it has {stored} rows after {loaded} were restored: somebody else writes to it"
+                "it has {stored} rows after {loaded} were restored, so another process is writing to it"
             )));
         }
         self.pool.close().await.map_err(failed)
@@ -126,10 +127,10 @@ impl Loader {
 }
 
 impl SqlStore {
-    /// Gives a store that a [`Loader`] filled to its cluster.
+    /// Binds a store that a [`Loader`] has filled to its real cluster.
     ///
     /// # Errors
-    /// What the database says.
+    /// Returns the database's error.
     #[boxed]
     pub async fn finish_restore(&self, cluster: &str) -> Result<(), Error> {
         let pool = self.ask(Question::Orm).await?;
@@ -144,22 +145,23 @@ impl SqlStore {
         self.bind_cluster(cluster).await
     }
 
-    /// Refuses a store that a restore has begun to fill.
+    /// Checks that the store does not hold an unfinished restore.
     ///
     /// # Errors
-    /// [`Error::Refused`] says what to do; or as for every read.
+    /// Returns [`Error::Refused`] with instructions if it does, or the error of the failed read.
     #[boxed]
     pub async fn check_whole(&self) -> Result<(), Error> {
         match self.cluster_id().await?.as_deref() {
             Some(UNFINISHED) => Err(failed(
-                "a restore into it was not finished. Run `callboard restore` again, with an empty data folder",
+                "a restore into it was not finished. Run `callboard restore` again, with an empty data directory",
             )),
             _ => Ok(()),
         }
     }
 }
 
-/// In a transaction, because a pooler may otherwise parse the statement in one session and run it in another.
+/// Runs a statement in a transaction. Without one, a pooler could parse the statement in one session and execute it in
+/// another.
 async fn run(
     pool: &DatabaseConnection,
     statement: &impl StatementBuilder,

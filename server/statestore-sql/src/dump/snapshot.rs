@@ -1,4 +1,5 @@
-//! Reads every table in one transaction. Rows are streamed from the driver: spill tables have no key to page by.
+//! Reads every table in one transaction. Rows are streamed from the driver, because spill tables have no key to page
+//! by.
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
@@ -19,7 +20,8 @@ use super::{
 };
 use crate::{SqlStore, jobs::Question, postgres::NO_TIME_LIMITS_IN_TRANSACTION};
 
-/// Rows of a piece. It is loaded by one statement, which takes 32,766 values.
+/// The maximum number of rows in a chunk. A chunk is loaded with one statement, which can have at most 32,766
+/// parameters.
 const ROWS_MAX: usize = 1_000;
 
 #[derive(Debug)]
@@ -29,7 +31,7 @@ enum Connection {
     MySql(Box<sqlx::MySqlConnection>),
 }
 
-/// The same code for each driver.
+/// Runs the same code on whichever driver the connection uses.
 macro_rules! with {
     ($any:expr, $connection:ident => $code:expr) => {
         match $any {
@@ -82,7 +84,7 @@ impl Connection {
     }
 }
 
-/// A store as it was at one moment, while commits go on.
+/// A consistent snapshot of a store. Commits continue while it is read.
 #[derive(Debug)]
 pub struct Snapshot {
     connection: Connection,
@@ -91,10 +93,10 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Connects, so that [`take`](Self::take) is quick.
+    /// Connects in advance, so that [`take`](Self::take) is fast.
     ///
     /// # Errors
-    /// What keeps the database from being reached.
+    /// Fails if the database cannot be reached.
     #[boxed]
     pub async fn prepare(store: &SqlStore) -> Result<Self, Error> {
         let pool = store.ask(Question::Orm).await?;
@@ -103,10 +105,10 @@ impl Snapshot {
         Ok(Self { connection: connection.map_err(failed)?, backend, is_taken: false })
     }
 
-    /// Makes now its moment, in place of an earlier one.
+    /// Takes the snapshot at the current moment, replacing any earlier one.
     ///
     /// # Errors
-    /// The schema is newer than this release, or what the database says.
+    /// Fails if the schema is newer than this release, or if the database fails.
     #[boxed]
     pub async fn take(&mut self) -> Result<(), Error> {
         if std::mem::replace(&mut self.is_taken, true) {
@@ -124,7 +126,7 @@ impl Snapshot {
         for statement in begin {
             self.connection.execute(statement).await?;
         }
-        // It is the first read that fixes the moment.
+        // The database takes the snapshot at the first read, not at BEGIN.
         let select = Query::select()
             .column(StoreMeta::Value)
             .from(StoreMeta::Table)
@@ -134,19 +136,20 @@ impl Snapshot {
         match rows.try_concat().await.map_err(failed)?.as_slice() {
             [Cell::Bytes(version)] if *version == SCHEMA_VERSION.to_string() => Ok(()),
             _ => Err(failed(
-                "it has the schema of a newer release; ask a node of that release for the backup",
+                "it has the schema of a newer release; take the backup from a node that runs that release",
             )),
         }
     }
 
-    /// Sends all rows, in the pieces that a [`Loader`](super::Loader) takes.
+    /// Sends all rows, in chunks for a [`Loader`](super::Loader).
     ///
     /// # Errors
-    /// Nobody takes the pieces any more, or what the database says.
+    /// Fails if the receiver was dropped, or if the database fails.
     #[boxed]
     pub async fn send(mut self, to: mpsc::Sender<Vec<u8>>) -> Result<(), Error> {
         if self.backend == DbBackend::Postgres {
-            // TRUNCATE empties a table for older snapshots too, unless they have locked it by reading.
+            // TRUNCATE empties a table even for older snapshots. Reading each spill table takes a lock that prevents
+            // this.
             let touch = |table: Table| format!("SELECT 1 FROM {} WHERE 1 = 0", table.name);
             let all: Vec<String> = tables::spills().map(touch).collect();
             self.connection.execute(&all.join(" UNION ALL ")).await?;

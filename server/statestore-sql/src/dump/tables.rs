@@ -1,4 +1,5 @@
-//! The tables and columns that hold data. What belongs to one database or one opening of it is left out.
+//! The tables and columns that a dump contains. Data that is specific to one database, or to one process that opened
+//! it, is left out.
 
 use callboard_migrations::{
     SCHEMA_VERSION,
@@ -9,15 +10,15 @@ use callboard_migrations::{
 };
 use sea_orm::sea_query::{Alias, DynIden, IntoIden};
 
-const _: () = assert!(SCHEMA_VERSION == 2, "list what the new step adds here, or backups lose it");
+const _: () = assert!(SCHEMA_VERSION == 2, "add the new migration's tables and columns here, or backups will omit them");
 
-/// What a column holds.
+/// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Number,
-    /// Text, but bytes in MySQL.
+    /// A name or key: bytes in MySQL, and text elsewhere.
     Name,
-    /// Bytes, but text in SQLite.
+    /// Text that a host supplied: text in SQLite, and bytes elsewhere.
     ForeignText,
     Blob,
 }
@@ -29,7 +30,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// True for the table whose rows say what spill tables hold. An empty store may have them.
+    /// Returns true for `spill_slot`, the metadata of the spill tables. It may have rows even in an empty store.
     pub(super) fn is_slots(&self) -> bool {
         self.name == SpillSlot::Table.into_iden()
     }

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// Between transactions a session may be idle for as long as the server lets any.
+/// Commits, and restores the server's default idle timeout for the time between transactions.
 const COMMIT: &str = "SET wait_timeout = DEFAULT; COMMIT";
 const ROLLBACK: &str = "ROLLBACK; SET wait_timeout = DEFAULT";
 
@@ -23,15 +23,15 @@ const ROLLBACK: &str = "ROLLBACK; SET wait_timeout = DEFAULT";
 pub(super) struct MySqlSession {
     pub(super) connection: MySqlConnection,
     pub(super) primary: u64,
-    /// What opens a transaction.
+    /// The SQL that starts a transaction.
     pub(super) begin: String,
     pub(super) is_mariadb: bool,
     pub(super) is_galera: bool,
-    /// The server ends a connection that sends a longer text.
+    /// The server's `max_allowed_packet`. The server closes a connection that sends a longer statement.
     pub(super) packet_bytes: usize,
 }
 
-/// Runs statements of our own, or those that `template.rs` has filled in.
+/// Runs trusted SQL: fixed statements, or templates that `template.rs` has filled in.
 pub(super) async fn script(
     connection: &mut MySqlConnection,
     text: String,
@@ -65,7 +65,7 @@ impl Session for MySqlSession {
         self.primary
     }
 
-    /// A member that has lost its cluster refuses to read.
+    /// Confirms with a read, because a Galera member that has lost its cluster rejects reads.
     async fn confirm(&mut self) -> Result<(), Failure> {
         self.run(CLUSTER, &Parameters::default()).await.map(drop)
     }
@@ -81,7 +81,7 @@ impl Session for MySqlSession {
         loop {
             let locked = sqlx::raw_sql(AssertSqlSafe(&*text)).execute(&mut self.connection).await;
             match locked.as_ref().map_err(classify::answer) {
-                // Of those who waited for a row that is rolled back, one gets it and the others are told this.
+                // When the lock holder rolls back, one waiter gets the row. The others get a deadlock error and retry.
                 Err(Some((classify::DEADLOCK, _))) if !self.is_galera => {}
                 _ => return Ok(locked.map(drop).map_err(|error| classify::migrating(&error))?),
             }
@@ -92,7 +92,8 @@ impl Session for MySqlSession {
         script(&mut self.connection, self.begin.clone()).await.map(drop)
     }
 
-    /// No error is taken at its word: a member that loses its cluster fails a COMMIT that the others may have applied.
+    /// Treats every error as an unknown outcome. A Galera member that loses its cluster fails a COMMIT that the other
+    /// members may have applied.
     async fn commit(&mut self) -> Result<(), Uncommitted> {
         script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(Uncommitted::Unknown)
     }
@@ -109,7 +110,8 @@ impl Session for MySqlSession {
         self.query(&sql::template(statement, self.is_galera), parameters).await
     }
 
-    /// Revisions are read under a lock: the count of affected rows is 0, 1 or 2 for each row of an upsert, and names none.
+    /// Checks revisions with a locking read before writing. An upsert's affected-row count cannot be used: it adds 0, 1
+    /// or 2 per row, and does not identify the rows.
     async fn write_actors(&mut self, items: &[&ActorCommit]) -> Result<Vec<bool>, Failure> {
         let ids: Vec<_> = items.iter().map(|item| &item.id).collect();
         let found = self.run(Statement::Revisions, &rows::keys(&ids)).await?;

@@ -1,4 +1,4 @@
-//! What the server must be, and what the sessions of a store set.
+//! Checks that a MariaDB or MySQL server meets the store's requirements, and configures sessions.
 
 use callboard_types::shard::key_hash;
 use sqlx::{ConnectOptions, mysql::MySqlConnectOptions};
@@ -9,11 +9,12 @@ use super::{
 };
 use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Unusable};
 
-/// `SKIP LOCKED` came with this release.
+/// The first MariaDB release with `SKIP LOCKED`.
 const MARIADB_MIN: [u32; 3] = [10, 6, 0];
-/// `VALUES ROW` came with this one.
+/// The first MySQL release with `VALUES ROW`.
 const MYSQL_MIN: [u32; 3] = [8, 0, 19];
-/// The lowest default of either. The largest state and its outcomes fit, in hexadecimal digits.
+/// The minimum `max_allowed_packet`, which is the lower of the two servers' defaults. It fits the largest state and its
+/// outcomes in hexadecimal.
 const PACKET_BYTES_MIN: usize = 16 * 1024 * 1024;
 
 const FACTS: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname', 'port', 'server_id', 'read_only', \
@@ -25,7 +26,7 @@ const FACTS: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname
 /// Connects, verifies the server, and sets the session up.
 pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
     let connecting = async {
-        // Statements hold users' data.
+        // Statements contain user data, so they must not be logged.
         target.url.parse::<MySqlConnectOptions>()?.disable_statement_logging().connect().await
     };
     let mut connection = connecting.await.map_err(|error| classify::connecting(&error))?;
@@ -40,12 +41,12 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
             facts.durable("sync_binlog", &["1"], OR_STORAGE_SYNCS)?;
         }
     }
-    // These servers count in whole seconds.
+    // These servers take timeouts in whole seconds.
     let seconds = target.patience.as_secs().max(1).to_string();
     let limits =
         ["innodb_lock_wait_timeout", "lock_wait_timeout", "net_read_timeout", "net_write_timeout"];
     let mut settings = Vec::from(limits.map(|name| (name, seconds.as_str())));
-    // Otherwise what is too long is cut instead of refused.
+    // Without strict mode, the server truncates oversized values instead of rejecting them.
     settings.extend([("sql_mode", "STRICT_ALL_TABLES"), ("autocommit", "ON")]);
     if is_galera {
         // Reads and transactions wait until this member has applied what the cluster has committed.
@@ -69,7 +70,7 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
     Ok(MySqlSession {
         connection,
         primary: if is_galera { 0 } else { key_hash(&server) },
-        // Whoever stops in the middle of a transaction loses its session, and with it the locks on fence rows.
+        // A client that stalls during a transaction is disconnected, which releases its locks on fence rows.
         begin: format!("SET wait_timeout = {seconds}; BEGIN"),
         is_mariadb,
         is_galera,
@@ -77,22 +78,22 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
     })
 }
 
-/// Refuses a server that lacks what the store needs.
+/// Rejects a server that does not meet the store's requirements.
 fn check(facts: &Facts, is_mariadb: bool, packet_bytes: usize) -> Result<(), Unusable> {
     let version = facts.get("version");
     let numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
     let why = if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
         format!("it is too old ({version}). Use MariaDB 10.6, MySQL 8.0.19, or newer")
     } else if facts.get("read_only") != "OFF" || facts.get("innodb_read_only") == "ON" {
-        return Err(Unusable::Standby("it is a replica or read-only, and takes no writes".into()));
+        return Err(Unusable::Standby("it is a replica or read-only, and does not accept writes".into()));
     } else if packet_bytes < PACKET_BYTES_MIN {
         format!(
-            "its max_allowed_packet={packet_bytes} does not hold every state. Set it to 16M or more"
+            "its max_allowed_packet={packet_bytes} is too small for the largest state. Set it to 16M or more"
         )
     } else if facts.get("log_bin") == "ON" && facts.get("binlog_format") == "STATEMENT" {
-        "binlog_format=STATEMENT takes no writes at READ COMMITTED. Set it to ROW".to_owned()
+        "binlog_format=STATEMENT does not allow writes at READ COMMITTED. Set it to ROW".to_owned()
     } else if facts.get("group_replication_single_primary_mode") == "OFF" {
-        "Group Replication with several primaries serves old rows. Use single-primary mode"
+        "Group Replication with several primaries can return stale rows. Use single-primary mode"
             .to_owned()
     } else {
         return Ok(());

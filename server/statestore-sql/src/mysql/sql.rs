@@ -1,7 +1,7 @@
-//! The texts of the statements for MariaDB and MySQL, as templates of `template.rs`.
+//! The SQL statements for MariaDB and MySQL, as templates for `template.rs`.
 //!
-//! Joins name their order and their index. InnoDB locks every row that it looks at, so a planner that reads a small table as
-//! a whole would wait for the commits of other nodes.
+//! Every join forces its order and its index. InnoDB locks each row that it scans, so a full scan of a small table
+//! would wait for other nodes' commits.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use callboard_migrations::tables::spill_table;
 
 use crate::shared::sql::Statement;
 
-/// The template of a statement.
+/// Returns the template of a statement.
 pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, str> {
     Cow::Borrowed(match statement {
         Statement::Standard(text) => return with_stored_size(text),
@@ -48,7 +48,8 @@ pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, st
     })
 }
 
-/// InnoDB reads a blob as a whole to say how long it is, so each has a column with its size beside it.
+/// Replaces `octet_length(column)` with the column's stored size. InnoDB would read the whole blob to compute its
+/// length.
 fn with_stored_size(text: &'static str) -> Cow<'static, str> {
     match text.split_once("octet_length(") {
         Some((front, rest)) => format!("{front}{}", rest.replacen(')', "_bytes", 1)).into(),
@@ -56,7 +57,7 @@ fn with_stored_size(text: &'static str) -> Cow<'static, str> {
     }
 }
 
-/// Rows of actors, whatever is stored. Columns as [`crate::shared::rows::actors`] makes them.
+/// Writes actor rows without checking their revisions. Takes the columns that [`crate::shared::rows::actors`] builds.
 pub(super) const UPSERT: &str = "\
 INSERT INTO actors (`system`, type, `key`, shard, revision, updated_at, spilled_until, outcomes, tags, content_type, \
 type_url, state) VALUES @values ON DUPLICATE KEY UPDATE shard = VALUES(shard), revision = VALUES(revision), updated_at = \
@@ -67,8 +68,8 @@ const FENCES_SHARED: &str = "\
 SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 \
 AND r.type = w.c2 AND r.shard = w.c3 LOCK IN SHARE MODE";
 
-/// Locks are known to one server only. A row that has changed is certified by the other members of a Galera cluster, and
-/// waited for by a semisynchronous primary.
+/// Locks fence rows by updating them. A plain lock is local to one server, but an update is certified by the other
+/// members of a Galera cluster, and a semisynchronous primary waits for it to replicate.
 const FENCES_EXCLUSIVE: &str = "\
 UPDATE @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
 SET r.writes = r.writes + 1; SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX \
@@ -108,7 +109,7 @@ const END: &str = "\
 DELETE r FROM @rows STRAIGHT_JOIN outbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
 AND r.sequence = w.c4";
 
-/// Pages are cut by sizes alone, and only then are their blobs read.
+/// Reads a page of outbox rows. The page is cut using the stored sizes, so only the blobs on the page are read.
 const DELIVERIES: &str = "\
 SELECT r.key, r.sequence, r.due_at, r.item FROM (SELECT due_at, sequence, sum(size) OVER (ORDER BY due_at, sequence) - \
 size AS earlier FROM (SELECT r.due_at, r.sequence, r.item_bytes AS size FROM outbox r FORCE INDEX (outbox_due) WHERE \
@@ -167,7 +168,8 @@ const KEEP: &str = "\
 INSERT INTO history (`system`, type, `key`, revision, settled_at, tags, content_type, type_url, state) VALUES @values ON \
 DUPLICATE KEY UPDATE revision = revision";
 
-/// A join would use the index only as far as it says "equal", and read all past states of each actor.
+/// Uses `@any` instead of a join. A join would use the index only for the equality conditions, and would scan each
+/// actor's whole history.
 const FORGET_BELOW: &str = "\
 DELETE r FROM history r FORCE INDEX (PRIMARY) WHERE @any(r.system = $1 AND r.type = $2 AND r.key = $3 AND r.revision < \
 $4)";
@@ -204,7 +206,8 @@ fn spilled(table: &str) -> String {
     )
 }
 
-/// TRUNCATE would commit the transaction, and stop every member of a Galera cluster.
+/// Returns a statement that deletes expired packs. TRUNCATE would commit the transaction, and block every member of a
+/// Galera cluster.
 fn empty(table: &str) -> String {
     format!("DELETE FROM {table} WHERE until_ms < $1 ORDER BY id LIMIT $2; SELECT ROW_COUNT()")
 }

@@ -1,23 +1,23 @@
-//! Puts parameters into a statement.
+//! Inlines parameters into statement templates.
 //!
-//! These databases have no arrays: a prepared statement would need another text for each number of rows, and a round trip
-//! for each text. So values stand in the text, as decimal or hexadecimal digits and never as themselves: there is nothing
-//! to escape, and no character set or `sql_mode` reads them differently.
+//! These databases have no array parameters. A prepared statement would need a different text for each number of rows,
+//! and an extra round trip to prepare each text. Values are therefore inlined, always as decimal or hexadecimal digits.
+//! Nothing needs escaping, and no character set or `sql_mode` changes their meaning.
 //!
-//! | in a template | stands for |
+//! | placeholder | expands to |
 //! |---|---|
 //! | `$1` to `$9` | a parameter |
-//! | `@values` | the rows of the columns, as `INSERT` takes them |
-//! | `@rows` | the same as a table `w`, with the place `n` and the columns `c1`, `c2`, ... |
-//! | `@any(...)` | a condition, true if it is for one of the rows |
+//! | `@values` | all rows, as the `VALUES` list of an `INSERT` |
+//! | `@rows` | all rows, as a table `w` with the row number `n` and the columns `c1`, `c2`, ... |
+//! | `@any(...)` | the condition for each row, joined with `OR` |
 
 use std::{io::Write as _, ops::Range};
 
 use crate::shared::rows::{Parameters, Value};
 
-/// Rows in one statement.
+/// The maximum number of rows in one statement.
 const ROWS_MAX: usize = 512;
-/// Bytes of values in one statement, unless one row has more.
+/// The maximum bytes of values in one statement. A single larger row gets its own statement.
 const BYTES_MAX: usize = 512 * 1024;
 
 enum Cell<'a> {
@@ -37,7 +37,8 @@ fn cell<'a>(value: &Value<'a>, row: usize) -> Cell<'a> {
     }
 }
 
-/// The rows that go into one statement each. Single values are one row; empty columns need no statement.
+/// Splits the parameter rows into ranges, one per statement. Scalar parameters count as one row, and empty columns
+/// produce no range.
 pub(super) fn pieces(parameters: &Parameters<'_>) -> Vec<Range<usize>> {
     let count = match parameters.0.first() {
         None | Some(Value::Number(_) | Value::Text(_)) => 1,
@@ -62,7 +63,7 @@ pub(super) fn pieces(parameters: &Parameters<'_>) -> Vec<Range<usize>> {
     pieces
 }
 
-/// The statement for one of the [`pieces`].
+/// Builds the statement for one range from [`chunks`].
 pub(super) fn fill(
     template: &str,
     parameters: &Parameters<'_>,
@@ -81,7 +82,7 @@ pub(super) fn fill(
             rest
         } else {
             let any = part.strip_prefix("any(").and_then(|rest| rest.split_once(')'));
-            let (condition, rest) = any.expect("templates are our own");
+            let (condition, rest) = any.expect("the template is well-formed");
             text.each(rows.clone(), "(", " OR ", |text, row| text.with_values(condition, row));
             rest
         };
@@ -97,7 +98,7 @@ struct Text<'a> {
 
 impl Text<'_> {
     fn push(&mut self, part: impl std::fmt::Display) {
-        write!(self.bytes, "{part}").expect("a vector takes everything");
+        write!(self.bytes, "{part}").expect("writing to a Vec cannot fail");
     }
 
     fn with_values(&mut self, template: &str, row: usize) {
@@ -109,7 +110,7 @@ impl Text<'_> {
         }
     }
 
-    /// Something in brackets for each row.
+    /// Writes a parenthesised item for each row, separated by `between`.
     fn each(
         &mut self,
         rows: Range<usize>,
@@ -124,7 +125,8 @@ impl Text<'_> {
         }
     }
 
-    /// The first row is a SELECT because only that gives names to the columns in both databases.
+    /// Writes the rows as the table `w`. The first row is a SELECT, which is the only way to name the columns in both
+    /// databases.
     fn table(&mut self, rows: &Range<usize>, open: &str) {
         self.push(format_args!("(SELECT {} n", rows.start + 1));
         for column in 0..self.values.len() {

@@ -1,4 +1,4 @@
-//! What PostgreSQL's errors mean.
+//! Classifies PostgreSQL errors.
 
 use callboard_statestore::Error;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
@@ -9,7 +9,7 @@ fn answer(error: &sqlx::Error) -> Option<&PgDatabaseError> {
     error.as_database_error()?.try_downcast_ref()
 }
 
-/// Classifies what the driver returned for a statement.
+/// Classifies the error of a statement.
 pub(super) fn statement(error: &sqlx::Error) -> Failure {
     match answer(error) {
         Some(answer) => answered(answer.code(), answer.severity(), answer.message()),
@@ -17,18 +17,18 @@ pub(super) fn statement(error: &sqlx::Error) -> Failure {
     }
 }
 
-/// Classifies what kept a connection from being made.
+/// Classifies the error of a connection attempt.
 pub(super) fn connecting(error: &sqlx::Error) -> Unusable {
     let Some(answer) = answer(error) else { return Unusable::unanswered(error) };
     let text = answer.message().to_owned();
     let pooler_refuses =
         ["authentication failed", "no such", "unsupported startup", "SSL required"];
     match answer.code() {
-        // pg_hba.conf has other lines for connections with TLS than for those without.
+        // pg_hba.conf can have different rules for connections with and without TLS.
         "28000" => Unusable::Tls(text),
-        // Wrong password; no such database; no right to connect; a setting that the server does not know.
+        // Wrong password, unknown database, no CONNECT privilege, or an unknown or invalid setting.
         "28P01" | "3D000" | "42501" | "42704" | "22023" => Unusable::Refused(text),
-        // PgBouncer has one code for everything.
+        // PgBouncer uses one code for all errors, so the message has to be checked.
         "08P01" if pooler_refuses.iter().any(|words| text.contains(words)) => {
             Unusable::Refused(text)
         }
@@ -36,7 +36,7 @@ pub(super) fn connecting(error: &sqlx::Error) -> Unusable {
     }
 }
 
-/// Classifies what kept the schema from being changed.
+/// Classifies the error of a migration.
 pub(super) fn migrating(error: &sqlx::Error) -> Error {
     match answer(error).map(|answer| (answer.code(), answer.message())) {
         Some(("42501" | "3F000", text)) => Error::Refused(format!(
@@ -51,22 +51,22 @@ fn answered(code: &str, severity: PgSeverity, message: &str) -> Failure {
     let passing = |what: &str| Failure::passing(what, &text);
     match code {
         _ if matches!(severity, PgSeverity::Fatal | PgSeverity::Panic) => Failure::Lost(text),
-        // The server is stopping, starting or recovering; the session was ended from outside.
+        // The server is stopping, starting or recovering, or the session was terminated.
         "57P01" | "57P02" | "57P03" | "57P05" => Failure::Lost(text),
         "40001" | "40P01" => Failure::Conflict(text),
         "55P03" | "57014" => passing("the database is busy"),
         "53100" => passing("the database's disk is full"),
-        // Another host may be the primary by now.
-        "25006" => Failure::Lost(format!("the database takes no writes: {text}")),
-        _ if code.starts_with("53") => passing("the database is short of something"),
-        // A table or a right is gone: somebody is at work on the database.
-        "42501" => passing("the database's role lacks a right"),
-        _ if code.starts_with("42") => passing("the database's schema is not what it was"),
-        // A plan or a transaction that this connection should not have; the next one has not.
+        // The server is read-only, so another host may have become the primary.
+        "25006" => Failure::Lost(format!("the database does not accept writes: {text}")),
+        _ if code.starts_with("53") => passing("the database is out of resources"),
+        // A missing table or privilege is treated as transient: an administrator is probably changing the database.
+        "42501" => passing("the database role lacks a privilege"),
+        _ if code.starts_with("42") => passing("the database's schema has changed unexpectedly"),
+        // This connection has a stale plan or a bad transaction state. Reconnecting fixes that.
         "0A000" => Failure::Lost(text),
         _ if ["08", "25", "26"].iter().any(|class| code.starts_with(class)) => Failure::Lost(text),
         "23505" => Failure::taken(&text),
-        // What was asked is not to the database's taste, or touches a damaged page; everything else goes on.
+        // The request is invalid or touches a damaged page. Other requests are unaffected.
         _ => Failure::Answered(Error::Rejected(text)),
     }
 }

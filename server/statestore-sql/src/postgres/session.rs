@@ -18,20 +18,24 @@ use crate::{
     },
 };
 
-/// COMMIT with the statement timeout off: with synchronous standbys it would end the wait for them and report success.
+/// Commits with the statement timeout off. The timeout would cancel the wait for synchronous standbys, and COMMIT would
+/// still report success.
 const COMMIT: &str = "SET LOCAL statement_timeout = 0; COMMIT";
 
-/// A lock is written to the log, so its COMMIT waits until the standby has that and everything before; on a primary that was
-/// replaced, for ever. It is exclusive so that only one session waits there: the server does not notice when its client
-/// goes.
+/// Takes a row lock, to confirm that earlier commits have been replicated.
+///
+/// The lock is written to the WAL, so its COMMIT waits until the synchronous standby has it and all earlier records. On
+/// a primary that has been replaced, that wait never ends. The lock is exclusive so that at most one session is stuck
+/// in it, because the server does not notice when a waiting client disconnects.
 const WITNESS: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version' FOR UPDATE";
 
-/// A transaction that waits while another node migrates, and stays open while this one does.
+/// Returns SQL that starts a transaction with relaxed timeouts. It can wait while another node migrates, and stay idle
+/// while this node does.
 fn begin_patient() -> String {
     format!("BEGIN; {NO_TIME_LIMITS_IN_TRANSACTION}; SET LOCAL lock_timeout = '120s'")
 }
 
-/// The number only has to be the same in every release.
+/// The lock id is arbitrary, but must be the same in every release.
 const ADVISORY_LOCK: &str = "SELECT pg_advisory_xact_lock(4848104927104811)";
 
 #[derive(Debug)]
@@ -39,14 +43,14 @@ pub(super) struct PgSession {
     pub(super) connection: PgConnection,
     pub(super) primary: u64,
     pub(super) timeline: Option<Timeline>,
-    /// What opens a transaction; behind a pooler, with all settings.
+    /// The SQL that starts a transaction. Behind a pooler, it also applies all settings.
     pub(super) begin: String,
     pub(super) pooled: bool,
     pub(super) serializable: bool,
     pub(super) in_transaction: bool,
 }
 
-/// Runs statements of our own, without parameters and without preparing them.
+/// Runs trusted SQL without parameters and without preparing it.
 pub(super) async fn script(connection: &mut PgConnection, text: &str) -> Result<Vec<Row>, Failure> {
     let rows = sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(connection).await;
     Ok(rows.map_err(|error| classify::statement(&error))?.into_iter().map(Row::Postgres).collect())
@@ -58,7 +62,7 @@ impl PgSession {
         text: Cow<'static, str>,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
-        // Texts only name tables by number; values travel as parameters.
+        // Only spill table numbers are formatted into the text. All values are bound as parameters.
         let mut query = sqlx::query(AssertSqlSafe(text));
         for value in &parameters.0 {
             query = match value {
@@ -93,7 +97,7 @@ impl Session for PgSession {
         let text = format!("{}; {WITNESS}; {COMMIT};", self.begin);
         match script(&mut self.connection, &text).await {
             Err(Failure::Answered(Error::Unavailable(why))) => Err(Failure::passing(
-                "a commit is not confirmed; is the synchronous standby there?",
+                "a commit was not confirmed; check that the synchronous standby is connected",
                 &why,
             )),
             answer => answer.map(drop),
@@ -103,7 +107,8 @@ impl Session for PgSession {
     async fn lock_schema(&mut self) -> Result<(), Failure> {
         let mut lock = ADVISORY_LOCK;
         if self.serializable {
-            // Of nodes that make it at once, all but the first fail; it is there for them then.
+            // If several nodes create the table at once, all but one fail. That is harmless, because the table then
+            // exists.
             let made = sqlx::raw_sql(SCHEMA_LOCK_TABLE).execute(&mut self.connection).await;
             if let Err(refused @ Error::Refused(_)) =
                 made.map_err(|error| classify::migrating(&error))
@@ -123,7 +128,7 @@ impl Session for PgSession {
     async fn commit(&mut self) -> Result<(), Uncommitted> {
         self.in_transaction = false;
         script(&mut self.connection, COMMIT).await.map(drop).map_err(|failure| match failure {
-            // The server answered, and its answer to a commit that happened is never an error.
+            // The server responded with an error, which it never does for a commit that was applied.
             Failure::Conflict(_) | Failure::Answered(Error::Unavailable(_)) => {
                 Uncommitted::RolledBack(failure)
             }
@@ -148,7 +153,7 @@ impl Session for PgSession {
         if self.in_transaction || !self.pooled {
             return self.query(text, parameters).await;
         }
-        // Only a transaction keeps the session, and its settings, from one message to the next.
+        // Behind a pooler, the session and its settings last only for one transaction, so wrap the statement in one.
         let alone = async {
             script(&mut self.connection, &self.begin).await?;
             let rows = self.query(text, parameters).await?;

@@ -1,4 +1,4 @@
-//! What the server must be, and what the sessions of a store set.
+//! Checks that a PostgreSQL server meets the store's requirements, and configures sessions.
 
 use callboard_types::shard::key_hash;
 use sqlx::{ConnectOptions as _, Connection, PgConnection, postgres::PgConnectOptions};
@@ -9,8 +9,8 @@ use super::{
 };
 use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Timeline, Unusable};
 
-/// The oldest release that has everything: `tcp_user_timeout`, `data_sync_retry` and plans that are not copied into
-/// their user came with 12.
+/// The oldest supported release. PostgreSQL 12 is the first to have all of `tcp_user_timeout`, `data_sync_retry` and
+/// `plan_cache_mode`.
 const VERSION_MIN: u32 = 120_000;
 
 const FACTS: &str = "SELECT 'version', version(); SELECT name, setting FROM pg_settings WHERE name IN \
@@ -22,13 +22,13 @@ const STARTED: &str = "SELECT 'started', pg_postmaster_start_time()::text";
 const TIMELINE: &str = "SELECT 'system', system_identifier::text FROM pg_control_system(); \
     SELECT 'number', left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)";
 
-/// Whoever stops in the middle of a transaction loses it, and with it the locks on fence rows, before its lease has half
-/// passed.
+/// The session timeouts. They abort the transaction of a stalled node, and release its locks on fence rows, before half
+/// of its lease has passed.
 const LIMITS: [&str; 3] =
     ["idle_in_transaction_session_timeout", "lock_timeout", "statement_timeout"];
 
-/// Every statement looks rows up by key: one plan does for all of them, whatever the planner believes of the tables'
-/// sizes, and it is made once.
+/// Planner settings. Every statement looks rows up by key, so a single generic plan is right regardless of table
+/// statistics, and is computed only once.
 const PLANNER: [(&str, &str); 5] = [
     ("plan_cache_mode", "force_generic_plan"),
     ("enable_seqscan", "off"),
@@ -45,9 +45,9 @@ pub(super) async fn open(
     let mut connection = connect(options).await?;
     let facts = Facts::new(&script(&mut connection, FACTS).await?);
     if facts.get("transaction_read_only") == "on" {
-        return Err(Unusable::Standby("it is a standby or read-only, and takes no writes".into()));
+        return Err(Unusable::Standby("it is a standby or read-only, and does not accept writes".into()));
     }
-    // These replicate by consensus: they have no primary, and no settings about a disk.
+    // These databases replicate by consensus, so they have no primary and no disk durability settings.
     let is_distributed =
         ["CockroachDB", "-YB-"].iter().any(|name| facts.get("version").contains(name));
     let (pooled, serializable) = (target.modes.pooled, target.modes.serializable || is_distributed);
@@ -69,7 +69,7 @@ pub(super) async fn open(
         settings.iter().map(|(name, value)| format!("; SET {scope} {name} = '{value}'")).collect()
     };
     let begin = if pooled {
-        // The pooler may lead to a standby by the next transaction, and a standby refuses this.
+        // The pooler may route a later transaction to a standby. READ WRITE makes that transaction fail.
         format!("BEGIN ISOLATION LEVEL {isolation}, READ WRITE{}", set("LOCAL"))
     } else {
         let all = format!("SET default_transaction_isolation = '{isolation}'{}", set("SESSION"));
@@ -90,7 +90,8 @@ pub(super) async fn open(
     })
 }
 
-/// Some managed databases do not tell. If the connection is lost, the next statement says so.
+/// Reads the server's timeline. Returns `None` on any error, because some managed databases do not expose it. A lost
+/// connection is reported by the next statement.
 async fn read_timeline(connection: &mut PgConnection) -> Option<Timeline> {
     let facts = Facts::new(&script(connection, TIMELINE).await.ok()?);
     let number = u32::from_str_radix(facts.get("number"), 16).ok()?;
@@ -98,12 +99,12 @@ async fn read_timeline(connection: &mut PgConnection) -> Option<Timeline> {
 }
 
 async fn connect(options: &PgConnectOptions) -> Result<PgConnection, Unusable> {
-    // The driver would warn of each wait for a lock, with the statement.
+    // Otherwise the driver logs every slow lock wait as a warning, including the statement.
     let options = options.clone().disable_statement_logging();
     PgConnection::connect_with(&options).await.map_err(|error| classify::connecting(&error))
 }
 
-/// Refuses a server on which an acknowledged commit could be lost, or that lacks what the store needs.
+/// Rejects a server that could lose an acknowledged commit, or that does not meet the store's other requirements.
 fn check(facts: &Facts, storage_syncs: bool) -> Result<(), Unusable> {
     if facts.get("server_version_num").parse().unwrap_or(0) < VERSION_MIN {
         let name = facts.get("version");
@@ -125,12 +126,14 @@ fn check(facts: &Facts, storage_syncs: bool) -> Result<(), Unusable> {
         }
     }
     let everywhere =
-        " for the server, and neither for the role nor for the database to anything else";
+        " for the server, and do not override it for the role or the database";
     facts.durable("synchronous_commit", &["on", "remote_apply"], everywhere)
 }
 
-/// Refuses a pooler in transaction mode that the URL does not tell of. While it is idle it hands out the same session each
-/// time, and settings seem to take; but then it also hands that session to a second connection.
+/// Rejects a pooler in transaction mode that the URL does not declare.
+///
+/// An idle pooler reuses the same server session each time, so session settings appear to work. But it also gives that
+/// session to a second connection, which this check detects.
 async fn check_own_session(
     first: &mut PgConnection,
     options: &PgConnectOptions,

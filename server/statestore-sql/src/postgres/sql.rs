@@ -1,5 +1,5 @@
-//! PostgreSQL's texts of the statements. A column travels as an array (`unnest`), so that a statement has one text whatever
-//! the number of rows, and is prepared once per connection.
+//! The SQL statements for PostgreSQL. Each column is passed as an array and expanded with `unnest`, so a statement has
+//! the same text for any number of rows, and is prepared once per connection.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,8 @@ use callboard_migrations::tables::spill_table;
 
 use crate::shared::sql::Statement;
 
-/// The text of a statement. At SERIALIZABLE it uses only what docs/databases.md lists for CockroachDB and YugabyteDB.
+/// Returns the text of a statement. If `serializable` is set, it uses only the features that docs/databases.md lists
+/// for CockroachDB and YugabyteDB.
 pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str> {
     Cow::Borrowed(match statement {
         Statement::Standard(text) => text,
@@ -42,7 +43,7 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
-        // The sizes of single tables would wait for their locks.
+        // Querying the sizes of individual tables would wait for their locks.
         Statement::Size => "SELECT pg_database_size(current_database())",
         Statement::Spill(slot) => return spill(&spill_table(slot)).into(),
         Statement::Spilled(slot) => return spilled(&spill_table(slot)).into(),
@@ -50,8 +51,8 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
     })
 }
 
-/// Rows that exist, at the expected revision. Columns: those of [`crate::shared::rows::actors`], that revision, and a
-/// number with which rows that were written answer.
+/// Updates existing actor rows that have the expected revision. Takes the columns of [`crate::shared::rows::actors`],
+/// the expected revision and a row number. Returns the numbers of the rows that were written.
 pub(super) const UPDATE: &str = "\
 UPDATE actors AS a SET shard = w.shard, revision = w.revision, updated_at = w.updated_at, spilled_until = \
 w.spilled_until, outcomes = w.outcomes, tags = w.tags, content_type = w.content_type, type_url = w.type_url, state = \
@@ -60,7 +61,7 @@ $9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[], $13::int8[], $14::int8[])
 updated_at, spilled_until, outcomes, tags, content_type, type_url, state, previous, n) WHERE a.system = w.s AND a.type = \
 w.t AND a.key = w.k AND a.revision = w.previous RETURNING w.n";
 
-/// Rows of actors without one; answers with the keys of those that were written.
+/// Inserts the rows of new actors. Returns the keys of the rows that were written.
 pub(super) const INSERT: &str = "\
 INSERT INTO actors AS a (system, type, key, shard, revision, updated_at, spilled_until, outcomes, tags, content_type, \
 type_url, state) SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::int8[], \
@@ -79,8 +80,8 @@ SELECT w.n, f.epoch, f.node, f.low_water FROM unnest($1::text[], $2::text[], $3:
 n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR UPDATE \
 OF f";
 
-/// Who has waited for a mere lock goes on with the snapshot of before, and would not see what its holder wrote. A row that
-/// was written makes that a conflict.
+/// Locks fence rows by updating them, for SERIALIZABLE. After waiting for a plain lock, a transaction would continue
+/// with its old snapshot and miss the lock holder's writes. An update causes a serialization conflict instead.
 const FENCES_WRITTEN: &str = "\
 UPDATE shard_fence AS f SET epoch = f.epoch FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, \
 h, n) WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h RETURNING w.n, f.epoch, f.node, f.low_water";
@@ -112,8 +113,9 @@ const ACCEPT: &str = "\
 INSERT INTO inbox (system, type, shard, sequence, key, call) SELECT * FROM unnest($1::text[], $2::text[], $3::int8[], \
 $4::int8[], $5::text[], $6::bytea[])";
 
-/// Each call is found by itself: of a table that is empty now and then, the planner believes that it is always, and would
-/// rather compare all of its rows with all that are asked for. Nobody but the shard's owner moves rows of these tables.
+/// Deletes completed inbox rows, with a separate index lookup for each row. The table is often empty, so for a join the
+/// planner would assume that it is tiny and compare every stored row with every requested row. Using `ctid` is safe
+/// because only the shard's owner modifies these rows.
 const ANSWERED: &str = "\
 DELETE FROM inbox WHERE ctid = ANY(ARRAY(SELECT (SELECT i.ctid FROM inbox AS i WHERE i.system = w.s AND i.type = w.t AND \
 i.shard = w.h AND i.sequence = w.q) FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
@@ -134,7 +136,7 @@ const END_BY_KEY: &str = "\
 DELETE FROM outbox AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q) WHERE r.system = \
 w.s AND r.type = w.t AND r.shard = w.h AND r.sequence = w.q";
 
-/// Those that were sent at once by the primary key, the delayed ones by an index of their own.
+/// Reads a page of outbox rows. Immediate rows are found by the primary key, and delayed rows by their own index.
 const DELIVERIES: &str = "\
 SELECT key, sequence, due_at, item FROM (SELECT *, sum(octet_length(item)) OVER (ORDER BY due_at, sequence) - \
 octet_length(item) AS before FROM ((SELECT key, sequence, due_at, item FROM outbox WHERE system = $1 AND type = $2 AND \
@@ -188,7 +190,7 @@ SELECT id, sequence, cursor, item FROM (SELECT *, sum(octet_length(item)) OVER (
 AS before FROM (SELECT id, sequence, cursor, item FROM broadcast WHERE system = $1 AND type = $2 AND shard = $3 AND \
 sequence > $4 ORDER BY sequence LIMIT $5) AS r) AS p WHERE before < $6 ORDER BY sequence";
 
-/// Those that somebody else drops are passed over.
+/// Deletes the ids of old broadcasts, skipping rows that another node is deleting.
 const DROP_OLD: &str = "\
 WITH old AS (SELECT system, type, shard, id FROM broadcast_done WHERE came_at < $1 ORDER BY came_at LIMIT $2 FOR UPDATE \
 SKIP LOCKED), gone AS (DELETE FROM broadcast_done AS d USING old WHERE d.system = old.system AND d.type = old.type AND \
@@ -225,7 +227,8 @@ fn spill(table: &str) -> String {
 }
 
 fn spilled(table: &str) -> String {
-    // Narrow packs are a short range of the index; wide ones are searched as a whole but are few.
+    // Narrow packs are found with a short index range. All of the actor's later wide packs are scanned, but there are
+    // few.
     let part = |range: &str| {
         format!(
             "SELECT w.n, s.data FROM w JOIN {table} s ON s.key_hash = w.hash AND {range} AND s.from_ms <= w.latest \
@@ -247,7 +250,8 @@ fn empty(table: &str) -> String {
     )
 }
 
-/// Empties a spill table at once. Somebody who reads it for long (a backup) must not make everybody else wait behind us.
+/// Returns SQL that truncates a spill table. The lock timeout is short, so that a long reader such as a backup does not
+/// cause all other statements to queue behind the TRUNCATE.
 pub(super) fn truncate(slot: usize) -> String {
     format!("SET LOCAL lock_timeout = '50ms'; TRUNCATE {}", spill_table(slot))
 }

@@ -1,4 +1,4 @@
-//! The driver's trap that an acknowledged write can fall into, and the hook that closes it.
+//! Tests the pool hook that keeps a cancelled `begin` from losing acknowledged writes.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ mod daemon;
 #[expect(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
 mod server;
 
-/// A `begin` that is given up at any point leaves no transaction for the next user of its connection, whose write would
-/// be acknowledged and never committed.
+/// A `begin` that is cancelled at any point must not leave an open transaction on its connection. The next user's write
+/// would be acknowledged and never committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_begin_takes_no_later_write_with_it() {
     const ROUNDS: u64 = 400;
@@ -32,7 +32,7 @@ async fn a_cancelled_begin_takes_no_later_write_with_it() {
         });
         #[expect(
             clippy::disallowed_methods,
-            reason = "no wait for anything: the task is to be aborted at a different point each time, finer than timers"
+            reason = "aborts the task at a different point each round, which needs a finer resolution than timers have"
         )]
         std::thread::sleep(Duration::from_micros(round * 37 % 1_500));
         beginning.abort();

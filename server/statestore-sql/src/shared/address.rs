@@ -1,5 +1,5 @@
-//! The URL of a shared database as people write it: with several hosts, and with a password that nobody encoded. The drivers
-//! read neither, so each host gets a clean URL of its own.
+//! Parses the URL of a shared database. Users may list several hosts and leave the password unencoded. The drivers
+//! support neither, so this module builds a normalised URL for each host.
 
 mod tls;
 
@@ -9,12 +9,12 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use tls::SslMode;
 
-/// Hosts in one URL.
+/// The maximum number of hosts in a URL.
 const HOSTS_MAX: usize = 32;
-/// Parameters that name a file.
+/// Parameters whose value is a file path.
 const FILES: [&str; 3] = ["sslrootcert", "sslcert", "sslkey"];
 
-/// Which protocol a database speaks.
+/// The wire protocol of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
     Postgres,
@@ -24,7 +24,7 @@ pub(crate) enum Family {
 impl Family {
     pub(crate) fn of(url: &str) -> Option<Self> {
         let (scheme, _) = unwrapped(url).split_once("://")?;
-        // Libraries of Java and Python have their own names before and after it.
+        // JDBC adds a prefix to the scheme, and SQLAlchemy adds a suffix.
         match scheme.to_ascii_lowercase().trim_start_matches("jdbc:").split('+').next()? {
             "postgres" | "postgresql" => Some(Self::Postgres),
             "mysql" | "mariadb" => Some(Self::MySql),
@@ -33,24 +33,24 @@ impl Family {
     }
 }
 
-/// What a URL says to the store and not to the driver.
+/// URL parameters that configure the store and are not passed to the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Modes {
-    /// `pool_mode=transaction`: each transaction may run in another session of the server.
+    /// `pool_mode=transaction`: each transaction may run in a different server session.
     pub(crate) pooled: bool,
     /// `isolation=serializable`.
     pub(crate) serializable: bool,
-    /// `storage_syncs=true`: commits are durable though the server does not sync its own disk.
+    /// `storage_syncs=true`: the storage makes commits durable even if the server does not sync its disk.
     pub(crate) storage_syncs: bool,
 }
 
-/// A URL that was understood. Parts stay percent-encoded.
+/// A parsed database URL. Its parts stay percent-encoded.
 pub(crate) struct Address {
     pub(crate) family: Family,
-    /// Each with its port, if it has one. At least one.
+    /// The hosts, each with its port if one was given. Never empty.
     pub(crate) hosts: Vec<String>,
     pub(crate) modes: Modes,
-    /// `user:password@`, or less.
+    /// `user:password@`, `user@`, or empty.
     login: String,
     database: String,
     ssl_mode: SslMode,
@@ -58,15 +58,15 @@ pub(crate) struct Address {
 }
 
 impl Address {
-    /// Reads a URL. What is wrong with it is told without anything that could be a part of the password.
+    /// Parses a URL. Error messages never include text that could be part of the password.
     pub(crate) fn parse(url: &str) -> Result<Self, String> {
         Self::parse_with(url, &|name| std::env::var(name).ok())
     }
 
-    /// Reads a URL, with libpq's variables from `env`.
+    /// Parses a URL, reading libpq's environment variables through `env`.
     fn parse_with(url: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
         let family =
-            Family::of(url).ok_or("it starts neither with postgres:// nor with mysql://")?;
+            Family::of(url).ok_or("it must start with postgres:// or mysql://")?;
         let parts = Parts::of(url)
             .ok_or("it is not of the form user:password@host:port,host:port/database?name=value")?;
         if parts.database.contains('=') {
@@ -92,7 +92,7 @@ impl Address {
         Ok(Self { family, hosts, modes, login, database, ssl_mode, for_driver })
     }
 
-    /// The URL of one host for the driver; without TLS if `plain`.
+    /// Returns the driver's URL for one host. `plain` disables TLS.
     pub(crate) fn url(&self, host: usize, plain: bool) -> String {
         let mode = if plain { tls::DISABLE } else { self.ssl_mode };
         let (scheme, mode, root) = match self.family {
@@ -107,7 +107,7 @@ impl Address {
         url
     }
 
-    /// True if a connection may do without TLS where that fails, as libpq's does.
+    /// Returns true if a connection may fall back to plain text when TLS fails, as in libpq.
     pub(crate) fn may_be_plain(&self) -> bool {
         self.ssl_mode == tls::PREFER
     }
@@ -117,7 +117,7 @@ impl Address {
         split_port(&self.hosts[host]).1.parse().unwrap_or(usual)
     }
 
-    /// The files that it names, each with its parameter.
+    /// Returns the parameters that name files, each with its path.
     pub(crate) fn files(&self) -> impl Iterator<Item = (&str, String)> {
         FILES.into_iter().filter_map(|name| Some((name, decoded(self.for_driver.get(name)?))))
     }
@@ -125,7 +125,7 @@ impl Address {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = if self.database.is_empty() { "of the user's name" } else { &self.database };
+        let name = if self.database.is_empty() { "named after the user" } else { &self.database };
         write!(f, "the database {} at {}", decoded(name), decoded(&self.hosts.join(",")))
     }
 }
@@ -136,11 +136,12 @@ impl fmt::Debug for Address {
     }
 }
 
-/// The URL of a store of any kind as people may see it: without its password, and without parameters, which can carry one.
+/// Returns a store URL that is safe to display. Redacts the password, and removes the parameters because they can
+/// contain one.
 #[must_use]
 pub fn without_password(url: &str) -> String {
     let Some(Parts { scheme, user, password, hosts, database, query }) = Parts::of(url) else {
-        // Nobody can tell where the password is in what is no URL.
+        // If the text is not a valid URL, the password could be anywhere in it.
         let is_folder = url.starts_with("sqlite:") || !url.contains(['@', '=', ':']);
         return if is_folder { url } else { "redacted" }.to_owned();
     };
@@ -149,13 +150,13 @@ pub fn without_password(url: &str) -> String {
         (_, None) => format!("{user}@"),
         (_, Some(_)) => format!("{user}:redacted@"),
     };
-    // Some put their parameters behind semicolons.
+    // Some URL formats put parameters after semicolons.
     let name = database.split([';', '&', '=']).next().unwrap_or_default();
     let more = if query.is_empty() && name == database { "" } else { "?..." };
     format!("{scheme}://{login}{hosts}/{name}{more}")
 }
 
-/// The parts of a URL as they stand in it.
+/// The unprocessed parts of a URL.
 struct Parts<'a> {
     scheme: &'a str,
     user: &'a str,
@@ -168,7 +169,8 @@ struct Parts<'a> {
 type Said = BTreeMap<String, String>;
 
 impl<'a> Parts<'a> {
-    /// A password may hold any character, so the login ends at the first `@` after which the rest makes sense.
+    /// Splits a URL. A password may contain any character, so the login ends at the first `@` that is followed by a
+    /// valid remainder.
     fn of(url: &'a str) -> Option<Self> {
         let (scheme, rest) = unwrapped(url).split_once("://")?;
         let cuts = rest.match_indices('@').map(|(at, _)| (&rest[..at], &rest[at + 1..]));
@@ -192,7 +194,7 @@ impl<'a> Parts<'a> {
         })
     }
 
-    /// Parameters under the names that libpq has for them.
+    /// Returns the query parameters, with their names normalised to libpq's.
     fn parameters(&self) -> Said {
         // JDBC and SQLAlchemy, which have their own schemes, read `+` as a space. libpq and MySQL's clients do not.
         let is_form_encoded = self.scheme.contains([':', '+']);
@@ -206,7 +208,7 @@ impl<'a> Parts<'a> {
             let name = if name == "sslca" { FILES[0].to_owned() } else { name };
             let value = match name.as_str() {
                 _ if is_form_encoded => value.replace('+', " "),
-                // No valid option has a plus sign in these places, so it can only stand for the space.
+                // No valid option has a plus sign in these positions, so it must mean a space.
                 "options" => value.replace("-c+", "-c ").replace("+-", " -"),
                 _ => value.to_owned(),
             };
@@ -216,7 +218,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Without what editors and files of variables leave around it.
+/// Strips the whitespace, quotes and byte order mark that editors and environment files can leave around a value.
 fn unwrapped(url: &str) -> &str {
     url.trim().trim_matches(['"', '\'', '\u{feff}'])
 }
@@ -236,12 +238,12 @@ fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// Encodes what was not, and leaves what was.
+/// Percent-encodes text without encoding existing escapes twice.
 fn encoded(text: &str) -> String {
     percent_encode(&percent_decode_str(text).collect::<Vec<u8>>(), NON_ALPHANUMERIC).to_string()
 }
 
-/// The hosts before the database's name, unless the parameters `host` and `port` list others.
+/// Returns the hosts of the URL. The `host` and `port` parameters override those before the database name.
 fn hosts(written: &str, said: &mut Said) -> Result<Vec<String>, String> {
     let (names, ports): (Vec<_>, Vec<_>) =
         written.split(',').map(str::trim).map(split_port).unzip();
@@ -259,21 +261,21 @@ fn hosts(written: &str, said: &mut Said) -> Result<Vec<String>, String> {
     };
     let hosts: Vec<String> = names.split(',').zip(ports.split(',').cycle()).map(host).collect();
     match hosts.len() {
-        count if count > HOSTS_MAX => Err(format!("it has {count} hosts; {HOSTS_MAX} at most")),
-        2.. if hosts.iter().any(String::is_empty) => Err("a comma stands beside no host".into()),
+        count if count > HOSTS_MAX => Err(format!("it has {count} hosts; the maximum is {HOSTS_MAX}")),
+        2.. if hosts.iter().any(String::is_empty) => Err("its host list has an empty entry; remove the extra comma".into()),
         _ => Ok(hosts),
     }
 }
 
 fn modes(family: Family, said: &mut Said) -> Result<Modes, String> {
-    // Which of the values it has; the first if it is not there.
+    // Returns the index of the parameter's value in `values`, or 0 if the parameter is absent.
     let mut choose = |name: &str, values: &[&str]| {
         let Some(value) = said.remove(name) else { return Ok(0) };
         let value = decoded(&value).to_ascii_lowercase().replace([' ', '+', '_'], "-");
         let found = values.iter().position(|known| *known == value);
         found.ok_or_else(|| format!("{name} has to be one of: {}", values.join(", ")))
     };
-    // Whichever of these it says, only a host that takes writes is of use.
+    // The value is validated but ignored, because the store can only use a host that accepts writes.
     choose("target_session_attrs", &["read-write", "primary", "any"])?;
     let most = if family == Family::Postgres { 2 } else { 1 };
     Ok(Modes {
@@ -283,7 +285,8 @@ fn modes(family: Family, said: &mut Said) -> Result<Modes, String> {
     })
 }
 
-/// What is left for the driver, which would log the values of parameters that it does not know.
+/// Returns the parameters to pass to the driver. Unknown parameters are removed, because the driver would log their
+/// values.
 fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said, String> {
     let known: &[&str] = match family {
         Family::Postgres => &["hostaddr", "application_name", "options"],
@@ -293,14 +296,14 @@ fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said
         FILES.contains(&name) || known.contains(&name.split('[').next().unwrap_or_default())
     };
     for (name, value) in said.extract_if(.., |name, _| !is_known(name)) {
-        // Clients have a dozen ways to ask for TLS, and none may end in plain text.
+        // Other clients have many ways to request TLS. Ignoring one of them must not result in a plain text connection.
         let is_about_tls =
             ["ssl", "tls", "channel_binding", "gssencmode"].iter().any(|word| name.contains(word))
                 || value.contains("sslmode");
         let is_optional = ["0", "false", "disable", "prefer"].contains(&value.as_str());
         if is_about_tls && (family == Family::MySql || may_be_plain) && !is_optional {
             let files = FILES.join(", ");
-            return Err(format!("{name} is not known; TLS is set by sslmode, {files}"));
+            return Err(format!("the parameter {name} is not supported; configure TLS with sslmode, {files}"));
         }
         let advice = match name.as_str() {
             "schema" | "currentschema" => {
@@ -309,9 +312,9 @@ fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said
             "pgbouncer" => ": a pooler in transaction mode needs pool_mode=transaction",
             _ => "",
         };
-        // Without a value it may be what follows the & in a password.
+        // A parameter without a value may be the part of a password that follows an `&`.
         let name = if value.is_empty() { "redacted" } else { &name };
-        tracing::warn!(name, "a parameter of store.url is not known and has no effect{advice}");
+        tracing::warn!(name, "ignoring an unknown parameter of store.url{advice}");
     }
     Ok(said)
 }

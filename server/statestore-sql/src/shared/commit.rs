@@ -1,4 +1,4 @@
-//! One batch, one transaction.
+//! Commits a batch in one transaction.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -23,22 +23,22 @@ use crate::{
 
 mod workflow;
 
-/// Times that a spill table is emptied between making room in it and using it, before the batch is given back.
+/// The maximum number of attempts at a batch whose spill table is emptied between extending it and writing to it.
 const ROOM_ATTEMPTS: usize = 3;
 
 /// Packs for one spill table, with their actors.
 type Packs<'a> = Vec<(&'a ActorId, &'a SpillPack)>;
 
-/// How far a transaction got.
+/// The result of running a batch's statements, before COMMIT.
 enum Attempt {
-    /// Everything is written and waits for COMMIT; or nothing is, because no item may be.
+    /// All items that passed their checks (possibly none) are written, and the transaction is still open.
     Written(Vec<Verdict>),
-    /// A spill table was emptied in the meantime.
+    /// A spill table was emptied concurrently, so the batch must be retried.
     NoRoom,
 }
 
 impl Lane {
-    /// Commits what holds its fence and fits its row; says of the rest why not.
+    /// Commits the items that pass the fence and revision checks. Returns a result for every item.
     pub(super) async fn commit(&mut self, batch: &CommitBatch) -> Result<Vec<Verdict>, Failure> {
         for _ in 0..ROOM_ATTEMPTS {
             self.make_room(batch).await?;
@@ -85,7 +85,8 @@ impl Lane {
         }
     }
 
-    /// Locks the fence rows of the batch. Items whose shard is not held in their epoch get their verdict.
+    /// Locks the batch's fence rows. Returns `FenceLost` for the items whose epoch does not match, and `Committed` for
+    /// the others.
     async fn check_fences(&mut self, batch: &CommitBatch) -> Result<Vec<Verdict>, Failure> {
         let shards = shards(batch);
         let shards: BTreeSet<&ShardId> = shards.iter().collect();
@@ -93,7 +94,7 @@ impl Lane {
         Ok(fences.verdicts(batch))
     }
 
-    /// Writes actor rows whose revision is the expected one; the others get their verdict.
+    /// Writes the actor rows that have the expected revision. Sets the results of the others to `RevisionMismatch`.
     async fn write_actors(
         &mut self,
         batch: &CommitBatch,
@@ -117,7 +118,7 @@ impl Lane {
         Ok(())
     }
 
-    /// The stored revisions of actors; zero for those without a row.
+    /// Returns the stored revisions of actors, or zero for an actor without a row.
     pub(super) async fn revisions(&mut self, ids: &[&ActorId]) -> Result<Vec<Revision>, Failure> {
         let mut stored = vec![Revision::ZERO; ids.len()];
         for row in self.link.rows(Statement::Revisions, keys(ids)).await? {
@@ -160,7 +161,8 @@ impl Lane {
         self.link.rows(Statement::Answered, parameters).await.map(|_| ())
     }
 
-    /// Puts packs into their tables. False if one of them holds less than it must, because it was emptied.
+    /// Inserts packs into their spill tables. Returns false if a table's upper bound is too low, because the table was
+    /// emptied concurrently.
     async fn spill(&mut self, items: &[&ActorCommit]) -> Result<bool, Failure> {
         let mut tables: BTreeMap<usize, (i64, Packs<'_>)> = BTreeMap::new();
         for item in items {
@@ -213,8 +215,9 @@ impl Lane {
         self.link.rows(Statement::Spill(slot), parameters).await.map(|_| ())
     }
 
-    /// Lets the spill tables of a batch hold what it brings, in a transaction before its own: readers look into a table
-    /// only up to what it may hold. Once per table and period; too much does no harm.
+    /// Raises the upper bounds of the spill tables that a batch writes to, because readers search a table only up to
+    /// its bound. This runs in a separate transaction before the batch, once per table and period. A bound that is too
+    /// high is harmless.
     async fn make_room(&mut self, batch: &CommitBatch) -> Result<(), Failure> {
         let mut ends: BTreeMap<usize, i64> = BTreeMap::new();
         for pack in batch.actors.iter().flat_map(|item| &item.spill) {
@@ -257,7 +260,7 @@ impl<'a> Included<'a> {
     fn of(batch: &'a CommitBatch, verdicts: &[Verdict]) -> Self {
         let mut committed = verdicts.iter().map(|verdict| *verdict == Verdict::Committed);
         let mut next = || committed.next().unwrap_or(false);
-        // In the order of the verdicts.
+        // This order must match the order of the results.
         let actors = batch.actors.iter().filter(|_| next()).collect();
         let inbox = batch.inbox.iter().filter(|_| next()).collect();
         let outbox_done = batch.outbox_done.iter().filter(|_| next()).collect();
@@ -266,7 +269,7 @@ impl<'a> Included<'a> {
     }
 }
 
-/// The shards of a batch.
+/// Returns the shards that a batch writes to.
 pub(super) fn shards(batch: &CommitBatch) -> BTreeSet<ShardId> {
     batch.fences().map(|(shard, _)| shard).collect()
 }

@@ -1,4 +1,4 @@
-//! What a kind of database has to bring.
+//! The interface that each kind of database implements.
 
 use std::{
     collections::HashMap,
@@ -21,29 +21,29 @@ use crate::{columns::Columns, health::is_misunderstood};
 /// A kind of database.
 #[async_trait]
 pub(crate) trait Dialect: Debug + Send + Sync {
-    /// Connects to one host, sets the session up, and reads back what it really runs with.
+    /// Connects to one host, configures the session, and reads the settings back to verify them.
     async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, Unusable>;
 
-    /// How sea-orm connects to the same host, for backups, restores and migrations. These take as long as the data needs, so
-    /// the time limits of the server, the database and the role are turned off.
+    /// Returns sea-orm's connection options for the same host, for backups, restores and migrations. Their duration
+    /// depends on the amount of data, so the time limits of the server, the database and the role are turned off.
     fn pool(&self, target: &Target) -> ConnectOptions;
 
-    /// What an error means that came while the schema was changed.
+    /// Classifies an error that occurred during a migration.
     fn migrating(&self, error: &sqlx::Error) -> Error;
 }
 
-/// One connection. Whoever stops waiting for an answer drops it.
+/// One database connection. A caller that stops waiting for a response must drop the session.
 #[async_trait]
 pub(crate) trait Session: Debug + Send {
-    /// Tells one primary from the next. The same for all members of a database in which every member has the truth.
+    /// Returns an id that changes when the primary changes. All members of a multi-primary database return the same id.
     fn primary(&self) -> u64;
 
-    /// None where the server does not tell.
+    /// Returns the server's timeline, or `None` if the server does not report one.
     fn timeline(&self) -> Option<Timeline> {
         None
     }
 
-    /// Waits until everything that the server shows is as durable as an acknowledged commit.
+    /// Waits until all data that is visible on the server is as durable as an acknowledged commit.
     async fn confirm(&mut self) -> Result<(), Failure>;
 
     /// Keeps other nodes from changing the schema until the session ends.
@@ -61,31 +61,31 @@ pub(crate) trait Session: Debug + Send {
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure>;
 
-    /// Writes the rows of those actors, given in the order of their keys, whose stored revision is the expected one. Says of
-    /// each whether it was.
+    /// Writes the rows of the actors whose stored revision is the expected one. `items` must be sorted by id. Returns
+    /// whether each row was written.
     async fn write_actors(&mut self, items: &[&ActorCommit]) -> Result<Vec<bool>, Failure>;
 
-    /// Says goodbye to the server.
+    /// Closes the connection gracefully.
     async fn close(self: Box<Self>);
 }
 
-/// Where a primary stands in the history of its database.
+/// A primary's position in its database's failover history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeline {
-    /// The same for a primary and its standbys. A major upgrade makes another one, and counts anew.
+    /// An id that a primary shares with its standbys. A major upgrade changes it and restarts `number`.
     pub(crate) system: u64,
-    /// Rises with each promotion.
+    /// A counter that increases with each promotion.
     pub(crate) number: u32,
 }
 
-/// One host, and how it is to be used. Not `Debug`: the URL holds the password.
+/// One host and the settings for connecting to it. Does not implement `Debug`, because the URL contains the password.
 pub(crate) struct Target {
-    /// As the driver reads it.
+    /// The URL in the driver's format.
     pub(crate) url: String,
     pub(crate) modes: Modes,
-    /// How long the server lets a statement run, wait for a lock, or a transaction stay idle.
+    /// The server-side time limit for a statement, a lock wait or an idle transaction.
     pub(crate) patience: Duration,
-    /// True for the connection that a store makes before all others; the schema may not be there yet.
+    /// True for a store's first connection, when the schema may not exist yet.
     pub(crate) is_first: bool,
 }
 
@@ -108,25 +108,25 @@ const CERTIFICATE_ADVICE: [(&str, &str); 3] = [
     ),
 ];
 
-/// Why a host is of no use.
+/// The reason why a database host cannot be used.
 #[derive(Debug)]
 pub(crate) enum Unusable {
-    /// It may be there in a moment.
+    /// The host is unavailable, possibly only briefly.
     Away(String),
-    /// It takes no writes.
+    /// The host does not accept writes.
     Standby(String),
-    /// It refuses an encrypted connection, or we refuse its certificate.
+    /// The host rejected an encrypted connection, or the node rejected the host's certificate.
     Tls(String),
-    /// Somebody has to change something.
+    /// A permanent error that an operator must fix.
     Refused(String),
 }
 
 impl Unusable {
-    /// Classifies what kept a connection from being made, other than an answer of the server.
+    /// Classifies a connection error that did not come from the server.
     pub(crate) fn unanswered(error: &sqlx::Error) -> Self {
         match error {
             sqlx::Error::Tls(why) => Self::tls(&why.to_string(), ""),
-            // That is how rustls ends a handshake.
+            // rustls reports a failed handshake as `InvalidData`.
             sqlx::Error::Io(why) if why.kind() == ErrorKind::InvalidData => Self::tls(
                 &why.to_string(),
                 ". Check sslrootcert, sslcert, and that the host is named as in its certificate",
@@ -137,7 +137,8 @@ impl Unusable {
         }
     }
 
-    /// A failed handshake, with advice. The driver passes on only the text of rustls's errors.
+    /// Builds the error for a failed handshake, with advice. It matches on text, because the driver passes on only the
+    /// text of rustls's errors.
     fn tls(why: &str, general_advice: &str) -> Self {
         let known = CERTIFICATE_ADVICE.iter().find(|(error, _)| why.contains(error));
         let advice = known.map_or(general_advice, |(_, advice)| advice);
@@ -159,21 +160,23 @@ impl From<Failure> for Unusable {
     }
 }
 
-/// How a statement failed. The questions are: was something changed, is the connection still of use, does the node still own
-/// what it writes. Only the last one ends a node, and nothing that a request holds can make the answer be no.
+/// The way in which a statement failed.
+///
+/// The classification shows whether anything was changed, whether the connection is still usable, and whether the node
+/// still owns the rows that it writes. Only lost ownership stops a node, and the contents of a request can never cause
+/// that.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The server refused the statement. The connection goes on.
+    /// The server rejected the statement. The connection is still usable.
     Answered(Error),
-    /// The transaction met another one and lost. Run again from its beginning, it will probably succeed.
+    /// The transaction conflicted with another one. Retrying it from the start will probably succeed.
     Conflict(String),
-    /// There is no connection any more. What was not committed is rolled back; a COMMIT that was under way may have
-    /// happened.
+    /// The connection is lost. Uncommitted work is rolled back, but a COMMIT that was in flight may have been applied.
     Lost(String),
 }
 
 impl Failure {
-    /// Classifies an error of the driver that is no answer of the server.
+    /// Classifies a driver error that did not come from the server.
     pub(crate) fn unanswered(error: &sqlx::Error) -> Self {
         match is_misunderstood(error) {
             true => Error::Rejected(error.to_string()).into(),
@@ -181,17 +184,18 @@ impl Failure {
         }
     }
 
-    /// A state of the database that passes, with the server's words for it.
+    /// Creates a transient failure from a summary and the server's message.
     pub(crate) fn passing(what: &str, text: &str) -> Self {
         Error::Unavailable(format!("{what}: {text}")).into()
     }
 
-    /// A key that is taken. Only the owner of a shard gives out the places of its rows.
+    /// Creates the fatal error for a duplicate key. Only a shard's owner assigns its sequence numbers, so a duplicate
+    /// means that there is a second writer.
     pub(crate) fn taken(text: &str) -> Self {
-        Error::Fatal(format!("somebody else writes the rows of this node's shards: {text}")).into()
+        Error::Fatal(format!("another process is writing the rows of this node's shards: {text}")).into()
     }
 
-    /// What it means for a COMMIT that may be repeated, because it did not happen or does no harm twice.
+    /// Makes the failure of a COMMIT retryable. Use this only if the commit was not applied or is idempotent.
     pub(crate) fn repeatable(self) -> Self {
         match self {
             Self::Answered(_) => Self::Lost(self.to_string()),
@@ -199,7 +203,7 @@ impl Failure {
         }
     }
 
-    /// What it means for a request of which nothing was committed.
+    /// Converts the failure to a store error, for a request that committed nothing.
     pub(crate) fn into_error(self) -> Error {
         match self {
             Self::Answered(error) => error,
@@ -229,57 +233,58 @@ impl From<Error> for Failure {
 /// How a COMMIT failed.
 #[derive(Debug)]
 pub(crate) enum Uncommitted {
-    /// The server said that it did not commit.
+    /// The server reported that it did not commit.
     RolledBack(Failure),
-    /// Nobody knows yet.
+    /// The commit may or may not have been applied.
     Unknown(Failure),
 }
 
-/// What a server says of itself and of a session, by name.
+/// The settings that a server reports for itself and for a session, by name.
 #[derive(Debug)]
 pub(crate) struct Facts(HashMap<String, String>);
 
 impl Facts {
-    /// Of rows with a name and a value.
+    /// Collects settings from rows of name and value.
     pub(crate) fn new(rows: &[Row]) -> Self {
         let fact = |row: &Row| Some((row.text(0).ok()?.to_owned(), row.text(1).ok()?.to_owned()));
         Self(rows.iter().filter_map(fact).collect())
     }
 
-    /// Empty if the server does not know it.
+    /// Returns a setting's value, or an empty string if the server does not have the setting.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// Refuses a session in which a setting did not take.
+    /// Rejects a session in which a setting did not take effect.
     pub(crate) fn took(&self, name: &str, value: &str) -> Result<(), Unusable> {
         let found = self.get(name);
         if found.eq_ignore_ascii_case(value) {
             return Ok(());
         }
         Err(Unusable::Refused(format!(
-            "the session's {name} is \"{found}\" after it was set to \"{value}\": a pooler or proxy drops settings that \
-             the node relies on. Give each connection a session of its own; docs/databases.md says how"
+            "the session's {name} is \"{found}\" after it was set to \"{value}\": a pooler or proxy drops \
+                 settings that the node relies on. Give each connection its own session; see docs/databases.md"
         )))
     }
 
-    /// Refuses a server whose setting has none of the values with which commits survive, the usual one first.
+    /// Rejects a server whose durability setting is not one of `values`. The error recommends the first value, followed
+    /// by the advice in `or`.
     pub(crate) fn durable(&self, name: &str, values: &[&str], or: &str) -> Result<(), Unusable> {
         let found = self.get(name);
         if values.contains(&found) {
             return Ok(());
         }
         Err(Unusable::Refused(format!(
-            "it runs with {name}={found} and would lose acknowledged actions with the power. Set it to {}{or}",
+            "it runs with {name}={found} and would lose acknowledged commits in a power failure. Set it to {}{or}",
             values[0]
         )))
     }
 }
 
-/// The other way out of a setting about the server's own disk.
+/// The alternative fix to suggest for a weak disk sync setting.
 pub(crate) const OR_STORAGE_SYNCS: &str = ", or, if the storage below the server makes every commit durable by itself, add storage_syncs=true to store.url";
 
-/// A table whose only row is never committed: whoever has inserted it holds the lock on the schema. For databases without
-/// named locks.
+/// Creates the table that serves as the schema lock on databases without named locks. A session takes the lock by
+/// inserting the table's only row, and never commits it.
 pub(crate) const SCHEMA_LOCK_TABLE: &str =
     "CREATE TABLE IF NOT EXISTS schema_lock (id bigint PRIMARY KEY)";

@@ -1,9 +1,10 @@
-//! Gives jobs to writers: those of one shard in the order in which they came, those of different lanes at the same time.
+//! Assigns write requests to writers. Each shard's requests run in arrival order, and requests for different write
+//! partitions run concurrently.
 //!
-//! Every shard belongs to a lane. A job takes the lanes of all of its shards and runs on the connection of the first; it
-//! waits while an earlier one has or wants one of them. So commits of one shard never wait for each other inside the
-//! database, and callers that keep lanes apart (`StateStore::lane`) get as many transactions at a time as there are
-//! lanes.
+//! Every shard belongs to one write partition. A request reserves the partitions of all its shards, and runs on the
+//! connection of the first one. It waits while an earlier request holds or is waiting for any of them. Commits of one
+//! shard therefore never block each other inside the database. A caller that splits its batches by partition
+//! (`StateStore::write_partition`) gets one concurrent transaction per partition.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -17,7 +18,7 @@ use tokio::{
 use super::lane::Lane;
 use crate::{WAITING_MAX, health::Health, jobs::Job};
 
-/// The lane of a shard: neighbours of a type go to different lanes.
+/// Returns a shard's write partition. Consecutive shards of a type go to different partitions.
 pub(crate) fn lane_of(shard: &ShardId, lanes: usize) -> usize {
     place(&shard.actor_type, shard.number, lanes)
 }
@@ -27,11 +28,11 @@ fn place(actor_type: &str, number: u32, lanes: usize) -> usize {
     usize::try_from(at % lanes as u64).unwrap_or(0)
 }
 
-/// The writers and what they have to do.
+/// The writers and their queue of requests.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     idle: Vec<Option<Lane>>,
-    /// Lanes that running jobs have taken, one bit each.
+    /// A bit set of the partitions that running requests have reserved.
     taken: u64,
     waiting: VecDeque<(u64, Job)>,
     running: JoinSet<(u64, usize, Lane)>,
@@ -39,7 +40,7 @@ pub(crate) struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// A dispatcher over at least one and at most 64 lanes.
+    /// Creates a dispatcher for 1 to 64 writers.
     pub(crate) fn new(lanes: Vec<Lane>, health: Arc<Health>) -> Self {
         Self {
             idle: lanes.into_iter().map(Some).collect(),
@@ -50,7 +51,7 @@ impl Dispatcher {
         }
     }
 
-    /// Runs until nobody can send any more or the store is closed, and everything that was accepted is done.
+    /// Runs until the store is closed or all senders are dropped, and then finishes the queued requests.
     pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
         let mut open = true;
         loop {
@@ -69,7 +70,7 @@ impl Dispatcher {
         }
     }
 
-    /// Starts every waiting job whose lanes nobody has or wants.
+    /// Starts every queued request whose partitions are not held or awaited by an earlier request.
     fn begin(&mut self) {
         let mut wanted = self.taken;
         for (lanes, job) in std::mem::take(&mut self.waiting) {
@@ -95,10 +96,10 @@ impl Dispatcher {
                 self.taken &= !lanes;
                 self.idle[at] = Some(lane);
             }
-            // Its lanes stay taken: nobody knows how far it got.
+            // The request's partitions stay reserved, because its progress is unknown.
             Err(error) => {
                 self.health.note(&Error::Fatal(format!("a writer of the store failed: {error}")));
-                // Whoever waits is told instead of left waiting.
+                // Dropping the queued requests returns an error to their callers, which would otherwise wait forever.
                 self.waiting.clear();
             }
         }
@@ -128,7 +129,7 @@ impl Dispatcher {
             | Job::FinishCheckpoint(_)
             | Job::Close => 0,
         };
-        // What concerns no shard goes to the last lane.
+        // A request without shards goes to the last partition.
         if lanes == 0 { 1 << (count - 1) } else { lanes }
     }
 }

@@ -1,7 +1,7 @@
-//! Drops spilled outcomes, one table at a time, and ids of messages that nobody repeats any more.
+//! Deletes expired spilled outcomes, one table at a time, and the ids of broadcasts that can no longer be redelivered.
 //!
-//! The table's row in `spill_slot` is locked first: commits that put packs into the table hold it, so a table in use is
-//! passed over, and one that is being emptied is not filled.
+//! A table's row in `spill_slot` is locked first. Commits that insert packs hold the same row, so expiry skips a table
+//! that is in use, and commits do not write to a table that is being emptied.
 
 use callboard_statestore::Error;
 use callboard_types::limits::DELIVERED_WINDOW_MS;
@@ -14,13 +14,13 @@ use super::{
 };
 use crate::columns::Columns;
 
-/// Ids of messages that are dropped at a time.
+/// The maximum number of broadcast ids to delete at a time.
 const IDS_MAX: i64 = 1_000;
-/// Packs that are dropped at a time where a transaction cannot empty a table at once.
+/// The maximum number of packs to delete at a time, on databases that cannot truncate a table in a transaction.
 const PACKS_MAX: i64 = 500;
 
 impl Lane {
-    /// Drops a piece of what no shard needs any more. True if there is more of it.
+    /// Deletes a bounded amount of expired data. Returns true if more remains.
     pub(super) async fn expire(&mut self) -> Result<bool, Failure> {
         let work = self.drop_over().await;
         self.finish(work).await
@@ -37,7 +37,7 @@ impl Lane {
         Ok(self.empty_one(low_water).await? || more_ids)
     }
 
-    /// Empties one spill table that no shard needs any more. True if there is more to empty.
+    /// Empties one expired spill table. Returns true if more remains to be deleted.
     async fn empty_one(&mut self, low_water: i64) -> Result<bool, Failure> {
         let over = self.link.rows(sql::SLOTS_OVER, Parameters::default().and(low_water)).await?;
         let Some(first) = over.first() else {
@@ -56,7 +56,7 @@ impl Lane {
         Ok(over.len() > 1)
     }
 
-    /// True if the piece was as large as it may be.
+    /// Deletes up to `most` rows that are older than `before`. Returns true if it reached that limit.
     async fn drop_piece(&mut self, of: Statement, before: i64, most: i64) -> Result<bool, Failure> {
         let rows = self.link.rows(of, Parameters::default().and(before).and(most)).await?;
         Ok(rows.first().map_or(Ok(0), |row| row.number(0))? >= most)

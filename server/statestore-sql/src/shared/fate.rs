@@ -1,12 +1,13 @@
-//! What became of a commit whose answer was lost.
+//! Determines the status of a commit whose response was lost.
 //!
-//! On a fresh connection the batch's fence rows are taken exclusively. The old transaction holds them until it ends, one
-//! way or the other, so once they are ours it has ended; and since this node still owns the shards, nobody else has
-//! written their rows since. Then the rows say what happened: all of the batch is there, or none of it.
+//! The lookup locks the batch's fence rows exclusively, on a new connection. The old transaction holds those rows until
+//! it commits or rolls back, so getting the lock proves that it has ended. If this node still owns the shards, no other
+//! node has written their rows since. The rows then show whether the batch was applied, since it is applied entirely or
+//! not at all.
 //!
-//! What they say counts only once the look-up itself is committed. After a restart a server shows rows that its synchronous
-//! standby does not have yet, and COMMIT waits for that; among members that certify each other's transactions, COMMIT is
-//! where the look-up and the old transaction meet.
+//! The result is valid only once the lookup itself has committed. After a restart, a server can show rows that its
+//! synchronous standby does not have yet, and COMMIT waits for the standby. In a cluster that certifies transactions,
+//! such as Galera, a conflict between the lookup and the old transaction is detected only at COMMIT.
 
 use std::{cmp::Ordering, collections::BTreeSet, time::Duration};
 
@@ -24,22 +25,22 @@ use super::{
 };
 use crate::{columns::Columns, counter::signed, fences::shard_of};
 
-/// How long the outcome is looked for: beyond any failover. After that the batch's actors start over from their rows, which
-/// costs a snapshot actor what it had not saved.
+/// How long to keep trying to determine the status, which is longer than any failover. After that, the batch's actors
+/// are reloaded from their rows, and an actor with snapshot durability loses its unsaved changes.
 const PATIENCE: Duration = Duration::from_secs(600);
-/// First and longest pause between two attempts to find out.
+/// The initial and the maximum delay between lookup attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Committed,
     RolledBack,
-    /// Every shard has another owner by now, and what is stored may be theirs.
+    /// The status cannot be determined, because the shards have a new owner that may have written the stored rows.
     Unknowable,
 }
 
 impl Lane {
-    /// Finds out whether a batch was committed. Nothing else runs on this lane in the meantime.
+    /// Determines whether a batch was committed. No other request runs on this writer in the meantime.
     pub(super) async fn fate(
         &mut self,
         batch: &CommitBatch,
@@ -48,29 +49,29 @@ impl Lane {
     ) -> Result<Vec<Verdict>, Failure> {
         let until = Instant::now() + PATIENCE;
         let mut pause = PAUSE.0;
-        let fate = loop {
+        let status = loop {
             let looked = self.look(batch, &verdicts).await;
             match self.finish(looked).await {
-                Ok(fate) => break fate,
+                Ok(status) => break status,
                 Err(Failure::Answered(error @ (Error::Fatal(_) | Error::Refused(_)))) => {
                     return Err(error.into());
                 }
                 Err(failure) if Instant::now() >= until || self.health.is_closing() => {
                     return Err(
-                        Error::OutcomeUnknown(format!("{why}; since then: {failure}")).into()
+                        Error::OutcomeUnknown(format!("{why}; looking up its status failed too: {failure}")).into()
                     );
                 }
                 Err(_) => sleep(pause).await,
             }
             pause = (pause * 2).min(PAUSE.1);
         };
-        tracing::info!(%why, ?fate, "a commit whose answer was lost was looked up");
+        tracing::info!(%why, fate = ?status, "looked up the status of a commit whose response was lost");
         metrics::counter!(crate::measures::LOOKED_UP_TOTAL).increment(1);
-        match fate {
+        match status {
             Fate::Committed => Ok(verdicts),
             Fate::RolledBack => Err(why.repeatable()),
             Fate::Unknowable => {
-                Err(Error::OutcomeUnknown(format!("{why}; its shards have another owner by now"))
+                Err(Error::OutcomeUnknown(format!("{why}; its shards have moved to another owner"))
                     .into())
             }
         }
@@ -85,8 +86,8 @@ impl Lane {
         let written = |verdict: &Verdict| *verdict == Verdict::Committed;
         let mut actors: Vec<_> = batch.actors.iter().zip(of_actors).collect();
         actors.retain(|(_, verdict)| written(verdict));
-        // Any row of a shard that is still ours speaks for the whole transaction, if it was to change: a commit that only
-        // clears accepted calls leaves the revision as it was.
+        // One changed row of a shard that this node still owns proves the status of the whole transaction. Rows with an
+        // unchanged revision prove nothing; a commit that only deletes inbox rows leaves the revision as it was.
         actors.retain(|(item, _)| item.record.revision > item.previous);
         let is_ours =
             |item: &ActorCommit| fences.holds(&shard_of(&item.id, item.shard), item.epoch);
@@ -95,13 +96,13 @@ impl Lane {
             let ids: [&ActorId; 1] = [&item.id];
             let stored = self.revisions(&ids).await?.first().copied().unwrap_or(Revision::ZERO);
             return Ok(match stored.cmp(&item.record.revision) {
-                // Revisions never go down, whoever writes them.
+                // Revisions never decrease, even across owners.
                 Ordering::Less => Fate::RolledBack,
                 Ordering::Equal if is_ours(item) => Fate::Committed,
                 _ => Fate::Unknowable,
             });
         }
-        // A turn that left its revision as it was may still have sent something.
+        // A turn that did not change the revision may still have written an outbox row.
         let sender =
             batch.actors.iter().zip(of_actors).find(|(item, verdict)| {
                 written(verdict) && !item.outbox.is_empty() && is_ours(item)
@@ -121,15 +122,15 @@ impl Lane {
                 let is_accepted = self.holds(sql::ACCEPTED, &item.id, place, &item.call).await?;
                 Ok(if is_accepted { Fate::Committed } else { Fate::RolledBack })
             }
-            // Nothing of it changed a row that can be asked. Clearing what is cleared already does no harm, nor does
-            // ending a delivery or a step of a message twice, so it may be repeated; a shard in other hands is found out
-            // by that.
+            // The batch changed no row that can be checked. Deleting inbox rows, completing deliveries and applying
+            // broadcast steps are all idempotent, so the batch can be retried. The retry also detects a lost shard.
             None if batch.inbox.is_empty() && only_clears(batch, of_actors) => Ok(Fate::RolledBack),
             None => Ok(Fate::Unknowable),
         }
     }
 
-    /// True if the inbox or outbox has this row of this actor, at a shard and a sequence.
+    /// Returns true if the inbox or outbox has a row at this shard and sequence number, with the given actor and
+    /// content.
     async fn holds(
         &mut self,
         table: Statement,
@@ -149,7 +150,7 @@ impl Lane {
     }
 }
 
-/// True if nothing of what was written changes a row: only accepted calls that were answered are cleared.
+/// Returns true if no written actor got a new revision, so that the batch only deletes completed inbox rows.
 fn only_clears(batch: &CommitBatch, verdicts: &[Verdict]) -> bool {
     let mut written = batch.actors.iter().zip(verdicts);
     written.all(|(item, verdict)| {

@@ -1,7 +1,7 @@
-//! Claims: fence rows are locked, compared and raised in a transaction of their own.
+//! Claims shards by locking, comparing and raising their fence rows in a separate transaction.
 //!
-//! The exclusive lock waits for commits that have locked the row, and keeps later ones waiting until the claim is
-//! committed; they then see the new epoch. So when a claim has succeeded, nothing of an earlier epoch is under way.
+//! The exclusive lock waits for commits that hold the row. It also blocks later commits until the claim commits, and
+//! they then see the new epoch. After a successful claim, no commit of an earlier epoch is still in progress.
 
 use std::collections::BTreeSet;
 
@@ -35,11 +35,11 @@ impl Lane {
             shards.iter().copied().filter(|shard| !fences.0.contains_key(shard)).collect();
         if !absent.is_empty() {
             self.link.rows(Statement::FencesNew, names(&absent)).await?;
-            // Somebody else may have been faster; then the row is theirs to be compared with.
+            // Another node may have inserted the row first, so read it again before comparing.
             fences.0.extend(lock(&mut self.link, Statement::FencesExclusive, &absent).await?.0);
         }
         let (mut answers, mut changes) = fences.claim(claims);
-        // The same epoch in two hands would be no fence at all. Whoever gives epochs out raises above it.
+        // Fencing fails if two nodes hold the same epoch. The control plane responds by assigning a higher one.
         for (claim, answer) in claims.iter().zip(&mut answers) {
             let stored = fences.0.get(&claim.shard).copied();
             if let Some(Fence { epoch, node, .. }) = stored
@@ -100,7 +100,7 @@ impl Lane {
     }
 }
 
-/// Locks the rows of shards that have one, in the order of their keys.
+/// Locks the existing fence rows of the given shards, in key order.
 pub(super) async fn lock(
     link: &mut Link,
     how: Statement,
@@ -109,7 +109,7 @@ pub(super) async fn lock(
     let mut fences = Fences::default();
     let asked: Vec<&ShardId> = shards.iter().copied().collect();
     for row in link.rows(how, names(shards)).await? {
-        // Places count from one.
+        // Row numbers start at 1.
         if let Some(shard) = asked.get(row.place(0)?.wrapping_sub(1)) {
             fences.0.insert((*shard).clone(), fence(&row)?);
         }
@@ -125,7 +125,7 @@ fn fence(row: &Row) -> Result<Fence, Error> {
     })
 }
 
-/// The three columns that name shards.
+/// Builds the three parameter columns that identify shards.
 pub(super) fn names<'a>(shards: impl IntoIterator<Item = &'a &'a ShardId>) -> Parameters<'a> {
     let (mut systems, mut types, mut numbers) = (vec![], vec![], vec![]);
     for shard in shards {

@@ -1,4 +1,5 @@
-//! A writer: one connection, and jobs that run one after the other to their end, whether or not anybody still waits.
+//! The writer of one write partition. It runs requests sequentially on one connection, and finishes each one even if
+//! its caller has stopped waiting.
 
 use std::sync::Arc;
 
@@ -21,18 +22,18 @@ use crate::{
     ring::Ring,
 };
 
-/// A writing connection and what goes with it.
+/// The connection and cached state of one write partition.
 #[derive(Debug)]
 pub(crate) struct Lane {
     pub(super) link: Link,
     pub(super) ring: Arc<Ring>,
-    /// What the spill tables may hold according to `spill_slot` when this lane last looked.
+    /// The upper bounds of the spill tables, as this writer last read them from `spill_slot`.
     pub(super) slots: [i64; SPILL_TABLES],
     pub(super) health: Arc<Health>,
 }
 
 impl Lane {
-    /// Connects.
+    /// Connects to the database.
     pub(crate) async fn open(
         server: &Arc<Server>,
         ring: &Arc<Ring>,
@@ -46,7 +47,7 @@ impl Lane {
         })
     }
 
-    /// Runs one job.
+    /// Runs one request.
     pub(crate) async fn run(&mut self, job: Job) {
         match job {
             Job::Claim(claims, reply) => {
@@ -92,12 +93,12 @@ impl Lane {
         }
     }
 
-    /// Ends the connection.
+    /// Closes the connection.
     pub(crate) async fn close(self) {
         self.link.close().await;
     }
 
-    /// Sends an answer. A caller that has gone away misses it; what was done stays done.
+    /// Sends a request's result. If the caller has stopped waiting, the result is dropped, but the work is not undone.
     fn answer<T>(&self, reply: Reply<T>, done: Result<T, Error>) {
         if let Err(error) = &done {
             self.health.note(error);
@@ -105,8 +106,8 @@ impl Lane {
         let _gone = reply.send(done);
     }
 
-    /// Commits if the work went well, rolls back otherwise. For work that may be done twice: if the answer to COMMIT is
-    /// lost, the caller repeats it.
+    /// Commits if `work` succeeded, and rolls back otherwise. Use this only for idempotent work, because the caller
+    /// retries if the response to COMMIT is lost.
     pub(super) async fn finish<T>(&mut self, work: Result<T, Failure>) -> Result<T, Failure> {
         match work {
             Ok(done) => match self.link.commit().await {
@@ -139,7 +140,8 @@ impl Lane {
         let rows = self.link.rows(sql::CLUSTER, Parameters::default()).await?;
         let row = rows.first().ok_or_else(|| {
             Error::Fatal(
-                "the name of the cluster was not recorded; see the database's rules".into(),
+                "the cluster id was not stored; check the database's triggers and row-level policies on \
+                     store_meta".into(),
             )
         })?;
         Ok(row.text(0)?.to_owned())

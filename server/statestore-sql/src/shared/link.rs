@@ -1,7 +1,8 @@
-//! One connection in the hands of one task.
+//! A database connection that is owned by one task and reconnects on demand.
 //!
-//! A statement that gets no answer in time costs the connection: its answer could come in the middle of the next one.
-//! Inside a transaction a lost connection is never replaced, because the rest would run outside of it.
+//! A statement that times out closes the connection, because its response could arrive during the next statement. A
+//! connection that is lost inside a transaction is never replaced, because the remaining statements would run outside
+//! the transaction.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,12 +16,12 @@ use super::{
     sql::Statement,
 };
 
-/// Times that a transaction is run again after a conflict, before the caller is told that the database is busy.
+/// The maximum number of retries after conflicts. After that, the caller gets a "database is busy" error.
 const CONFLICTS_MAX: u32 = 24;
-/// Longest pause before that, in milliseconds.
+/// The maximum delay before a retry, in milliseconds.
 const CONFLICT_PAUSE_MS_MAX: u64 = 64;
 
-/// Runs a transaction, and again while it loses against others.
+/// Runs a transaction, and retries it after conflicts.
 macro_rules! despite_conflicts {
     ($transaction:expr) => {{
         let mut conflicts = 0;
@@ -36,7 +37,8 @@ macro_rules! despite_conflicts {
 }
 pub(super) use despite_conflicts;
 
-/// Pauses after a conflict, by chance, so that two who met do not meet again. False if there have been too many.
+/// Sleeps for a random time after a conflict, so that the same transactions do not conflict again. Returns false if the
+/// retry limit is reached.
 pub(super) async fn back_off(conflicts: u32) -> bool {
     metrics::counter!(crate::measures::CONFLICTS_TOTAL).increment(1);
     let longest = CONFLICT_PAUSE_MS_MAX.min(1 << conflicts);
@@ -44,7 +46,7 @@ pub(super) async fn back_off(conflicts: u32) -> bool {
     conflicts < CONFLICTS_MAX
 }
 
-/// A connection that is made when it is needed.
+/// A connection that is reopened on demand.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(super) server: Arc<Server>,
@@ -52,14 +54,14 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// A connection that exists, so that what keeps it from existing is known at once.
+    /// Connects immediately, so that connection errors are reported at startup.
     pub(crate) async fn open(server: &Arc<Server>) -> Result<Self, Error> {
         let (session, _) = server.connect(Stage::Opening).await?;
         Ok(Self { server: Arc::clone(server), session: Some(session) })
     }
 
-    /// Connects if there is no connection to the primary. True if there was one already, which may be dead without anybody
-    /// knowing.
+    /// Connects unless there is a connection to the current primary. Returns true if an existing connection is reused,
+    /// in which case it may turn out to be dead.
     pub(crate) async fn ready(&mut self) -> Result<bool, Failure> {
         self.session.take_if(|session| !self.server.is_current(&**session));
         if self.session.is_some() {
@@ -76,7 +78,7 @@ impl Link {
             let answer = timeout(self.server.answer_wait(), self.session()?.begin()).await;
             match self.settle(answer) {
                 Err(Failure::Lost(_)) if used => {}
-                // Nothing of the work has been looked at yet, so it is not what is wrong.
+                // No statement of the request has run yet, so the request is not the cause.
                 Err(Failure::Answered(Error::Rejected(why))) => {
                     return Err(Error::Unavailable(why).into());
                 }
@@ -85,7 +87,7 @@ impl Link {
         }
     }
 
-    /// Ends a transaction without writing anything. If that fails the connection goes, and the transaction with it.
+    /// Rolls back the transaction. If that fails, drops the connection, which also ends the transaction.
     pub(crate) async fn roll_back(&mut self) {
         if let Some(session) = &mut self.session
             && !matches!(timeout(self.server.answer_wait(), session.roll_back()).await, Ok(Ok(())))
@@ -94,12 +96,12 @@ impl Link {
         }
     }
 
-    /// Commits the open transaction. The connection goes if it may still be in it.
+    /// Commits the open transaction. Drops the connection if the transaction may still be open.
     pub(crate) async fn commit(&mut self) -> Result<(), Uncommitted> {
         let wait = self.server.answer_wait();
         let session = self.session().map_err(Uncommitted::RolledBack)?;
         let silent = |_| {
-            Err(Uncommitted::Unknown(Failure::Lost("the database did not answer to COMMIT".into())))
+            Err(Uncommitted::Unknown(Failure::Lost("the database did not respond to COMMIT".into())))
         };
         let answer = timeout(wait, session.commit()).await.unwrap_or_else(silent);
         match &answer {
@@ -132,7 +134,7 @@ impl Link {
         self.settle(answer)
     }
 
-    /// Says goodbye to the server.
+    /// Closes the connection gracefully.
     pub(crate) async fn close(self) {
         if let Some(session) = self.session {
             let _unheard = timeout(Duration::from_secs(1), session.close()).await;
@@ -144,9 +146,9 @@ impl Link {
         self.session.as_mut().ok_or_else(lost)
     }
 
-    /// Keeps the connection unless the answer says that it is of no use any more.
+    /// Converts a timeout to a failure, and drops the connection if it was lost.
     fn settle<T>(&mut self, answer: Result<Result<T, Failure>, Elapsed>) -> Result<T, Failure> {
-        let late = |_| Err(Failure::Lost("the database did not answer in time".into()));
+        let late = |_| Err(Failure::Lost("the database did not respond in time".into()));
         let answer = answer.unwrap_or_else(late);
         if matches!(answer, Err(Failure::Lost(_))) {
             self.session = None;

@@ -1,4 +1,4 @@
-//! How a shared database is opened.
+//! Options for opening a shared database.
 
 use std::{fmt, time::Duration};
 
@@ -7,37 +7,38 @@ use callboard_types::limits;
 
 use super::address::Family;
 
-/// Writing connections by default. More share the database's log writes; four saturate one on a common disk.
+/// The default number of write connections. Concurrent writers share the database's log flushes, and four saturate a
+/// typical disk.
 const WRITERS: usize = 4;
-/// Writers are told apart by the bits of one number.
+/// The dispatcher tracks writers in a 64-bit set.
 const WRITERS_MAX: usize = 64;
-/// Reading connections by default. Two keep a long listing from delaying activations.
+/// The default number of read connections. With two, a long listing does not delay activations.
 const READERS: usize = 2;
 const READERS_MAX: usize = 64;
-/// The lease of the control plane's defaults.
+/// The control plane's default lease.
 const LEASE: Duration = Duration::from_millis(2_000);
-/// Below this the timeouts that follow from the lease would end healthy statements.
+/// The minimum lease. Timeouts are derived from the lease, and shorter ones would abort healthy statements.
 const LEASE_MIN: Duration = Duration::from_millis(250);
 
-/// Where a shared store lives and how it is used. The owner of the node's configuration fills it in.
+/// The location and settings of a shared store, from the node's configuration.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SharedOptions {
-    /// `postgres://user:password@host:port/database` or the same with `mysql://`, with the hosts and parameters of
-    /// docs/databases.md. The password never shows up in messages.
+    /// `postgres://user:password@host:port/database`, or the same with `mysql://`. docs/databases.md describes multiple
+    /// hosts and the parameters. The password never appears in messages.
     pub url: String,
-    /// Writing connections, 1 to 64. Each shard belongs to one of them.
+    /// The number of write connections, from 1 to 64. Each shard is assigned to one of them.
     pub writers: usize,
-    /// Reading connections, 1 to 64.
+    /// The number of read connections, from 1 to 64.
     pub readers: usize,
-    /// The lease under which this node owns its shards. Whatever a stopped or parted node holds in the database is given
-    /// up by the server before half of it has passed.
+    /// The duration of this node's lease on its shards. The server releases the locks of a stalled or partitioned node
+    /// within half of this time.
     pub lease: Duration,
-    /// How long outcomes are kept, counted from a call's creation. Sets how much of them is dropped at a time.
+    /// How long outcomes are kept after a call's creation. It also determines how many outcomes expire at once.
     pub outcome_window: Duration,
 }
 
 impl SharedOptions {
-    /// The defaults, for a database.
+    /// Returns the default options for a database URL.
     #[must_use]
     pub fn new(url: impl Into<String>) -> Self {
         let window = u64::try_from(limits::OUTCOME_WINDOW_MS).unwrap_or(u64::MAX);
@@ -50,29 +51,31 @@ impl SharedOptions {
         }
     }
 
-    /// True if an address names a store of this kind.
+    /// Returns true if the URL is that of a shared database.
     #[must_use]
     pub fn accepts(url: &str) -> bool {
         Family::of(url).is_some()
     }
 
-    /// How long the server lets a statement run, wait for a lock, or a transaction stay idle: below half the lease.
+    /// Returns the server-side time limit for a statement, a lock wait or an idle transaction. It is less than half the
+    /// lease.
     pub(crate) fn patience(&self) -> Duration {
         self.lease * 2 / 5
     }
 
-    /// Refuses what cannot work.
+    /// Validates the options.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let refused = |why: String| Err(Error::Refused(why));
         if !(1..=WRITERS_MAX).contains(&self.writers) {
-            return refused(format!("{} writers: there are 1 to {WRITERS_MAX}", self.writers));
+            return refused(format!("{} writers are configured, but the number must be from 1 to {WRITERS_MAX}", self.writers));
         }
         if !(1..=READERS_MAX).contains(&self.readers) {
-            return refused(format!("{} readers: there are 1 to {READERS_MAX}", self.readers));
+            return refused(format!("{} readers are configured, but the number must be from 1 to {READERS_MAX}", self.readers));
         }
         if self.lease < LEASE_MIN {
             return refused(format!(
-                "a lease of {} ms is too short: statements end before half of it, so it takes at least {} ms",
+                "a lease of {} ms is too short: statements time out within half of the lease, so it must be \
+                     at least {} ms",
                 self.lease.as_millis(),
                 LEASE_MIN.as_millis()
             ));
@@ -82,7 +85,7 @@ impl SharedOptions {
 }
 
 impl fmt::Debug for SharedOptions {
-    /// Everything but the URL, which may hold a password.
+    /// Omits the URL, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SharedOptions")
             .field("writers", &self.writers)

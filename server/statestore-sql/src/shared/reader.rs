@@ -1,4 +1,4 @@
-//! The tasks that read. Each has its own connection, so reading never waits for a commit.
+//! The reader tasks. Each has its own connection, so a read never waits for a commit.
 
 use bytes::Bytes;
 use callboard_migrations::tables::SPILL_TABLES;
@@ -22,14 +22,14 @@ use crate::{
 
 mod workflow;
 
-/// A reading connection.
+/// A reader and its connection.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) link: Link,
 }
 
-/// Asks, and asks once more on a new connection if the old one was dead: the server may have restarted since it was
-/// last used.
+/// Runs a read and sends the result. Retries on a new connection if the old one was dead, because the server may have
+/// restarted since its last use.
 macro_rules! ask {
     ($reader:ident, $reply:ident, $question:expr) => {{
         let answer = despite_conflicts!(async {
@@ -46,7 +46,7 @@ macro_rules! ask {
 }
 
 impl Reader {
-    /// Answers until nobody can ask any more or the store is closed.
+    /// Serves requests until the store is closed or all senders are dropped.
     pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<Question>) {
         while let Some(question) = questions.recv().await {
             match question {
@@ -112,7 +112,7 @@ impl Reader {
 
     async fn spilled(&mut self, queries: &[(ActorId, Millis)]) -> Result<Vec<Vec<Bytes>>, Failure> {
         let mut found = vec![vec![]; queries.len()];
-        // What tables hold is looked up each time: other nodes fill and empty them too.
+        // The tables' upper bounds are read each time, because other nodes also fill and empty the tables.
         let mut tables = vec![];
         for row in self.link.rows(sql::SLOTS, Parameters::default()).await? {
             tables.push((row.place(0)?, row.number(1)?));
@@ -190,7 +190,7 @@ impl Reader {
     }
 }
 
-/// System, type, shard, the sequence to start after, limit.
+/// Builds the parameters: system, type, shard, the sequence number to start after, limit.
 fn part_of(shard: &ShardId, after: u64, limit: usize) -> Parameters<'_> {
     Parameters::default()
         .and(&*shard.system)
@@ -200,12 +200,13 @@ fn part_of(shard: &ShardId, after: u64, limit: usize) -> Parameters<'_> {
         .and(signed(limit as u64))
 }
 
-/// What the search in a spill table takes: key hash, creation time, latest end of a narrow pack, latest beginning, name.
+/// Builds the parameters for searching a spill table: key hash, creation time, latest end of a narrow pack, latest
+/// start, system, type, key.
 fn lookup<'a>(queries: impl Iterator<Item = &'a (ActorId, Millis)>) -> Parameters<'a> {
     let (mut hashes, mut created, mut ends, mut latest) = (vec![], vec![], vec![], vec![]);
     let (mut systems, mut types, mut keys) = (vec![], vec![], vec![]);
     for (id, at) in queries {
-        // Zero stands for a time that is not known.
+        // Zero means that the time is unknown.
         let is_known = at.0 != 0;
         hashes.push(key_hash(&id.key).cast_signed());
         created.push(at.0);

@@ -1,4 +1,4 @@
-//! Values on their way to the database and back.
+//! Statement parameters and result rows for shared databases.
 
 use bytes::Bytes;
 use callboard_statestore::{ActorCommit, Error, HistoryInsert, StateBlob};
@@ -7,7 +7,7 @@ use sqlx::{Decode, MySql, Postgres, Row as _, mysql::MySqlRow, postgres::PgRow};
 
 use crate::{columns::Columns, counter::signed};
 
-/// The value of a placeholder: one, or a column with an element per row.
+/// The value of a placeholder: either a scalar, or a column with one element per row.
 #[derive(Debug)]
 pub(crate) enum Value<'a> {
     Number(i64),
@@ -36,19 +36,19 @@ values!(
     BlobsIfAny(Vec<Option<&'a [u8]>>)
 );
 
-/// The values of a statement's placeholders, in order. Either all are columns, of one length, or none is.
+/// The values of a statement's placeholders, in order. They are either all scalars, or all columns of equal length.
 #[derive(Debug, Default)]
 pub(crate) struct Parameters<'a>(pub(crate) Vec<Value<'a>>);
 
 impl<'a> Parameters<'a> {
-    /// One more.
+    /// Appends a value.
     pub(crate) fn and(mut self, value: impl Into<Value<'a>>) -> Self {
         self.0.push(value.into());
         self
     }
 }
 
-/// A row of an answer.
+/// A result row.
 #[derive(Debug)]
 pub(crate) enum Row {
     Postgres(PgRow),
@@ -56,8 +56,8 @@ pub(crate) enum Row {
 }
 
 impl Row {
-    /// Unchecked, because widths of numbers and kinds of text differ between databases; what does not decode is still an
-    /// error.
+    /// Decodes a column without checking its SQL type, because integer widths and text types differ between databases.
+    /// A value that fails to decode is still an error.
     fn get<'r, T: Decode<'r, Postgres> + Decode<'r, MySql>>(
         &'r self,
         index: usize,
@@ -93,7 +93,7 @@ impl Columns for Row {
     }
 }
 
-/// The three columns that name actors.
+/// Builds the three parameter columns that identify actors.
 pub(crate) fn keys<'a>(ids: &[&'a ActorId]) -> Parameters<'a> {
     Parameters::default()
         .and(ids.iter().map(|id| &*id.system).collect::<Vec<&str>>())
@@ -101,7 +101,8 @@ pub(crate) fn keys<'a>(ids: &[&'a ActorId]) -> Parameters<'a> {
         .and(ids.iter().map(|id| &*id.key).collect::<Vec<&str>>())
 }
 
-/// Rows of actors: system, type, key, shard, revision, time, spilled until, outcomes, tags, content type, type URL, state.
+/// Builds the columns of actor rows: system, type, key, shard, revision, update time, spilled until, outcomes, tags,
+/// content type, type URL, state.
 pub(crate) fn actors<'a>(items: &[&'a ActorCommit]) -> Parameters<'a> {
     let number =
         |of: fn(&ActorCommit) -> i64| -> Vec<i64> { items.iter().copied().map(of).collect() };
@@ -115,7 +116,7 @@ pub(crate) fn actors<'a>(items: &[&'a ActorCommit]) -> Parameters<'a> {
     with_states(front, &items.iter().map(|item| item.record.state.as_ref()).collect::<Vec<_>>())
 }
 
-/// Past states: system, type, key, revision, time, tags, content type, type URL, state.
+/// Builds the columns of history rows: system, type, key, revision, time, tags, content type, type URL, state.
 pub(crate) fn pasts<'a>(items: &[(&'a ActorId, &'a HistoryInsert)]) -> Parameters<'a> {
     let front = keys(&items.iter().map(|(id, _)| *id).collect::<Vec<_>>())
         .and(items.iter().map(|(_, past)| signed(past.revision.0)).collect::<Vec<i64>>())

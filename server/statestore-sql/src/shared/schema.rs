@@ -1,4 +1,4 @@
-//! Brings the schema up to date before the first connection is used, one node at a time.
+//! Migrates the schema when a store is opened, one node at a time.
 
 use callboard_migrations::{Refusal, SCHEMA_VERSION, foreign_table, is_current, migrate};
 use callboard_statestore::Error;
@@ -19,7 +19,7 @@ impl Server {
         let pool = self.pool(&target).await?;
         let prepared = self.migrate_locked(&pool, &mut *guard).await;
         let _closed = pool.close().await;
-        // That gives up the lock, also if the answer gets lost.
+        // Closing the session releases the lock, even if the response is lost.
         guard.close().await;
         prepared
     }
@@ -29,7 +29,7 @@ impl Server {
         pool: &DatabaseConnection,
         guard: &mut dyn Session,
     ) -> Result<(), Error> {
-        // Most starts find nothing to do, and need neither the lock nor the right to make tables.
+        // The schema is usually current, in which case neither the lock nor the CREATE privilege is needed.
         let current = async { is_current(&pool.begin().await?).await };
         if current.await.map_err(|refusal| self.refused(refusal))? {
             return Ok(());
@@ -46,7 +46,7 @@ impl Server {
             if !self.address.modes.pooled {
                 return migrate(pool).await;
             }
-            // Outside of a transaction, a statement may be parsed in one session and run in another.
+            // Behind a pooler, a statement outside a transaction may be parsed in one session and run in another.
             let transaction = pool.begin().await?;
             transaction.execute_unprepared(NO_TIME_LIMITS_IN_TRANSACTION).await?;
             migrate(&transaction).await?;
@@ -58,8 +58,8 @@ impl Server {
     fn refused(&self, refusal: Refusal) -> Error {
         match refusal {
             Refusal::Newer { schema, minimum } => Error::Refused(format!(
-                "{} was written by a newer release (schema {schema}, needs at least {minimum}; this release knows \
-                 {SCHEMA_VERSION}). Start that release, or restore a backup made before the upgrade",
+                "{} was written by a newer release (schema {schema}, needs at least {minimum}; this release \
+                     supports {SCHEMA_VERSION}). Start that release, or restore a backup made before the upgrade",
                 self.address
             )),
             Refusal::Database(
@@ -69,7 +69,7 @@ impl Server {
             Refusal::Database(error @ (DbErr::ConnectionAcquire(_) | DbErr::Conn(_))) => {
                 Error::Unavailable(error.to_string())
             }
-            // Such as steps of another application in sea-orm's own table.
+            // For example, sea-orm's migration table lists another application's migrations.
             Refusal::Database(error) => {
                 Error::Refused(format!("{}: {error}. {OWN_DATABASE}", self.address))
             }

@@ -1,4 +1,4 @@
-//! Finds the host that takes writes. Names are resolved and certificates read anew for each connection.
+//! Finds the database host that accepts writes. Every new connection resolves host names and reads certificates again.
 
 use std::{
     sync::{
@@ -22,37 +22,38 @@ use super::{
 };
 use crate::{columns::Columns, jobs::foreign, measures};
 
-/// How long a host has to itself before the next one is tried beside it: a machine that is off answers nothing.
+/// How long to wait for one host before also trying the next. A machine that is powered off never responds.
 const HEAD_START: Duration = Duration::from_millis(400);
-/// How long a host may take when the store is opened: a managed database may have to wake up.
+/// The connect timeout when the store is opened. A managed database may have to resume first.
 const OPENING_WAIT: Duration = Duration::from_secs(15);
-/// How long a host may take later, however short the lease: logging in takes a dozen round trips.
+/// The minimum connect timeout for reconnecting, even with a short lease. Logging in takes a dozen round trips.
 const CONNECT_WAIT_MIN: Duration = Duration::from_secs(2);
 
-/// When in the life of a store a connection is made.
+/// The phase of a store in which a connection is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Before the schema is known to be there.
+    /// The first connection, when the schema may not exist yet.
     First,
     Opening,
-    /// Nothing is refused any more: a role that may not log in or a database that is gone means that somebody is at work.
+    /// The store is open. All connection errors are then transient: a rejected login or a missing database probably
+    /// means that maintenance is in progress.
     Running,
 }
 
-/// The database and how long its users wait for it.
+/// A shared database: its hosts, its current primary, and the timeouts for using it.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(super) address: Address,
     pub(super) dialect: &'static dyn Dialect,
     /// The cluster that the store was bound to.
     pub(super) cluster: OnceLock<String>,
-    /// The host of the newest connection, which is asked first.
+    /// The host of the newest connection, which is tried first.
     host: AtomicUsize,
-    /// What the newest connection leads to.
+    /// The id of the primary that the newest connection reached.
     primary: AtomicU64,
-    /// The latest that was used.
+    /// The latest timeline that this node has used.
     timeline: Mutex<Option<Timeline>>,
-    /// Whether the log already says that connections fell back to plain text.
+    /// Whether the fallback to plain text has been logged.
     warned_of_plain_text: AtomicBool,
     lease: Duration,
     patience: Duration,
@@ -70,7 +71,7 @@ impl Server {
             let unread = |why| Error::Refused(format!("{name} {file} cannot be read: {why}"));
             std::fs::File::open(&file).map_err(unread)?;
         }
-        // An alert on a rise misses the first event of a counter that was not there before.
+        // Initialises the counters to zero, so that alerts on an increase catch the first event.
         for name in
             [measures::HOST_CHANGES_TOTAL, measures::CONFLICTS_TOTAL, measures::LOOKED_UP_TOTAL]
         {
@@ -89,17 +90,19 @@ impl Server {
         })
     }
 
-    /// How long an answer is waited for. The server ends a statement earlier, if it can; a COMMIT is looked up then.
+    /// Returns the client-side timeout for a response. The server normally aborts a statement before that. If a COMMIT
+    /// times out, its status is looked up.
     pub(crate) fn answer_wait(&self) -> Duration {
         self.lease
     }
 
-    /// False if a newer connection found another primary. The former one may well go on answering, with old rows.
+    /// Returns false if a newer connection has found a different primary. The former primary may still respond, with
+    /// stale rows.
     pub(crate) fn is_current(&self, session: &dyn Session) -> bool {
         session.primary() == self.primary.load(Ordering::Relaxed)
     }
 
-    /// Connects to the first host that is of use.
+    /// Connects to the first usable host.
     pub(crate) async fn connect(&self, stage: Stage) -> Result<Connected, Error> {
         let (first, count) = (self.host.load(Ordering::Relaxed), self.address.hosts.len());
         let mut untried = (first..count).chain(0..first);
@@ -118,7 +121,7 @@ impl Server {
         }
     }
 
-    /// A pool of sea-orm's own to the primary, for work that takes long. The caller closes it.
+    /// Opens a separate sea-orm pool to the primary, for long-running work. The caller must close it.
     pub(crate) async fn orm(&self) -> Result<DatabaseConnection, Error> {
         let (session, target) = self.connect(Stage::Running).await?;
         session.close().await;
@@ -137,7 +140,7 @@ impl Server {
         self.primary.store(session.primary(), Ordering::Relaxed);
         if self.host.swap(host, Ordering::Relaxed) != host && stage == Stage::Running {
             let host = &self.address.hosts[host];
-            tracing::warn!(%host, "the store goes on at another host of the database");
+            tracing::warn!(%host, "the store switched to another database host");
             metrics::counter!(measures::HOST_CHANGES_TOTAL).increment(1);
         }
     }
@@ -148,9 +151,9 @@ impl Server {
         let attempt = async {
             let logged_in = timeout(wait, self.log_in(host, stage)).await;
             let (mut session, target) =
-                logged_in.map_err(|_| Unusable::Away("it does not answer".into()))??;
+                logged_in.map_err(|_| Unusable::Away("it does not respond".into()))??;
             if stage != Stage::First {
-                let unconfirmed = "a commit is not confirmed; is the synchronous standby there?";
+                let unconfirmed = "a commit was not confirmed; check that the synchronous standby is connected";
                 let trusted = timeout(wait, self.trust(&mut *session)).await;
                 trusted.map_err(|_| Unusable::Away(unconfirmed.into()))??;
                 session.timeline().map_or(Ok(()), |timeline| self.go_on_with(timeline))?;
@@ -172,7 +175,7 @@ impl Server {
             Err(first @ Unusable::Tls(_)) if self.address.may_be_plain() => {
                 match self.dialect.connect(&plain).await {
                     Err(Unusable::Tls(_)) => Err(first),
-                    // A server that requires TLS refuses this attempt, and the cause is in the first one.
+                    // A server that requires TLS rejects this attempt, so the real cause is the first error.
                     Err(Unusable::Refused(why)) => Err(Unusable::Refused(format!(
                         "{why}. That attempt was in plain text, because the one with TLS failed: {}",
                         first.why()
@@ -199,7 +202,7 @@ impl Server {
         }
     }
 
-    /// Makes sure that what a session reads is this cluster's, and cannot be taken back by a failover.
+    /// Checks that the session's data belongs to this cluster, and that a failover cannot roll it back.
     async fn trust(&self, session: &mut dyn Session) -> Result<(), Failure> {
         session.confirm().await?;
         let Some(ours) = self.cluster.get() else { return Ok(()) };
@@ -210,9 +213,10 @@ impl Server {
         }
     }
 
-    /// A former primary that somebody started again takes writes, and lacks all that were made since its failover.
+    /// Rejects a host whose timeline is older than one that this node has used. A former primary that was restarted
+    /// accepts writes, but lacks all writes since the failover.
     fn go_on_with(&self, found: Timeline) -> Result<(), Unusable> {
-        let mut latest = self.timeline.lock().expect("nobody panics with it");
+        let mut latest = self.timeline.lock().expect("the lock is not poisoned");
         match *latest {
             Some(used) if used.system == found.system && used.number > found.number => {
                 Err(Unusable::Away(format!(
@@ -237,17 +241,17 @@ impl Server {
         let text = format!("{}: {}", self.address, reasons.join("; "));
         let lasts = |(_, unusable): &(usize, Unusable)| match unusable {
             Unusable::Refused(_) | Unusable::Tls(_) => true,
-            // One of several may be promoted in a moment.
+            // With several hosts, a standby may be about to be promoted.
             Unusable::Standby(_) => is_alone,
             Unusable::Away(_) => false,
         };
         match failed {
             _ if stage == Stage::Running => {
-                Error::Unavailable(format!("no host of the database takes writes: {text}"))
+                Error::Unavailable(format!("no database host accepts writes: {text}"))
             }
             _ if !failed.iter().any(lasts) => Error::Unavailable(text),
             [(_, Unusable::Standby(_))] => Error::Refused(format!(
-                "{text}. Name the primary in store.url, or all hosts with commas between them"
+                "{text}. Put the primary in store.url, or list all hosts separated by commas"
             )),
             _ => Error::Refused(text),
         }

@@ -1,8 +1,8 @@
-//! Settings of the driver's TCP sockets.
+//! Configures the driver's TCP sockets.
 //!
-//! The driver offers no way to set keepalive or `TCP_USER_TIMEOUT`, without which an idle connection to a machine that is
-//! gone stays open for hours. Its socket is an open file of this process, though.
-//! `server/decisions/sockets-of-the-database-driver.md` has the other ways.
+//! The driver has no option for keepalive or `TCP_USER_TIMEOUT`. Without them, an idle connection to a dead machine
+//! stays open for hours. This module therefore finds the driver's sockets among the process's open files.
+//! `server/decisions/sockets-of-the-database-driver.md` discusses the alternatives.
 
 use std::{
     fs,
@@ -12,22 +12,22 @@ use std::{
 
 use socket2::{Domain, Socket, TcpKeepalive};
 
-/// Where the process's open files are listed, on Linux and others.
+/// The directory that lists the process's open files, on Linux and other Unix systems.
 const OPEN_FILES: &str = "/dev/fd";
 
-/// Sets every TCP socket of this process that leads to a server's port to notice within `patience` that nothing arrives any
-/// more. Called when a connection has been made.
+/// Configures every TCP socket of this process that is connected to `port`, so that it detects a dead peer within
+/// `timeout`. Called after each new connection.
 pub(crate) fn tune(port: u16, patience: Duration) {
     for socket in leading_to(port) {
-        // The system counts these in whole seconds.
+        // The operating system takes these in whole seconds.
         let pause = patience.max(Duration::from_secs(1));
         let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
         let set = socket.set_tcp_keepalive(&keepalive);
         #[cfg(target_os = "linux")]
         let set = set.and_then(|()| socket.set_tcp_user_timeout(Some(pause)));
         if let Err(error) = set {
-            // The other end may have gone in the meantime; the next statement will say so.
-            tracing::debug!(%error, "a socket of the store was not set up");
+            // The peer may have disconnected already. The next statement reports that.
+            tracing::debug!(%error, "failed to configure a database socket");
         }
     }
 }
@@ -46,12 +46,12 @@ fn leading_to(port: u16) -> Vec<Socket> {
     numbers.into_iter().filter_map(duplicate).map(Socket::from).filter(leads).collect()
 }
 
-/// A second descriptor of an open file: whatever becomes of the first one, this one stays what it is.
+/// Duplicates a file descriptor. The duplicate stays valid even if the original is closed or reused.
 fn duplicate(number: RawFd) -> Option<OwnedFd> {
     #[expect(
         unsafe_code,
-        reason = "the number was just listed; if its file was closed since, duplicating fails, and if it stands for \
-                  another file by now, that file is looked at and left alone"
+        reason = "the descriptor was just listed; if it has been closed since, duplicating fails, and if it has been \
+             reused, the other file is inspected and left unchanged"
     )]
     // SAFETY: the borrow ends with this statement, and duplicating neither reads, writes nor closes the file.
     let borrowed = unsafe { BorrowedFd::borrow_raw(number) };

@@ -1,4 +1,4 @@
-//! The store's own thread: prepares the database, runs the tasks, closes everything.
+//! The store's thread, which prepares the database, runs the tasks and shuts them down.
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
@@ -31,7 +31,7 @@ pub(crate) async fn start(
     own_thread::start(move |opened| live(options, server, opened)).await
 }
 
-/// The whole life of a store.
+/// Opens the store and runs its tasks until they stop.
 async fn live(
     options: SharedOptions,
     server: Arc<Server>,
@@ -44,7 +44,7 @@ async fn live(
             return;
         }
     };
-    // If the opener has gone away, its handle is dropped here and the tasks end at once.
+    // If the caller has stopped waiting, the handle is dropped here and the tasks stop immediately.
     let _gone = opened.send(Ok(store));
     for task in tasks {
         if let Err(error) = task.await {

@@ -1,9 +1,9 @@
-//! Moves committed pages from the write-ahead log into the database, beside the commits.
+//! Copies committed pages from the write-ahead log into the database, concurrently with commits.
 //!
-//! SQLite would do it inside a commit once the log has grown, which costs that commit some ten milliseconds. Here a
-//! second connection copies while commits go on (a passive checkpoint takes no lock that a commit needs). As commits go
-//! on, the copy never quite reaches the end of the log, and only a log that was copied to its end starts over. So when
-//! it has grown to its limit, the writer itself copies the little that is left, between two commits.
+//! By default SQLite checkpoints inside a commit once the log has grown, which delays that commit by about ten
+//! milliseconds. Here a second connection runs passive checkpoints, which take no lock that a commit needs. Under
+//! continuous commits they never reach the end of the log, and the log restarts only after it has been copied
+//! completely. So when the log reaches its size limit, the writer copies the small remainder between two commits.
 
 use std::{
     path::PathBuf,
@@ -23,14 +23,14 @@ use crate::{
     sqlite::{lane::Lane, writer::Written},
 };
 
-/// Written bytes that start a checkpoint.
+/// The number of written bytes that triggers a checkpoint.
 pub(crate) const START_BYTES: u64 = 4 * 1_024 * 1_024;
-/// After that long without a commit the rest is copied as well, however little.
+/// The idle time after which a checkpoint runs, even if little was written.
 const QUIET: Duration = Duration::from_secs(1);
-/// Shortest time between two checkpoints: each one syncs two files.
+/// The minimum time between checkpoints, each of which syncs two files.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The task and what it needs.
+/// The state of the checkpoint task.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
     pub(crate) lane: Lane,
@@ -42,11 +42,11 @@ pub(crate) struct Checkpointer {
 }
 
 impl Checkpointer {
-    /// Runs until `stop` says so.
+    /// Runs until `stop` is set, and returns the connection.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) -> Lane {
         let mut failing = false;
         loop {
-            // Waiting is all that stopping interrupts; a statement always runs to its end.
+            // Stopping interrupts only the waits. A statement always runs to completion.
             tokio::select! {
                 () = self.due() => {}
                 _ = stop.wait_for(|stop| *stop) => return self.lane,
@@ -56,7 +56,7 @@ impl Checkpointer {
                 self.health.note(error);
                 self.written.bytes.fetch_add(1, Ordering::Relaxed);
                 if !failing {
-                    tracing::warn!(%error, "checkpoints fail; the log grows until one succeeds");
+                    tracing::warn!(%error, "checkpoint failed; the write-ahead log grows until one succeeds");
                 }
             }
             failing = done.is_err();
@@ -67,7 +67,7 @@ impl Checkpointer {
         }
     }
 
-    /// Waits until enough was written, or something and then nothing for a while.
+    /// Waits until [`START_BYTES`] were written, or until the store has been idle for [`QUIET`] after a write.
     async fn due(&self) {
         loop {
             let written = self.written.bytes.load(Ordering::Relaxed);
@@ -91,14 +91,14 @@ impl Checkpointer {
         if size <= self.wal_limit {
             return Ok(());
         }
-        // What was committed during the first copy is copied by the second, so that the writer's part is small.
+        // A second pass copies the commits made during the first, which leaves little for the writer to copy.
         self.lane.fixed("PRAGMA wal_checkpoint(PASSIVE)").await?;
         let Some(writer) = self.writer.upgrade() else {
             return Ok(());
         };
         let (reply, done) = oneshot::channel();
         if writer.send(Job::FinishCheckpoint(reply)).await.is_ok() {
-            // A store that is being closed does not answer; closing ends the log anyway.
+            // A closing store does not respond, but closing checkpoints the log anyway.
             done.await.unwrap_or(Ok(()))?;
         }
         Ok(())

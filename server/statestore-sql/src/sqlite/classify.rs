@@ -1,14 +1,14 @@
-//! What a database error means to the data plane: [`DbErr`] to [`Error`], in one place.
+//! Converts SQLite and driver errors ([`DbErr`]) to store errors ([`Error`]).
 //!
-//! The question is never "what went wrong" but "was something changed, and is it still known what the file holds". Only a
-//! no to the second one ends a node, and nothing that a request holds can bring it about.
+//! Errors are classified by their effect: whether anything was changed, and whether the file's contents are still
+//! known. Only unknown contents stop a node, and the contents of a request can never cause that.
 
 use callboard_statestore::Error;
 use sea_orm::{DbErr, RuntimeErr};
 
 use crate::health::is_misunderstood;
 
-/// SQLite's primary result codes; extended ones carry them in the lowest byte.
+/// SQLite's primary result codes. An extended code has its primary code in the lowest byte.
 mod code {
     pub(super) const ERROR: i32 = 1;
     pub(super) const BUSY: i32 = 5;
@@ -23,14 +23,14 @@ mod code {
     pub(super) const PROTOCOL: i32 = 15;
     pub(super) const SCHEMA: i32 = 17;
     pub(super) const NOTADB: i32 = 26;
-    /// The file is not where it was.
+    /// The database file was moved or deleted.
     pub(super) const READONLY_DBMOVED: i32 = 1_032;
     pub(super) const CONSTRAINT_PRIMARYKEY: i32 = 1_555;
     pub(super) const CONSTRAINT_UNIQUE: i32 = 2_067;
 }
 
-/// Classifies what sea-orm returned.
-#[expect(clippy::needless_pass_by_value, reason = "it stands behind map_err")]
+/// Classifies an error from sea-orm.
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
 pub(crate) fn db(error: DbErr) -> Error {
     match &error {
         DbErr::ConnectionAcquire(_) => Error::Unavailable(error.to_string()),
@@ -41,10 +41,10 @@ pub(crate) fn db(error: DbErr) -> Error {
     }
 }
 
-/// Classifies what the driver returned.
+/// Classifies an error from the driver.
 ///
-/// SQLite rolls a transaction back, or lets us do it, whenever a statement or COMMIT fails before the log is synced,
-/// so [`Error::Unavailable`] holds for every error that is not about the file itself.
+/// If a statement or COMMIT fails before the log is synced, the transaction is always rolled back, by SQLite or by the
+/// store. [`Error::Unavailable`] is therefore safe for every error that does not concern the file itself.
 pub(crate) fn driver(error: &sqlx::Error) -> Error {
     match error {
         sqlx::Error::Database(inner) => {
@@ -58,7 +58,7 @@ pub(crate) fn driver(error: &sqlx::Error) -> Error {
             Error::Unavailable(error.to_string())
         }
         _ if is_misunderstood(error) => Error::Rejected(error.to_string()),
-        // The connection's thread is gone, and with it what it was doing.
+        // The connection's thread has stopped, so the result of its work is unknown.
         _ => Error::Fatal(error.to_string()),
     }
 }
@@ -69,8 +69,9 @@ fn sqlite(extended: i32, text: String) -> Error {
             return Error::Fatal(format!("the file was moved or deleted: {text}"));
         }
         code::CONSTRAINT_PRIMARYKEY | code::CONSTRAINT_UNIQUE => {
-            // Only the owner of a shard gives out the places of its rows.
-            return Error::Fatal(format!("somebody else writes this node's rows: {text}"));
+            // Only a shard's owner assigns its sequence numbers, so a duplicate key means that there is a second
+            // writer.
+            return Error::Fatal(format!("another process is writing this node's rows: {text}"));
         }
         _ => {}
     }
@@ -81,16 +82,16 @@ fn sqlite(extended: i32, text: String) -> Error {
         code::FULL => Error::Unavailable(format!("the disk or the database is full: {text}")),
         code::NOMEM | code::INTERRUPT | code::SCHEMA => Error::Unavailable(text),
         code::READONLY => {
-            Error::Unavailable(format!("the database takes no writes for now: {text}"))
+            Error::Unavailable(format!("the database is currently read-only: {text}"))
         }
-        // Too many open files or the like: the file that is already open is not in doubt.
+        // For example, too many open files. The database file that is already open is unaffected.
         code::CANTOPEN => Error::Unavailable(format!("a file cannot be opened: {text}")),
         code::IOERR => Error::Fatal(format!("reading or writing failed: {text}")),
         code::CORRUPT | code::NOTADB => Error::Fatal(format!("the file is damaged: {text}")),
         code::ERROR if text.contains("within a transaction") => {
             Error::Fatal(format!("an earlier transaction could not be ended: {text}"))
         }
-        // Too long, out of range: what was asked is not to the database's taste.
+        // The request is invalid, for example because a value is too long or out of range.
         _ => Error::Rejected(text),
     }
 }

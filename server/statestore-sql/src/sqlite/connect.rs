@@ -1,4 +1,4 @@
-//! Opens the database: pragmas, their verification, the schema, the writer epoch.
+//! Opens the database: sets and verifies pragmas, migrates the schema and increments the writer epoch.
 
 use std::{path::Path, time::Duration};
 
@@ -22,14 +22,16 @@ use crate::{
     },
 };
 
-/// How long a connection waits for another one of this process. Locks are short: a commit, the end of a checkpoint.
+/// How long a connection waits for a lock held by another connection of this process. Only commits and the end of a
+/// checkpoint hold locks, and only briefly.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Prepared statements per connection. Above what `sql.rs` makes in a period of the spill ring.
+/// The size of each connection's prepared statement cache. It exceeds the number of statements that `sql.rs` builds in
+/// one period of the spill ring.
 const STATEMENTS: usize = 512;
-/// Connections: the writer, the readers, the checkpointer.
+/// The pool size, which covers the writer, the readers and the checkpointer.
 const CONNECTIONS_MAX: u32 = 8;
 
-/// Opens the pool that lanes are taken from, with the schema up to date. The caller holds the folder's lock.
+/// Opens the connection pool and migrates the schema. The caller must hold the data directory's lock.
 pub(crate) async fn open(
     folder: &Folder,
     options: &SqliteOptions,
@@ -37,7 +39,8 @@ pub(crate) async fn open(
     let database = folder.database();
     refuse_foreign_file(&database)?;
     let settings = pragmas(SqliteConnectOptions::new().filename(&database), options);
-    // A database takes this before its first table only, and each connection that says it makes a commit.
+    // `auto_vacuum` takes effect only before the first table is created, and setting it causes a commit. So set it only
+    // on a new database.
     let is_new = !database.metadata().is_ok_and(|file| file.len() > 0);
     let first = settings.clone();
     let pool =
@@ -47,15 +50,16 @@ pub(crate) async fn open(
         Ok(()) => Ok(pool),
         Err(Refusal::Database(error)) => Err(classify::db(error)),
         Err(Refusal::Newer { schema, minimum }) => Err(Error::Refused(format!(
-            "the data folder {} was written by a newer release (schema {schema}, needs at least {minimum}; this \
-             release knows {SCHEMA_VERSION}). Start that release, or restore a backup made before the upgrade",
+            "the data directory {} was written by a newer release (schema {schema}, needs at least \
+                 {minimum}; this release supports {SCHEMA_VERSION}). Start that release, or restore a backup made \
+                 before the upgrade",
             folder.path().display()
         ))),
     }
 }
 
 pub(crate) async fn pool(settings: SqliteConnectOptions) -> Result<DatabaseConnection, Error> {
-    // The address is only a form to fill in: the file's name is in the settings, because it may hold any character.
+    // The URL is a placeholder. The real file name is in `settings`, because it may contain any character.
     let mut connect = ConnectOptions::new("sqlite:store.db");
     connect
         .max_connections(CONNECTIONS_MAX)
@@ -67,7 +71,8 @@ pub(crate) async fn pool(settings: SqliteConnectOptions) -> Result<DatabaseConne
     Database::connect(connect).await.map_err(classify::db)
 }
 
-/// Settings for backups and restores. Their rows and statements are large, and the checkpointer does not hear of them.
+/// Returns the connection settings for backups and restores. Their rows and statements are large, and the checkpointer
+/// is not notified of their writes.
 pub(crate) fn for_dumps(folder: &Folder, options: &SqliteOptions) -> SqliteConnectOptions {
     pragmas(SqliteConnectOptions::new().filename(folder.database()), options)
         .row_buffer_size(16)
@@ -76,11 +81,11 @@ pub(crate) fn for_dumps(folder: &Folder, options: &SqliteOptions) -> SqliteConne
         .pragma("wal_autocheckpoint", "10000")
 }
 
-/// Rewrites the database of a stopped node without its free space, and so that it gives space back by itself from then on.
-/// Returns its size in bytes before and after.
+/// Rewrites a stopped node's database without its free space, and enables incremental vacuum. Returns the size in bytes
+/// before and after.
 ///
 /// # Errors
-/// The folder has no database or is in use, or the disk is full. The database is as before then.
+/// Fails if the directory has no database or is in use, or if the disk is full. The database is then unchanged.
 #[boxed]
 pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
     let database = path.join(super::folder::DATABASE);
@@ -95,7 +100,7 @@ pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
     let pool = open(&folder, &options).await?;
     let mut lane = lane(&pool, options.cache_kib).await?;
     pool.close().await.map_err(classify::db)?;
-    // The copy need not fit into memory.
+    // Uses a temporary file, because the copy may not fit in memory.
     lane.fixed("PRAGMA temp_store = FILE; PRAGMA auto_vacuum = INCREMENTAL; VACUUM; PRAGMA wal_checkpoint(TRUNCATE)").await?;
     lane.close().await?;
     Ok((before, size()?))
@@ -111,10 +116,11 @@ fn pragmas(base: SqliteConnectOptions, options: &SqliteOptions) -> SqliteConnect
         .page_size(options.page_size)
         .pragma("journal_mode", options.journal_mode.clone())
         .pragma("synchronous", options.synchronous.clone())
-        // Where fsync alone leaves data in the drive's cache, these make it go further; elsewhere they do nothing.
+        // On systems where fsync leaves data in the drive's cache, these force a full flush. Elsewhere they have no
+        // effect.
         .pragma("fullfsync", "1")
         .pragma("checkpoint_fullfsync", "1")
-        // Checkpoints run on a connection of their own: inside a commit they cost ten milliseconds.
+        // Checkpoints run on a separate connection, because they would add ten milliseconds to a commit.
         .pragma("wal_autocheckpoint", "0")
         .pragma("journal_size_limit", options.wal_limit.to_string())
         .pragma("temp_store", "MEMORY");
@@ -124,8 +130,8 @@ fn pragmas(base: SqliteConnectOptions, options: &SqliteOptions) -> SqliteConnect
     connect
 }
 
-/// Takes a connection out of the pool for good, gives it a page cache and verifies that its commits survive loss of
-/// power.
+/// Detaches a connection from the pool, sets its page cache size, and verifies that its commits survive a power
+/// failure.
 pub(crate) async fn lane(pool: &DatabaseConnection, cache_kib: u32) -> Result<Lane, Error> {
     let connection = pool.get_sqlite_connection_pool().acquire().await;
     let connection = connection.map_err(|error| classify::driver(&error))?;
@@ -138,14 +144,16 @@ pub(crate) async fn lane(pool: &DatabaseConnection, cache_kib: u32) -> Result<La
     let level = level.first().map_or(Ok(0), |row| row.number(0))?;
     if !mode.eq_ignore_ascii_case("wal") || level < 2 {
         return Err(Error::Refused(format!(
-            "the database runs with journal_mode={mode}, synchronous={level}; commits are only safe with wal and 2 \
-             (full). Put the data folder on a local disk: shared memory does not work on some network file systems"
+            "the database runs with journal_mode={mode}, synchronous={level}; commits are only safe with wal \
+                 and 2 (full). Put the data directory on a local disk: shared memory does not work on some \
+                 network file systems"
         )));
     }
     Ok(lane)
 }
 
-/// Raises the writer epoch: from here on, commits of an earlier opening fail even if its lock was lost.
+/// Increments the writer epoch. Commits from a process that opened the store earlier then fail, even if the file lock
+/// did not exclude it.
 pub(crate) async fn raise_epoch(lane: &mut Lane) -> Result<u64, Error> {
     let rows = lane
         .fixed(
@@ -154,13 +162,13 @@ pub(crate) async fn raise_epoch(lane: &mut Lane) -> Result<u64, Error> {
         .await?;
     let row = rows.first().ok_or_else(|| {
         Error::Fatal(
-            "the writer_epoch row is missing; restore the data folder from a backup".into(),
+            "the writer_epoch row is missing; restore the data directory from a backup".into(),
         )
     })?;
     row.number(0).map(unsigned)
 }
 
-/// An existing file that is no database is left alone and named.
+/// Rejects an existing file that is not a SQLite database, without modifying it.
 fn refuse_foreign_file(database: &Path) -> Result<(), Error> {
     use std::io::Read;
     let Ok(mut file) = std::fs::File::open(database) else {
@@ -178,7 +186,7 @@ fn refuse_foreign_file(database: &Path) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Refused(format!(
-        "{} is not a Callboard database. Give the node another data folder, or restore a backup",
+        "{} is not a Callboard database. Give the node another data directory, or restore a backup",
         database.display()
     )))
 }

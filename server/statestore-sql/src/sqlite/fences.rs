@@ -17,10 +17,10 @@ use crate::{
 
 const ALL: &str = "SELECT \"system\", \"type\", \"shard\", \"epoch\", \"node\", \"low_water\" FROM \"shard_fence\"";
 const FORGET: &str = "DELETE FROM \"shard_fence\" WHERE \"system\" = ? AND \"type\" = ?";
-/// Rows of one statement: six parameters each.
+/// The maximum number of rows per statement. Each row has six parameters.
 const ROWS_MAX: usize = 256;
 
-/// Reads the table.
+/// Reads all fence rows.
 pub(crate) async fn read(lane: &mut Lane) -> Result<Fences, Error> {
     let mut fences = HashMap::new();
     for row in lane.fixed(ALL).await? {
@@ -39,14 +39,14 @@ pub(crate) async fn read(lane: &mut Lane) -> Result<Fences, Error> {
     Ok(Fences(fences))
 }
 
-/// Removes the rows of a type, inside a transaction of the caller.
+/// Deletes a type's fence rows, in the caller's transaction.
 pub(crate) async fn forget(lane: &mut Lane, system: &str, actor_type: &str) -> Result<(), Error> {
     let mut parameters = Parameters::with_room(2);
     parameters.string(system.to_owned()).string(actor_type.to_owned());
     lane.execute(FORGET.into(), parameters).await.map(|_| ())
 }
 
-/// Writes fence rows, inside a transaction of the caller.
+/// Writes fence rows, in the caller's transaction.
 pub(crate) async fn write(
     lane: &mut Lane,
     statements: &mut Statements,

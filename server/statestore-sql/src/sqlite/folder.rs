@@ -1,4 +1,4 @@
-//! The data folder and the lock that keeps other processes out of it.
+//! The data directory, and the lock that keeps other processes from using it.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -8,10 +8,10 @@ use std::{
 
 use callboard_statestore::Error;
 
-/// The database's file in a data folder.
+/// The name of the database file in a data directory.
 pub(crate) const DATABASE: &str = "store.db";
 
-/// A data folder that this process holds until the value is dropped.
+/// A data directory that stays locked until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
@@ -19,54 +19,55 @@ pub(crate) struct Folder {
 }
 
 impl Drop for Folder {
-    /// Closing the file alone would not do while a process that this one is just starting still has a copy of it.
+    /// Unlocks explicitly. Closing the file would not release the lock while a child process that is being spawned has
+    /// a copy of the descriptor.
     fn drop(&mut self) {
         if let Err(error) = self.lock.unlock() {
-            tracing::warn!(%error, folder = %self.path.display(), "the data folder was not unlocked");
+            tracing::warn!(%error, folder = %self.path.display(), "failed to unlock the data directory");
         }
     }
 }
 
 impl Folder {
-    /// Creates the folder if needed and takes its lock.
+    /// Creates the directory if needed, and locks it.
     pub(crate) fn hold(path: &Path) -> Result<Self, Error> {
         let failed = |what: &str, error: io::Error| {
             Error::Refused(format!("{what} {} failed: {error}", path.display()))
         };
-        create(path).map_err(|error| failed("creating the data folder", error))?;
+        create(path).map_err(|error| failed("creating the data directory", error))?;
         let path =
-            fs::canonicalize(path).map_err(|error| failed("looking up the data folder", error))?;
+            fs::canonicalize(path).map_err(|error| failed("looking up the data directory", error))?;
         let mut lock = OpenOptions::new()
             .create(true)
             .truncate(false)
             .read(true)
             .write(true)
             .open(path.join("LOCK"))
-            .map_err(|error| failed("opening the lock of the data folder", error))?;
+            .map_err(|error| failed("opening the lock of the data directory", error))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(taken(&path)),
             Err(TryLockError::Error(error)) => {
-                return Err(failed("locking the data folder", error));
+                return Err(failed("locking the data directory", error));
             }
         }
-        // For people only: the lock is what counts.
+        // The process id is only informational. The file lock provides the exclusion.
         let written = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
-        written.map_err(|error| failed("writing to the data folder", error))?;
+        written.map_err(|error| failed("writing to the data directory", error))?;
         Ok(Self { path, lock })
     }
 
-    /// The database file.
+    /// Returns the path of the database file.
     pub(crate) fn database(&self) -> PathBuf {
         self.path.join(DATABASE)
     }
 
-    /// The database's write-ahead log.
+    /// Returns the path of the write-ahead log.
     pub(crate) fn log(&self) -> PathBuf {
         self.path.join("store.db-wal")
     }
 
-    /// The folder.
+    /// Returns the path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -79,14 +80,14 @@ fn taken(path: &Path) -> Error {
         process => format!(" (process {process})"),
     };
     Error::Refused(format!(
-        "the data folder {} is in use by another Callboard node{holder}. Stop that node, or give this one another \
-         folder",
+        "the data directory {} is in use by another Callboard node{holder}. Stop that node, or give this one \
+             another directory",
         path.display()
     ))
 }
 
-/// Creates the folder for this user only, and makes its name durable: a folder that vanishes with the power takes
-/// every commit with it.
+/// Creates the directory, accessible only to this user, and syncs its parent. Otherwise a power failure could lose the
+/// directory and every commit in it.
 fn create(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -114,9 +115,9 @@ mod tests {
 
     #[test]
     fn a_folder_is_free_at_once_also_while_a_started_process_has_a_copy_of_its_lock() {
-        let place = tempfile::TempDir::new().expect("a folder");
+        let place = tempfile::TempDir::new().expect("a directory");
         let folder = Folder::hold(place.path()).expect("hold");
-        // What a fork leaves in the new process until it runs its program.
+        // Simulates the descriptor that a forked child holds until it calls exec.
         let copy = folder.lock.try_clone().expect("a copy");
         assert!(Folder::hold(place.path()).is_err(), "held twice");
         drop(folder);

@@ -1,4 +1,4 @@
-//! One connection in the hands of one task, and the parameters of its statements.
+//! A SQLite connection that is owned by one task, and the parameters of its statements.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use sqlx::{
 
 use crate::{columns::Columns, sqlite::classify};
 
-/// A connection. Statements run one after the other on the task that owns it, which no request can cancel.
+/// A connection. Its statements run sequentially on the owning task, which a request cannot cancel.
 #[derive(Debug)]
 pub(crate) struct Lane(SqliteConnection);
 
@@ -20,13 +20,13 @@ impl Lane {
         Self(connection)
     }
 
-    /// Runs a statement, or several in one text, and returns all rows.
+    /// Runs one or more statements, and returns all rows.
     pub(crate) async fn rows(
         &mut self,
         text: Arc<str>,
         parameters: Parameters,
     ) -> Result<Vec<SqliteRow>, Error> {
-        // Every text comes from `sql.rs`; values only travel as parameters.
+        // All SQL text comes from `sql.rs`, and values are always bound as parameters.
         sqlx::query_with(AssertSqlSafe(text), parameters.0)
             .fetch_all(&mut self.0)
             .await
@@ -46,12 +46,12 @@ impl Lane {
             .map_err(|error| classify::driver(&error))
     }
 
-    /// Runs a fixed text without parameters.
+    /// Runs static SQL without parameters.
     pub(crate) async fn fixed(&mut self, text: &'static str) -> Result<Vec<SqliteRow>, Error> {
         sqlx::query(text).fetch_all(&mut self.0).await.map_err(|error| classify::driver(&error))
     }
 
-    /// Closes the connection. The last one to close also ends the write-ahead log.
+    /// Closes the connection. Closing the last connection also checkpoints and removes the write-ahead log.
     pub(crate) async fn close(self) -> Result<(), Error> {
         self.0.close().await.map_err(|error| classify::driver(&error))
     }
@@ -62,7 +62,7 @@ impl Lane {
 pub(crate) struct Parameters(SqliteArguments);
 
 impl Parameters {
-    /// Room for a number of values.
+    /// Creates an empty list with capacity for `values` parameters.
     pub(crate) fn with_room(values: usize) -> Self {
         let mut parameters = Self::default();
         parameters.0.reserve(values, 0);

@@ -1,34 +1,35 @@
-//! How a SQLite store is opened.
+//! Options for opening a SQLite store.
 
 use std::{path::PathBuf, time::Duration};
 
 use callboard_statestore::Error;
 use callboard_types::limits;
 
-/// Where a SQLite store lives and how it uses memory and disk. The owner of the node's configuration fills it in.
+/// The location of a SQLite store and its memory and disk settings, from the node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SqliteOptions {
-    /// The data folder. Created if it is missing; one process at a time holds it.
+    /// The data directory. It is created if missing, and only one process can use it at a time.
     pub folder: PathBuf,
-    /// How long outcomes are kept, counted from a call's creation. Sets how much of them is dropped at a time.
+    /// How long outcomes are kept after a call's creation. It also determines how many outcomes expire at once.
     pub outcome_window: Duration,
-    /// Size of a database page in bytes; only counts when the data folder is new.
+    /// The size of a database page in bytes. Applies only to a new database.
     pub page_size: u32,
-    /// Page cache of the writing connection, in KiB. The two reading ones take a quarter of it each.
+    /// The page cache size of the write connection, in KiB. Each of the two read connections gets a quarter of this
+    /// size.
     pub cache_kib: u32,
-    /// Size of the write-ahead log, in bytes, above which commits pause for the end of a checkpoint.
+    /// The size of the write-ahead log, in bytes, above which commits pause until a checkpoint finishes.
     pub wal_limit: u64,
-    /// Largest size of the database in pages; 0 for as much as the disk holds. A full database refuses commits as a
-    /// full disk does.
+    /// The maximum size of the database in pages, or 0 for no limit. At the limit, commits fail as if the disk were
+    /// full.
     pub max_pages: u32,
-    /// `journal_mode` that the user asked for. Anything but `wal` is refused.
+    /// The configured `journal_mode`. Only `wal` is accepted.
     pub journal_mode: String,
-    /// `synchronous` that the user asked for. Anything weaker than `full` is refused.
+    /// The configured `synchronous` level. Anything weaker than `full` is rejected.
     pub synchronous: String,
 }
 
 impl SqliteOptions {
-    /// The defaults, for a data folder.
+    /// Returns the default options for a data directory.
     #[must_use]
     pub fn new(folder: impl Into<PathBuf>) -> Self {
         let window = u64::try_from(limits::OUTCOME_WINDOW_MS).unwrap_or(u64::MAX);
@@ -44,23 +45,24 @@ impl SqliteOptions {
         }
     }
 
-    /// Reads `sqlite:FOLDER?setting=value&...`. Settings: `page_size`, `cache_kib`, `max_pages`, `journal_mode`,
-    /// `synchronous`.
+    /// Parses `sqlite:DIRECTORY?setting=value&...`. The settings are `page_size`, `cache_kib`, `max_pages`,
+    /// `journal_mode` and `synchronous`.
     ///
     /// # Errors
-    /// [`Error::Refused`] names what is wrong. Weak durability is refused when the store is opened.
+    /// Returns [`Error::Refused`] if the URL is invalid. Weak durability settings are rejected later, when the store is
+    /// opened.
     pub fn from_url(url: &str) -> Result<Self, Error> {
         let refused = |why: String| Err(Error::Refused(why));
         let Some(rest) = url.strip_prefix("sqlite:") else {
-            // Not shown: it may have a password in it.
+            // The message omits the URL, which may contain a password.
             return refused(
-                "store.url starts with none of sqlite:, postgres:// and mysql://".to_owned(),
+                "store.url must start with sqlite:, postgres:// or mysql://".to_owned(),
             );
         };
         let rest = rest.strip_prefix("//").unwrap_or(rest);
         let (folder, settings) = rest.split_once('?').unwrap_or((rest, ""));
         if folder.is_empty() {
-            return refused(format!("\"{url}\" names no data folder"));
+            return refused(format!("\"{url}\" names no data directory"));
         }
         let mut options = Self::new(folder);
         for setting in settings.split('&').filter(|setting| !setting.is_empty()) {
@@ -77,8 +79,8 @@ impl SqliteOptions {
                 "synchronous" => value.clone_into(&mut options.synchronous),
                 _ => {
                     return refused(format!(
-                        "\"{name}\" is not a setting of a SQLite store; there are page_size, cache_kib, \
-                         max_pages, journal_mode and synchronous"
+                        "\"{name}\" is not a setting of a SQLite store; the settings are page_size, \
+                             cache_kib, max_pages, journal_mode and synchronous"
                     ));
                 }
             }
@@ -86,7 +88,7 @@ impl SqliteOptions {
         Ok(options)
     }
 
-    /// Refuses settings that would lose acknowledged commits with the power.
+    /// Rejects an invalid page size, and settings that would lose acknowledged commits in a power failure.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if !self.journal_mode.eq_ignore_ascii_case("wal") {
             return Err(Error::Refused(format!(
@@ -97,8 +99,8 @@ impl SqliteOptions {
         let synchronous = self.synchronous.to_ascii_lowercase();
         if !["full", "2", "extra", "3"].contains(&synchronous.as_str()) {
             return Err(Error::Refused(format!(
-                "synchronous={} would lose acknowledged actions with the power: the store needs full or extra. \
-                 Remove the setting",
+                "synchronous={} would lose acknowledged commits in a power failure: the store needs full or \
+                     extra. Remove the setting",
                 self.synchronous
             )));
         }

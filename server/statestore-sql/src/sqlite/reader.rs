@@ -1,4 +1,4 @@
-//! The tasks that read. Each has its own connection, so reading never waits for a commit.
+//! The reader tasks. Each has its own connection, so a read never waits for a commit.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -25,12 +25,13 @@ use crate::{
 mod workflow;
 
 const SIZE: &str = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
-/// Keys of one statement.
+/// The maximum number of keys per statement.
 const KEYS_MAX: usize = 256;
-/// Spill lookups of one statement: a compound of that many selects, of at most 500.
+/// The maximum number of spill lookups per statement. Each is one term of a compound SELECT, and SQLite allows 500
+/// terms.
 const QUERIES_MAX: usize = 32;
 
-/// A reading connection.
+/// A reader and its connection.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) lane: Lane,
@@ -40,7 +41,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Answers until nobody can ask any more or the store is closed.
+    /// Serves requests until the store is closed or all senders are dropped.
     pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<Question>) -> Lane {
         while let Some(question) = questions.recv().await {
             match question {
@@ -133,7 +134,7 @@ impl Reader {
             keys.entry(&id.key).or_default().push(at);
         }
         for ((system, actor_type), wanted) in by_type {
-            // The first place of each key stands for the key.
+            // Queries each distinct key once, using its first position.
             let places: Vec<usize> = wanted.values().map(|places| places[0]).collect();
             for part in places.chunks(KEYS_MAX) {
                 let keys = padded(part.len());
@@ -168,7 +169,8 @@ impl Reader {
                 let count = padded(part.len());
                 let mut parameters = Parameters::with_room(count * 10);
                 for at in 0..count {
-                    // A repeated query would repeat its answers, so padding asks for nobody.
+                    // Repeating a query as padding would duplicate its results, so padding uses a range that matches
+                    // nothing.
                     let place = part.get(at).copied();
                     let (id, created) = &queries[place.unwrap_or(part[0])];
                     let hash = key_hash(&id.key).cast_signed();

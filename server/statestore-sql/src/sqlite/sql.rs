@@ -1,8 +1,8 @@
-//! The statements, built once per shape by sea-query and kept as text, so that the driver finds them prepared.
+//! The SQLite statements. sea-query builds each shape once, and the text is cached so that the driver can reuse its
+//! prepared statement.
 //!
-//! Everything that can be said portably is said through sea-query. What only SQLite has (its `BEGIN IMMEDIATE`,
-//! `changes()` and several statements in one request, which saves a thread switch each) stands in [`Shape::Upsert`] and
-//! the constants below.
+//! Portable SQL is built with sea-query. SQLite-specific SQL is in [`Shape::Upsert`] and the constants below:
+//! `BEGIN IMMEDIATE`, `changes()`, and several statements in one request, which saves a thread switch per statement.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -21,11 +21,12 @@ pub(crate) use workflow::Flow;
 /// Opens a transaction that excludes other writers and reads the writer epoch.
 pub(crate) const BEGIN: &str =
     "BEGIN IMMEDIATE; SELECT \"epoch\" FROM \"writer_epoch\" WHERE \"id\" = 1";
-/// How many rows the upsert before it wrote, and whether it inserted one where it should have updated.
+/// Returns the number of rows that the preceding upsert wrote, and whether it inserted a row that it should have
+/// updated.
 const COUNT: &str =
     "SELECT changes(), EXISTS(SELECT 1 FROM \"actors\" WHERE \"prev_revision\" <> 0)";
 
-/// Parameters of one row of an upsert.
+/// The parameters of one row of an upsert.
 pub(crate) const ACTOR_COLUMNS: [Actors; 13] = [
     Actors::System,
     Actors::Type,
@@ -42,53 +43,53 @@ pub(crate) const ACTOR_COLUMNS: [Actors; 13] = [
     Actors::State,
 ];
 
-/// A statement and how many rows, keys or queries it takes.
+/// A statement and its number of rows, keys or queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Shape {
-    /// Actor rows. With `begin`, the transaction is opened first and the answer starts with the writer epoch.
+    /// Writes actor rows. With `begin`, it opens the transaction first, and the result starts with the writer epoch.
     Upsert { rows: usize, begin: bool },
-    /// One actor row that exists, in a transaction of its own; see [`update_one`].
+    /// Updates one existing actor row in its own transaction; see [`update_one`].
     UpdateOne,
-    /// Actors of one type by key.
+    /// Reads actors of one type by key.
     Load { keys: usize },
-    /// Revisions of actors of one type by key.
+    /// Reads the revisions of actors of one type by key.
     Revisions { keys: usize },
-    /// Accepted calls.
+    /// Inserts accepted calls.
     Accept { rows: usize },
     /// Removes accepted calls of one shard by sequence.
     Answered { sequences: usize },
-    /// Accepted calls of one shard from above a sequence, in sequence.
+    /// Reads a shard's accepted calls after a sequence number, in order.
     Inbox,
-    /// The same without the calls.
+    /// Like `Inbox`, but returns each call's size instead of its contents.
     InboxIndex,
-    /// Packs for one spill table.
+    /// Inserts packs into one spill table.
     Spill { slot: usize, rows: usize },
-    /// Looks for packs in one spill table; the answer starts with the number of the query.
+    /// Searches one spill table for packs. Each result row starts with the index of its query.
     Spilled { slot: usize, queries: usize },
-    /// What spill tables hold.
+    /// Writes the upper bounds of spill tables.
     Slots { rows: usize },
-    /// Fence rows.
+    /// Writes fence rows.
     Fences { rows: usize },
-    /// Actors of one type in key order.
+    /// Lists the actors of one type in key order.
     List { after_is_excluded: bool },
-    /// What a commit brings beside rows of actors.
+    /// A statement for the outbox, broadcasts, history or dead letters.
     Flow(Flow),
 }
 
-/// The statements in use.
+/// A cache of statement texts.
 #[derive(Debug, Default)]
 pub(crate) struct Statements(HashMap<Shape, Arc<str>>);
 
 impl Statements {
-    /// The text of a statement.
+    /// Returns the text of a statement, building it on first use.
     pub(crate) fn get(&mut self, shape: Shape) -> Arc<str> {
         let text = self.0.entry(shape).or_insert_with(|| build(shape).into());
         Arc::clone(text)
     }
 }
 
-/// Splits `count` rows into statements: few statements per batch, few different ones over time. Exact up to 32; above,
-/// a multiple of 32 up to `most`.
+/// Splits `count` rows into statement sizes, so that a batch needs few statements and few distinct sizes occur. Sizes
+/// up to 32 are exact; larger ones are multiples of 32, up to `most`.
 pub(crate) fn chunks(count: usize, most: usize) -> impl Iterator<Item = usize> {
     let mut left = count;
     std::iter::from_fn(move || {
@@ -98,7 +99,7 @@ pub(crate) fn chunks(count: usize, most: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The same for rows that seldom come: sizes are powers of two, so that there are few different statements.
+/// Like [`chunks`], for rarely used statements. Sizes are powers of two, so that even fewer distinct sizes occur.
 pub(crate) fn powers(count: usize, most: usize) -> impl Iterator<Item = usize> {
     let mut left = count;
     std::iter::from_fn(move || {
@@ -108,13 +109,13 @@ pub(crate) fn powers(count: usize, most: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The smallest size of a padded statement that holds `count`; the largest one if none does.
+/// Returns the smallest padded statement size that fits `count` rows, or the largest size if none does.
 pub(crate) fn padded(count: usize) -> usize {
     const SIZES: [usize; 5] = [1, 8, 32, 128, 256];
     SIZES.into_iter().find(|size| *size >= count).unwrap_or(256)
 }
 
-/// The same for rows that often come: at most seven too many, in one statement.
+/// Like [`padded`], for frequently used statements. Adds at most seven rows of padding.
 pub(crate) fn eighths(count: usize) -> usize {
     if count <= 8 { count } else { count.next_multiple_of(8) }
 }
@@ -172,7 +173,7 @@ fn build(shape: Shape) -> String {
 }
 
 fn text(statement: &impl QueryStatementWriter) -> String {
-    // The values are placeholders: only the text is used.
+    // Only the text is used; the values are dummies.
     statement.build(SqliteQueryBuilder).0
 }
 
@@ -197,8 +198,8 @@ fn insert<C: IntoIden, const N: usize>(
 fn upsert(rows: usize) -> InsertStatement {
     let expected = Expr::col((Actors::Table, Actors::Revision))
         .eq(Expr::col((Alias::new("excluded"), Actors::PrevRevision)));
-    // All but the key (the first three) and the shard, which never change: writing them, the same or not, would write
-    // their indexes too. The expectation itself is not kept.
+    // Updates everything except the key (the first three columns) and the shard. Those never change, and writing them
+    // would also rewrite their indexes. The expected revision is not stored.
     let updated =
         ACTOR_COLUMNS[4..].iter().copied().filter(|column| !matches!(column, Actors::PrevRevision));
     let replace = OnConflict::columns([Actors::System, Actors::Type, Actors::Key])
@@ -296,8 +297,8 @@ fn inbox() -> SelectStatement {
         .take()
 }
 
-/// Parameters per query: its number, key hash, creation time, narrow end, key hash, creation time; then creation time,
-/// system, type, key.
+/// Builds a spill lookup. Parameters per query: its index, key hash, creation time, latest end of a narrow pack, key
+/// hash, creation time, latest start, system, type, key.
 fn spilled(slot: usize, queries: usize) -> String {
     let narrow = || {
         Condition::all()
@@ -324,7 +325,7 @@ fn spilled(slot: usize, queries: usize) -> String {
             .and_where(Expr::col(Spill::Key).eq(bound()))
             .take()
     };
-    // A compound of plain selects; sea-query would put each into parentheses, which SQLite does not take.
+    // Joins the SELECTs by hand, because sea-query would put each in parentheses, which SQLite rejects.
     let parts: Vec<String> = (0..queries).map(|_| text(&one())).collect();
     parts.join(" UNION ALL ")
 }

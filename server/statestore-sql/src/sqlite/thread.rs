@@ -1,4 +1,4 @@
-//! The store's own thread: opens the database, runs the tasks, closes everything in order.
+//! The store's thread, which opens the database, runs the tasks and shuts them down in order.
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-/// Reading connections. Two keep a long listing from delaying activations.
+/// The number of read connections. With two, a long listing does not delay activations.
 const READERS: usize = 2;
 const SLOTS: &str = "SELECT \"slot\", \"holds_until\" FROM \"spill_slot\"";
 
@@ -38,7 +38,7 @@ pub(crate) async fn start(options: SqliteOptions) -> Result<SqlStore, Error> {
     own_thread::start(move |opened| live(options, opened)).await
 }
 
-/// The whole life of a store.
+/// Opens the store and runs its tasks until they stop.
 async fn live(options: SqliteOptions, opened: oneshot::Sender<Result<SqlStore, Error>>) {
     let (tasks, store) = match open(&options).await {
         Ok(parts) => parts,
@@ -47,12 +47,12 @@ async fn live(options: SqliteOptions, opened: oneshot::Sender<Result<SqlStore, E
             return;
         }
     };
-    // If the opener has gone away, its handle is dropped here and the tasks end at once.
+    // If the caller has stopped waiting, the handle is dropped here and the tasks stop immediately.
     let _gone = opened.send(Ok(store));
     tasks.finish().await;
 }
 
-/// The running tasks and what must outlive them.
+/// The running tasks, and the resources that must outlive them.
 struct Tasks {
     writer: JoinHandle<Lane>,
     readers: Vec<JoinHandle<Lane>>,
@@ -63,7 +63,8 @@ struct Tasks {
 }
 
 impl Tasks {
-    /// Waits for the tasks and closes the connections, the writer's last: closing it ends the log.
+    /// Waits for the tasks and closes their connections. The writer's is closed last, because that removes the
+    /// write-ahead log.
     async fn finish(self) {
         let mut lanes = vec![];
         let writer = self.writer.await;
@@ -90,7 +91,7 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
     for _ in 0..READERS {
         reader_lanes.push(connect::lane(&pool, options.cache_kib / 4).await?);
     }
-    // Checkpoints copy from file to file.
+    // Checkpoints copy from file to file, so a small cache is enough.
     let checkpoint_lane = connect::lane(&pool, 64).await?;
     pool.close().await.map_err(crate::sqlite::classify::db)?;
 

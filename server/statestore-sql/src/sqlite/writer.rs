@@ -1,5 +1,5 @@
-//! The one task that writes: it takes jobs from a bounded channel and runs each to its end, whether or not anybody
-//! still waits for the answer.
+//! The only task that writes. It takes requests from a bounded channel, and finishes each one even if its caller has
+//! stopped waiting.
 
 use std::sync::{
     Arc,
@@ -30,13 +30,13 @@ mod commit;
 mod shrink;
 mod workflow;
 
-/// Ids of messages that one [`Job::Expire`] drops at most: commits wait for it.
+/// The maximum number of message ids that one expiry request deletes. Commits wait while it runs.
 const EXPIRE_IDS_MAX: i64 = 1_000;
 const RECORD_CLUSTER: &str = "INSERT INTO \"store_meta\" (\"name\", \"value\") VALUES ('cluster_id', ?) \
                               ON CONFLICT (\"name\") DO NOTHING";
 const CLUSTER: &str = "SELECT \"value\" FROM \"store_meta\" WHERE \"name\" = 'cluster_id'";
 
-/// The recorded name of the cluster.
+/// Returns the recorded cluster id.
 pub(crate) async fn cluster_id(lane: &mut Lane) -> Result<Option<String>, Error> {
     let rows = lane.fixed(CLUSTER).await?;
     rows.first().map(|row| row.text(0).map(ToOwned::to_owned)).transpose()
@@ -47,18 +47,18 @@ pub(crate) async fn cluster_id(lane: &mut Lane) -> Result<Option<String>, Error>
 pub(crate) struct Written {
     /// An estimate in bytes.
     pub(crate) bytes: AtomicU64,
-    /// Told after each commit.
+    /// Notified after each commit.
     pub(crate) more: Notify,
 }
 
-/// The writer's connection and everything it knows about the database.
+/// The writer's connection and its cached copy of the database's metadata.
 #[derive(Debug)]
 pub(crate) struct Writer {
     pub(crate) lane: Lane,
     pub(crate) epoch: u64,
     pub(crate) fences: Fences,
     pub(crate) ring: Arc<Ring>,
-    /// What `spill_slot` says; the ring runs ahead of it while a commit is under way.
+    /// The upper bounds that are stored in `spill_slot`. During a commit, the ring's bounds can be higher.
     pub(crate) slots: [i64; SPILL_TABLES],
     pub(crate) statements: Statements,
     pub(crate) health: Arc<Health>,
@@ -66,7 +66,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Runs jobs until nobody can send any more or the store is closed.
+    /// Runs requests until the store is closed or all senders are dropped.
     pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) -> Lane {
         let mut shrinker = shrink::Shrinker::new();
         while let Some(job) = shrinker.until_job(&mut self, &mut jobs).await {
@@ -83,7 +83,7 @@ impl Writer {
                         .record(Tick::now().micros_since(started) as f64 / 1e6);
                     metrics::counter!(crate::measures::COMMIT_ITEMS_TOTAL).increment(items as u64);
                     if let Err(Error::Unavailable(_)) = &done {
-                        // A full disk may be full of log.
+                        // The log may be filling the disk, so trigger a checkpoint.
                         self.count(START_BYTES);
                     }
                     self.answer(reply, done);
@@ -126,7 +126,7 @@ impl Writer {
         self.lane
     }
 
-    /// Sends an answer. A caller that has gone away misses it; what was done stays done.
+    /// Sends a request's result. If the caller has stopped waiting, the result is dropped, but the work is not undone.
     fn answer<T>(&self, reply: Reply<T>, done: Result<T, Error>) {
         if let Err(error) = &done {
             self.health.note(error);
@@ -161,8 +161,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Empties one spill table that no shard needs any more, and drops a piece of the ids of messages that nobody
-    /// repeats any more. True if there is more of either.
+    /// Empties one expired spill table, and deletes a bounded number of expired message ids. Returns true if more of
+    /// either remains.
     async fn expire(&mut self) -> Result<bool, Error> {
         let low_water = self.fences.low_water();
         let (slot, more) = self.ring.expired(low_water);
@@ -205,7 +205,7 @@ impl Writer {
     }
 
     async fn empty(&mut self, slot: usize) -> Result<(), Error> {
-        // Without WHERE, the database frees the table's pages and does not look at its rows.
+        // Without a WHERE clause, SQLite frees the table's pages without visiting its rows.
         let text = format!("DELETE FROM \"{}\"", callboard_migrations::tables::spill_table(slot));
         self.lane.execute(text.into(), Parameters::default()).await?;
         commit::write_slots(&mut self.lane, &mut self.statements, &[(slot, 0)]).await
@@ -216,7 +216,7 @@ impl Writer {
         let stored = self.record_cluster(cluster).await;
         let done = stored.and_then(|stored| match stored == cluster {
             true => Ok(()),
-            false => Err(foreign("the data folder", &stored, cluster)),
+            false => Err(foreign("the data directory", &stored, cluster)),
         });
         self.end(done).await
     }
@@ -228,7 +228,7 @@ impl Writer {
         cluster_id(&mut self.lane).await.map(Option::unwrap_or_default)
     }
 
-    /// Opens a transaction and makes sure that this process is still the writer.
+    /// Opens a transaction and checks that this process is still the writer.
     async fn begin(&mut self) -> Result<(), Error> {
         let opened = self.lane.fixed(BEGIN).await;
         let guarded = match &opened {
@@ -249,13 +249,13 @@ impl Writer {
             return Ok(());
         }
         Err(Error::Fatal(format!(
-            "another process opened the data folder (writer epoch {stored}, this process has {}). Its LOCK file was \
-             removed, or the file system does not keep locks",
+            "another process opened the data directory (writer epoch {stored}, this process has {}). Its \
+                 LOCK file was removed, or the file system does not support locks",
             self.epoch
         )))
     }
 
-    /// Commits, or rolls back if something went wrong. After an error nothing of the transaction remains.
+    /// Commits if `done` is `Ok`, and rolls back otherwise. After an error, no part of the transaction remains.
     async fn end(&mut self, done: Result<(), Error>) -> Result<(), Error> {
         let error = match done {
             Ok(()) => match self.lane.fixed("COMMIT").await {
@@ -268,15 +268,15 @@ impl Writer {
         Err(error)
     }
 
-    /// Ends an open transaction. That there is none, because the database has rolled it back itself, is fine. If one
-    /// could not be ended, the next BEGIN says so and the store fails for good.
+    /// Rolls back the open transaction. Errors are ignored, because SQLite may have rolled it back already. If it is
+    /// still open, the next BEGIN fails with a fatal error.
     async fn roll_back(&mut self) {
         if let Err(error) = self.lane.fixed("ROLLBACK").await {
             tracing::debug!(%error, "no transaction was left to roll back");
         }
     }
 
-    /// Counts what a commit adds to the log, so that the checkpointer knows when to start.
+    /// Adds to the estimate of log growth that triggers checkpoints.
     fn count(&self, bytes: u64) {
         self.written.bytes.fetch_add(bytes, Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! Callers that stop waiting.
+//! Tests callers that cancel their requests.
 
 use std::{
     future::Future,
@@ -13,17 +13,18 @@ use tempfile::TempDir;
 use super::{batch, commit, id, open, pack, revision, turn};
 use callboard_types::Millis;
 
-/// A commit that was handed over happens as a whole; one that was not leaves nothing. Either way the store goes on.
+/// A submitted commit is applied entirely, and one that was never submitted leaves nothing. The store keeps working in
+/// both cases.
 #[tokio::test]
 async fn a_caller_that_stops_waiting_neither_loses_nor_repeats_a_commit() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let store = open(folder.path()).await;
     for round in 0..200_u64 {
         let before = revision(&store, "a").await;
         let mut one = turn("a", before, &round.to_le_bytes());
         one.spill = vec![pack(i64::try_from(before).expect("small"))];
         {
-            // Polled so often and then dropped, at whatever point the writer has reached.
+            // Polls the future a few times and then drops it, wherever the writer happens to be.
             let mut committing = pin!(store.commit(batch(vec![one])));
             for _ in 0..round % 5 {
                 // The writer has its own thread and may finish first. A finished future must not be polled again.
@@ -35,21 +36,21 @@ async fn a_caller_that_stops_waiting_neither_loses_nor_repeats_a_commit() {
                 tokio::task::yield_now().await;
             }
         }
-        // The writer takes jobs in order, so this one ends after the dropped one, if that was handed over.
+        // The writer runs requests in order, so this commit finishes after the dropped one, if that was submitted.
         commit(&store, vec![turn("fence", round, b"")]).await;
         let after = revision(&store, "a").await;
         assert!(after == before || after == before + 1, "{before} -> {after}");
-        assert_eq!(after == before, round % 5 == 0, "a polled commit is handed over");
+        assert_eq!(after == before, round % 5 == 0, "a polled commit is submitted");
         let created = Millis(i64::try_from(before).expect("small"));
         let packs = store.spilled(&[(id("a"), created)]).await.expect("spilled");
         assert_eq!(packs[0].len() as u64, after - before);
     }
 }
 
-/// Aborting tasks in the middle of everything leaves no transaction open and no lock held.
+/// Aborting tasks at arbitrary points leaves no open transaction and no held lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn aborted_tasks_leave_the_store_in_order() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let store = open(folder.path()).await;
     let mut tasks = vec![];
     for caller in 0..16 {
@@ -73,7 +74,7 @@ async fn aborted_tasks_leave_the_store_in_order() {
     }
     for caller in 0..16 {
         let key = format!("actor-{caller}");
-        // Wait out a commit of this actor that was handed over before the abort.
+        // Waits for any commit of this actor that was submitted before the abort.
         commit(&store, vec![turn(&format!("fence-{caller}"), 0, b"")]).await;
         let stored = revision(&store, &key).await;
         commit(&store, vec![turn(&key, stored, b"after")]).await;

@@ -1,4 +1,4 @@
-//! Every database keeps every rule of the contract.
+//! Runs the conformance suite against every supported database.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::shared::{Database, Kind, options};
 
-/// Where the data is.
+/// The location of the store's data.
 enum Place {
     Folder(TempDir),
     Database(Database),
@@ -63,14 +63,14 @@ impl SharedFixture for Kept {
 }
 
 async fn folder() -> Kept {
-    Kept { place: Place::Folder(TempDir::new().expect("a folder")), open: None }
+    Kept { place: Place::Folder(TempDir::new().expect("a directory")), open: None }
 }
 
 mod sqlite {
     callboard_statestore::state_store_conformance!(super::folder);
 }
 
-/// The same folder with every value encrypted.
+/// A SQLite fixture with encryption enabled.
 struct Secret(Kept);
 
 #[async_trait]
@@ -86,7 +86,7 @@ impl Fixture for Secret {
 
 async fn encrypted(store: Arc<dyn StateStore>) -> Arc<dyn StateStore> {
     let keys = Keys::parse(&format!("first:{}", "07".repeat(32))).expect("a key");
-    Arc::new(Encrypted::open(store, keys).await.expect("the key is the store's"))
+    Arc::new(Encrypted::open(store, keys).await.expect("the key matches the store"))
 }
 
 async fn secret() -> Secret {

@@ -1,4 +1,4 @@
-//! A process that dies: its commits stay, its folder is free.
+//! Tests that a killed process keeps its commits and releases its data directory.
 
 use std::{
     io::{BufRead, BufReader},
@@ -14,8 +14,8 @@ use super::{commit, open, revision, sending, sequences, turn};
 
 const FOLDER: &str = "CALLBOARD_TEST_STORE_FOLDER";
 
-/// Not a test of its own: the process that the tests below start and kill. Commits one turn after the other, each with
-/// an outbox row, and prints each revision once it is acknowledged.
+/// Not a real test: this is the child process that the test below starts and kills. It commits turns in a loop, each
+/// with an outbox row, and prints each acknowledged revision.
 #[tokio::test]
 #[ignore = "started by the tests that kill it"]
 #[expect(clippy::print_stdout, reason = "its output is what the parent reads")]
@@ -43,7 +43,7 @@ fn start(folder: &Path) -> (Child, BufReader<ChildStdout>) {
     (child, output)
 }
 
-/// Reads acknowledged revisions until there were `count`, and returns the last.
+/// Reads `count` acknowledged revisions, and returns the last.
 fn acknowledged(output: &mut BufReader<ChildStdout>, count: usize) -> u64 {
     let mut last = 0;
     let mut line = String::new();
@@ -62,18 +62,18 @@ fn acknowledged(output: &mut BufReader<ChildStdout>, count: usize) -> u64 {
 
 #[tokio::test]
 async fn a_killed_process_keeps_its_commits_and_frees_its_folder() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     for round in 0..5 {
         let (mut child, mut output) = start(folder.path());
         let seen = acknowledged(&mut output, 20 + round * 13);
         let options = SqliteOptions::new(folder.path());
         let Err(Error::Refused(why)) = SqlStore::open_sqlite(options).await else {
-            panic!("two processes opened one folder");
+            panic!("two processes opened one directory");
         };
         assert!(why.contains(&folder.path().display().to_string()), "{why}");
         assert!(why.contains(&format!("process {}", child.id())), "{why}");
         child.kill().expect("kill");
-        // What it still printed was acknowledged too.
+        // Revisions that were printed before the kill were acknowledged too.
         let rest = output.lines().map_while(Result::ok);
         let last = rest
             .filter_map(|line| line.strip_prefix("committed ")?.parse().ok())
@@ -82,7 +82,7 @@ async fn a_killed_process_keeps_its_commits_and_frees_its_folder() {
         let store = open(folder.path()).await;
         let (a, b) = (revision(&store, "a").await, revision(&store, "b").await);
         assert!(a >= last, "{last} was acknowledged, {a} is stored");
-        assert!(a <= last + 1 && a == b, "nothing happens by halves: {a}, {b}, {last}");
+        assert!(a <= last + 1 && a == b, "commits are atomic: {a}, {b}, {last}");
         assert_eq!(sequences(&store).await, (1..=a).collect::<Vec<_>>(), "one row for each turn");
         store.close().await;
     }

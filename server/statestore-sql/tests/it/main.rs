@@ -1,4 +1,5 @@
-//! The SQL store as its users see it: one binary, because each one links the database.
+//! Integration tests of the SQL store. They share one binary, because every test binary has to link the database
+//! drivers.
 
 use std::{path::Path, sync::Arc};
 
@@ -65,7 +66,7 @@ fn pack(until: i64) -> SpillPack {
     SpillPack { from: Millis(until), until: Millis(until), data: Bytes::from_static(b"outcomes") }
 }
 
-/// The same with an outbox row.
+/// Builds a turn that writes one outbox row.
 fn sending(key: &str, previous: u64, sequence: u64) -> ActorCommit {
     let item = Bytes::from(format!("of {key} {sequence}"));
     let outbox = vec![OutboxInsert { sequence, due_at: Millis(0), item }];
@@ -76,14 +77,14 @@ fn ended(sequence: u64) -> OutboxDone {
     OutboxDone { shard: claim().shard, epoch: claim().epoch, sequence, dead: None }
 }
 
-/// All outbox rows of shard 0.
+/// Returns all outbox rows of shard 0.
 async fn outbox(store: &SqlStore) -> Vec<OutboxRow> {
     let shard = claim().shard;
     let rows = store.outbox(&shard, (Millis(i64::MIN), 0), Millis(i64::MAX), 100_000).await;
     rows.expect("outbox")
 }
 
-/// Their sequences.
+/// Returns the sequence numbers of shard 0's outbox rows.
 async fn sequences(store: &SqlStore) -> Vec<u64> {
     outbox(store).await.into_iter().map(|row| row.sequence).collect()
 }

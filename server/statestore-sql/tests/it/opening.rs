@@ -1,4 +1,4 @@
-//! What is refused when a store is opened, and what happens to a store that lost its data folder.
+//! Tests the errors of opening a SQLite store, and a store that has lost the lock on its data directory.
 
 use std::{fs, os::unix::fs::FileExt, path::Path};
 
@@ -25,7 +25,7 @@ async fn change(folder: &Path, sql: &str) {
 
 #[tokio::test]
 async fn a_folder_in_use_is_refused_by_name_and_free_after_closing() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let store = open(folder.path()).await;
     let why = refusal(SqliteOptions::new(folder.path())).await;
     assert!(why.contains(&folder.path().display().to_string()), "{why}");
@@ -34,20 +34,20 @@ async fn a_folder_in_use_is_refused_by_name_and_free_after_closing() {
     let again = open(folder.path()).await;
     commit(&again, vec![turn("a", 0, b"1")]).await;
     let Err(Error::Unavailable(_)) = store.commit(batch(vec![turn("a", 1, b"2")])).await else {
-        panic!("a closed store took a commit");
+        panic!("a closed store accepted a commit");
     };
 }
 
 #[tokio::test]
 async fn a_store_whose_lock_was_removed_commits_nothing_more() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let first = open(folder.path()).await;
     commit(&first, vec![turn("a", 0, b"1")]).await;
     fs::remove_file(folder.path().join("LOCK")).expect("remove");
     let second = open(folder.path()).await;
-    // One row that exists takes another path than a batch; both must fail, and for good.
+    // A single existing row uses a different code path than a batch. Both must fail permanently.
     let Err(Error::Fatal(why)) = first.commit(batch(vec![turn("a", 1, b"zombie")])).await else {
-        panic!("a store that lost its folder committed");
+        panic!("a store that lost its lock committed");
     };
     assert!(why.contains("another process"), "{why}");
     let turns = vec![turn("b", 0, b"zombie"), turn("c", 0, b"zombie")];
@@ -59,7 +59,7 @@ async fn a_store_whose_lock_was_removed_commits_nothing_more() {
 
 #[tokio::test]
 async fn weak_durability_is_refused_wherever_it_is_set() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let path = folder.path().display();
     for (setting, name) in [
         ("synchronous=normal", "synchronous"),
@@ -84,7 +84,7 @@ async fn weak_durability_is_refused_wherever_it_is_set() {
 
 #[tokio::test]
 async fn data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let store = open(folder.path()).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     store.close().await;
@@ -92,7 +92,7 @@ async fn data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do
         format!("UPDATE store_meta SET value = '{value}' WHERE name = '{name}'")
     };
     change(folder.path(), &set("schema_version", 900)).await;
-    // A newer release has also recorded a step that this one does not know.
+    // A newer release has also recorded a migration that this release does not have.
     let step =
         "INSERT INTO seaql_migrations (version, applied_at) VALUES ('m29990101_000001_later', 0)";
     change(folder.path(), step).await;
@@ -102,7 +102,7 @@ async fn data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do
     change(folder.path(), &set("minimum_version", 899)).await;
     let why = refusal(SqliteOptions::new(folder.path())).await;
     assert!(why.contains("newer release") && why.contains("899"), "{why}");
-    // Refusing has changed nothing: the newer release still finds its data.
+    // The failed open changed nothing, so the data is still readable.
     change(folder.path(), &set("minimum_version", 1)).await;
     let store = open(folder.path()).await;
     assert_eq!(revision(&store, "a").await, 1);
@@ -110,7 +110,7 @@ async fn data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do
 
 #[tokio::test]
 async fn a_folder_belongs_to_the_cluster_that_named_it_first() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let store = open(folder.path()).await;
     assert_eq!(store.cluster_id().await.expect("read"), None);
     store.bind_cluster("ours").await.expect("record");
@@ -119,7 +119,7 @@ async fn a_folder_belongs_to_the_cluster_that_named_it_first() {
     assert_eq!(store.cluster_id().await.expect("read").as_deref(), Some("ours"));
     store.bind_cluster("ours").await.expect("the same");
     let Err(Error::Refused(why)) = store.bind_cluster("theirs").await else {
-        panic!("a foreign cluster took the folder");
+        panic!("another cluster was bound to the store");
     };
     assert!(why.contains("ours") && why.contains("theirs"), "{why}");
     let epochs = store.highest_epochs().await.expect("list");
@@ -129,7 +129,7 @@ async fn a_folder_belongs_to_the_cluster_that_named_it_first() {
 
 #[tokio::test]
 async fn a_file_that_is_no_database_is_refused_and_left_alone() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let file = folder.path().join("store.db");
     fs::write(&file, "my thesis, only copy").expect("write");
     let why = refusal(SqliteOptions::new(folder.path())).await;
@@ -139,7 +139,7 @@ async fn a_file_that_is_no_database_is_refused_and_left_alone() {
 
 #[tokio::test]
 async fn a_damaged_database_ends_the_store_instead_of_starting_blank() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let store = open(folder.path()).await;
     let keys: Vec<String> = (0..500).map(|n| format!("actor-{n}")).collect();
     commit(&store, keys.iter().map(|key| turn(key, 0, &[7; 500])).collect()).await;
@@ -147,7 +147,7 @@ async fn a_damaged_database_ends_the_store_instead_of_starting_blank() {
     let file = fs::OpenOptions::new().write(true).open(folder.path().join("store.db"));
     let file = file.expect("open the file");
     let size = file.metadata().expect("size").len();
-    // Past the pages of the schema and the small tables, where actors are.
+    // Damages the actors' pages, which come after those of the schema and the small tables.
     let start = size - 150_000;
     file.write_all_at(&vec![0xa5; 140_000], start).expect("damage");
     let outcome = match SqlStore::open_sqlite(SqliteOptions::new(folder.path())).await {
@@ -155,7 +155,7 @@ async fn a_damaged_database_ends_the_store_instead_of_starting_blank() {
         Ok(store) => {
             let ids: Vec<_> = keys.iter().map(|key| super::id(key)).collect();
             let rows = store.load(&ids).await;
-            // A read is refused and ends nothing; the writer meets the damage by itself.
+            // A failed read is not fatal. The writer detects the damage on its own.
             let later = store.commit(batch(vec![turn("new", 0, b"1")])).await;
             assert!(matches!(later, Err(Error::Fatal(_))), "{later:?}");
             rows.map(|_| ())
@@ -166,12 +166,12 @@ async fn a_damaged_database_ends_the_store_instead_of_starting_blank() {
 
 #[tokio::test]
 async fn a_folder_that_cannot_be_made_is_refused_by_name() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let file = folder.path().join("file");
     fs::write(&file, "").expect("write");
     let why = refusal(SqliteOptions::new(file.join("data"))).await;
     assert!(why.contains("file/data"), "{why}");
-    // Nested folders are made, also with characters that mean something in an address.
+    // Nested directories are created, even with characters that are special in a URL.
     let odd = folder.path().join("a b/%41?x=1#y");
     let store = open(&odd).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;

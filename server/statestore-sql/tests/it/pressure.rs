@@ -1,4 +1,4 @@
-//! A full disk, a log under load, expiry while others write.
+//! Tests a full disk, the write-ahead log under load, and changes to the outcome window.
 
 use std::{fs, path::PathBuf, sync::Arc};
 
@@ -11,7 +11,7 @@ use super::{batch, claim, commit, id, open, pack, revision, turn};
 
 #[tokio::test]
 async fn a_full_disk_refuses_commits_changes_nothing_and_recovers() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let mut options = SqliteOptions::new(folder.path());
     options.max_pages = 400;
     let store = SqlStore::open_sqlite(options.clone()).await.expect("open");
@@ -32,7 +32,7 @@ async fn a_full_disk_refuses_commits_changes_nothing_and_recovers() {
     assert_eq!(revision(&store, &key).await, 0);
     let packs = store.spilled(&[(id(&key), Millis(1_000))]).await.expect("spilled");
     assert!(packs[0].is_empty());
-    // What needs no more space still works, and the refused commit works once there is space.
+    // A commit that needs no extra space still succeeds, and the failed commit succeeds once there is space.
     commit(&store, vec![turn("actor-0", 1, b"small")]).await;
     store.close().await;
     options.max_pages = 0;
@@ -44,16 +44,16 @@ async fn a_full_disk_refuses_commits_changes_nothing_and_recovers() {
 #[tokio::test]
 async fn the_log_stays_bounded_while_commits_never_pause() {
     const LIMIT: u64 = 4 * 1_024 * 1_024;
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let mut options = SqliteOptions::new(folder.path());
     options.wal_limit = LIMIT;
     let store = Arc::new(SqlStore::open_sqlite(options).await.expect("open"));
     store.claim(&[claim()]).await.expect("claim");
-    // Four callers, so that a commit always waits while another one runs.
+    // Four callers ensure that a commit is always queued while another one runs.
     let caller = |caller: u64, store: Arc<SqlStore>, log: PathBuf| async move {
         let state = vec![3; 20_000];
         let (mut written, mut largest, mut revision) = (0, 0, 0);
-        // Together fifty times the limit: a log that never started over would be far larger than the bound.
+        // The callers write fifty times the limit in total, so a log that never restarted would far exceed the bound.
         while written < 50 * LIMIT / 4 {
             let key = |n| format!("actor-{caller}-{n}");
             let turns = (0..16).map(|n| turn(&key(n), revision, &state));
@@ -80,7 +80,7 @@ async fn the_log_stays_bounded_while_commits_never_pause() {
 
 #[tokio::test]
 async fn a_quiet_store_copies_its_log_to_the_end() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let store = open(folder.path()).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     let database = folder.path().join("store.db");
@@ -96,7 +96,7 @@ async fn a_quiet_store_copies_its_log_to_the_end() {
 
 #[tokio::test]
 async fn packs_are_found_after_the_outcome_window_was_changed() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let now = 1_700_000_000_000;
     for (opening, seconds) in (0..).zip([600, 60, 3_600, 1]) {
         let mut options = SqliteOptions::new(folder.path());

@@ -1,4 +1,4 @@
-//! The store on databases that nodes share.
+//! Tests of the store on shared databases.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use callboard_statestore_sql::{SharedOptions, SqlStore};
 
 use super::claim;
 
-/// Makes a test of a function for each [`Kind`] of database, or for those that are named.
+/// Generates a test from each function, for the default kinds of database or for the listed [`Kind`]s.
 macro_rules! on_each {
     ($($test:ident),+ $(,)?) => {
         on_each!([postgres Postgres, serializable Serializable, mysql MySql] ($($test),+));
@@ -49,12 +49,12 @@ mod unknown;
 pub(super) use kind::{Database, Kind};
 pub(super) use server::Postgres;
 
-/// Patient enough for a busy machine.
+/// Returns options with timeouts that are long enough for a busy machine.
 pub(super) fn options(url: &str) -> SharedOptions {
     SharedOptions { lease: Duration::from_secs(10), ..SharedOptions::new(url) }
 }
 
-/// Why a store is not opened, now or later.
+/// Returns the message of the permanent error that opening the store fails with.
 async fn refusal(url: &str) -> String {
     match SqlStore::open_shared(options(url)).await {
         Err(Error::Refused(why)) => why,
@@ -62,12 +62,12 @@ async fn refusal(url: &str) -> String {
     }
 }
 
-/// The name of the database in a URL.
+/// Returns the database name in a URL.
 fn name(url: &str) -> &str {
     url.split(['/', '?']).nth(3).expect("a name")
 }
 
-/// A store on a database, with shard 0 claimed at epoch 1.
+/// Opens a store and claims shard 0 at epoch 1.
 pub(super) async fn open(url: &str) -> Arc<SqlStore> {
     open_with(options(url)).await
 }
@@ -78,8 +78,8 @@ async fn open_with(options: SharedOptions) -> Arc<SqlStore> {
     Arc::new(store)
 }
 
-/// Commits as the data plane does: a batch that could not be written is repeated; after an unknown outcome the shard is
-/// claimed again and the row says what happened. Counts the failures.
+/// Commits with the data plane's retry logic. A failed batch is retried. After an unknown outcome, the shard is claimed
+/// again and the stored revision shows whether the batch was applied. Also returns the number of failures.
 async fn commit_whatever_it_takes(store: &SqlStore, batch: &CommitBatch) -> (Vec<Verdict>, u32) {
     let mut failures = 0;
     loop {
@@ -104,7 +104,7 @@ async fn commit_whatever_it_takes(store: &SqlStore, batch: &CommitBatch) -> (Vec
     }
 }
 
-/// The same for reading one actor's revision.
+/// Reads an actor's revision, retrying while the store is unavailable.
 async fn revision_whatever_it_takes(store: &SqlStore, key: &str) -> u64 {
     loop {
         match store.load(&[super::id(key)]).await {

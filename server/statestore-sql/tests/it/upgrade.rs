@@ -1,4 +1,5 @@
-//! Data of the release before: it is brought up to date when it is opened, and a node of that release goes on beside.
+//! Tests that the previous release's data is migrated when it is opened, and that a node of that release can still use
+//! it.
 
 use std::path::Path;
 
@@ -15,7 +16,8 @@ use super::{
     turn,
 };
 
-/// What the release before wrote: its versions and an actor, with no bytes written as the database takes them.
+/// Returns statements that insert the previous release's version rows and one actor. `empty` is the database's literal
+/// for an empty blob.
 fn old_rows(empty: &str) -> Vec<String> {
     let set = |name: &str| format!("INSERT INTO store_meta (name, value) VALUES ('{name}', '1')");
     let columns =
@@ -26,7 +28,7 @@ fn old_rows(empty: &str) -> Vec<String> {
     vec![set("schema_version"), set("minimum_version"), actor]
 }
 
-/// A turn as the release before commits it: it knows nothing of the new columns.
+/// A turn as the previous release commits it, without the new columns.
 const OLD_TURN: &str = "UPDATE actors SET revision = revision + 1 WHERE key = 'old'";
 
 async fn run(url: &str, statements: &[String]) {
@@ -41,15 +43,15 @@ async fn execute(database: &DatabaseConnection, statements: &[String]) {
     }
 }
 
-/// A database as the release before left it.
+/// Creates a database in the previous release's format.
 async fn make_old(url: &str, empty: &str) {
     let database = Database::connect(url).await.expect("connect");
-    Migrator::up(&database, Some(1)).await.expect("the first step");
+    Migrator::up(&database, Some(1)).await.expect("the first migration");
     execute(&database, &old_rows(empty)).await;
     database.close().await.expect("close");
 }
 
-/// Everything that is new works on old data, and old turns are what they were.
+/// Checks that the new features work on old data, and that the previous release's turns still work.
 async fn goes_on(store: &SqlStore, old_turn: impl AsyncFn()) {
     let loaded = store.load(&[id("old")]).await.expect("load").remove(0).expect("a row");
     assert_eq!((loaded.revision, loaded.deleted), (Revision(3), false));
@@ -63,7 +65,7 @@ async fn goes_on(store: &SqlStore, old_turn: impl AsyncFn()) {
     deletion.record.deleted = true;
     commit(store, vec![deletion]).await;
     assert_eq!(store.keys(&claim().shard, "", 10).await.expect("keys"), ["new"]);
-    // A node that does not know what a tombstone is begins a new life; ours has to see it.
+    // An old node ignores tombstones and recreates the actor. The new code must see the actor as live.
     old_turn().await;
     let loaded = store.load(&[id("old")]).await.expect("load").remove(0).expect("a row");
     assert_eq!((loaded.revision, loaded.deleted), (Revision(6), false));
@@ -73,7 +75,7 @@ async fn goes_on(store: &SqlStore, old_turn: impl AsyncFn()) {
     assert_eq!(listed[1].updated_at, Millis(0));
 }
 
-/// As a crash in the middle leaves it: the step is there in part, and nothing says so.
+/// Statements that simulate a crash during a migration: it is partly applied, and not recorded.
 const HALF_MADE: [&str; 3] = [
     "DROP TABLE history",
     "DELETE FROM seaql_migrations WHERE version LIKE '%_000002_%'",
@@ -90,7 +92,7 @@ fn file(folder: &Path) -> String {
 
 #[tokio::test]
 async fn an_old_data_folder_is_brought_up_to_date() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let url = file(folder.path());
     make_old(&url, "''").await;
     let store = open(folder.path()).await;

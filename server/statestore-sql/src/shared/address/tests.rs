@@ -1,4 +1,4 @@
-//! URLs as they are typed and pasted.
+//! Tests URL parsing with the forms that users type and paste.
 
 use super::*;
 

@@ -4,7 +4,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{FILES, Family, Said, decoded, unwrapped};
 
-/// A mode by its names in libpq and in MySQL.
+/// A TLS mode, as its names in libpq and in MySQL.
 pub(super) type SslMode = (&'static str, &'static str);
 
 pub(super) const DISABLE: SslMode = ("disable", "disabled");
@@ -19,7 +19,8 @@ const ROOT: &str = FILES[0];
 /// The value of `sslrootcert` that means the system's CAs.
 const SYSTEM: &str = "system";
 
-/// Determines the mode. Removes the parameters that the driver does not know, and adds the CA file of `PGSSLROOTCERT`.
+/// Determines the TLS mode. Removes the parameters that the driver does not support, and adds the CA file from
+/// `PGSSLROOTCERT`.
 pub(super) fn ssl_mode(
     family: Family,
     parameters: &mut Said,
@@ -36,7 +37,7 @@ pub(super) fn ssl_mode(
     let asked = take("sslmode", "PGSSLMODE").map(|name| named(&name)).transpose()?;
     let channel_binding = take("channel_binding", "PGCHANNELBINDING");
 
-    // As in libpq, a file in the variable does not turn verification on for a connection that may be plain text.
+    // As in libpq, a CA file from the variable does not enable verification for a connection that may use plain text.
     let needs_tls = asked.is_some_and(|mode| [REQUIRE, VERIFY_CA, VERIFY_FULL].contains(&mode));
     if let Some(root) = variable("PGSSLROOTCERT").filter(|root| needs_tls || root == SYSTEM) {
         let root = utf8_percent_encode(&root, NON_ALPHANUMERIC).to_string();

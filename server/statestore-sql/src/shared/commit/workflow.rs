@@ -1,5 +1,5 @@
-//! What a commit brings beside the rows of actors, inside its transaction. A batch without any of it takes no statement
-//! more.
+//! Writes a commit's outbox rows, history, dead letters and broadcast steps, inside its transaction. A batch without
+//! such items runs no extra statements.
 
 use callboard_statestore::{ActorCommit, BroadcastChange, DeadLetterRow, OutboxDone};
 use callboard_types::{ActorId, ShardId};
@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Lane {
-    /// Outbox rows, past states and tombstones of turns.
+    /// Writes the outbox rows, tombstones and past states of turns.
     pub(super) async fn write_flow(&mut self, actors: &[&ActorCommit]) -> Result<(), Failure> {
         let rows = sent(actors);
         if !rows.is_empty() {
@@ -60,7 +60,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Removes rows that were delivered or given up.
+    /// Deletes the outbox rows that were delivered or have failed permanently.
     pub(super) async fn end_deliveries(&mut self, ended: &[&OutboxDone]) -> Result<(), Failure> {
         if ended.is_empty() {
             return Ok(());
@@ -70,7 +70,7 @@ impl Lane {
         self.link.rows(Statement::End, names(&shards).and(sequences)).await.map(|_| ())
     }
 
-    /// Keeps letters of what was given up.
+    /// Inserts dead letters in the current transaction.
     pub(super) async fn bury(&mut self, letters: &[&DeadLetterRow]) -> Result<(), Failure> {
         if letters.is_empty() {
             return Ok(());
@@ -88,7 +88,7 @@ impl Lane {
         self.link.rows(Statement::Bury, parameters).await.map(|_| ())
     }
 
-    /// Carries out the steps of messages.
+    /// Applies broadcast steps.
     pub(super) async fn step(&mut self, changes: &[&BroadcastChange]) -> Result<(), Failure> {
         let Steps { records, cursors, done } = Steps::of(changes);
         if !records.is_empty() {
@@ -112,7 +112,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Keeps letters that belong to no commit.
+    /// Inserts dead letters in a transaction of their own.
     pub(crate) async fn bury_letters(&mut self, letters: &[DeadLetterRow]) -> Result<(), Failure> {
         let buried = async {
             self.link.begin().await?;

@@ -1,4 +1,4 @@
-//! Reading what commits bring beside the rows of actors.
+//! Reads outbox rows, broadcasts, shard keys, history and dead letters.
 
 use callboard_statestore::{BroadcastRow, DeadLetterRow, HistoryAt, HistoryRow, OutboxRow};
 use callboard_types::{ActorId, Millis, ShardId, limits};
@@ -122,7 +122,7 @@ impl Reader {
     }
 }
 
-/// The three columns that name a shard.
+/// Builds the three parameters that identify a shard.
 fn of_shard(shard: &ShardId) -> Parameters<'_> {
     Parameters::default().and(&*shard.system).and(&*shard.actor_type).and(i64::from(shard.number))
 }

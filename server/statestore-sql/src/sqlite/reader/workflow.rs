@@ -1,4 +1,4 @@
-//! Reading what commits bring beside the rows of actors.
+//! Reads outbox rows, broadcasts, shard keys, history and dead letters.
 
 use callboard_statestore::{
     BroadcastRow, DeadLetterRow, Error, HistoryAt, HistoryRow, OutboxRow, is_full_page,
@@ -144,7 +144,7 @@ impl Reader {
     }
 }
 
-/// The three columns that name a shard, and room for more.
+/// Starts a parameter list with the three values that identify a shard.
 fn of_shard(shard: &ShardId) -> Parameters {
     let mut parameters = Parameters::with_room(8);
     parameters.text(&shard.system).text(&shard.actor_type).number(i64::from(shard.number));

@@ -1,4 +1,4 @@
-//! What the statements say and how SQLite carries them out.
+//! Tests the text of the statements and their query plans.
 
 use super::*;
 use crate::{columns::Columns, sqlite::lane::Parameters};
@@ -21,9 +21,9 @@ fn the_upsert_expects_the_previous_revision_and_does_not_keep_it() {
     assert_eq!(text.matches('?').count(), 2 * ACTOR_COLUMNS.len());
 }
 
-/// The steps that SQLite takes for a statement, in a fresh database.
+/// Returns a statement's query plan in a new database.
 async fn plan(shape: Shape) -> Vec<String> {
-    let folder = tempfile::TempDir::new().expect("a folder");
+    let folder = tempfile::TempDir::new().expect("a directory");
     let options = crate::SqliteOptions::new(folder.path());
     let folder = crate::sqlite::folder::Folder::hold(folder.path()).expect("hold");
     let pool = crate::sqlite::connect::open(&folder, &options).await.expect("open");
@@ -65,7 +65,7 @@ async fn no_statement_reads_a_whole_table_or_sorts() {
         let plan = plan(shape).await;
         let whole = |step: &String| {
             let rows = step.strip_prefix("SCAN ");
-            // Rows that a subquery has found are few.
+            // Scanning a subquery's result is fine, because it has few rows.
             let scans =
                 rows.is_some_and(|of| of != "CONSTANT ROW" && !of.starts_with("(subquery-"));
             scans || step.contains("TEMP B-TREE")

@@ -1,6 +1,7 @@
-//! Statements for what a commit brings beside the rows of actors, and for reading it.
+//! Statements that write and read the outbox, broadcasts, history and dead letters.
 //!
-//! Rows that are found by their whole key are named one by one (`a AND b OR a AND b`), which is a search each.
+//! Rows are selected by their full key with one condition each (`a AND b OR a AND b`), so that each row is one index
+//! lookup.
 
 use callboard_migrations::tables::{Actors, Broadcast, BroadcastDone, DeadLetter, History, Outbox};
 use callboard_types::limits;
@@ -20,7 +21,7 @@ const OUTBOX: [Outbox; 7] = [
     Outbox::Key,
     Outbox::Item,
 ];
-/// What is read of an outbox row.
+/// The columns that are read from an outbox row.
 const DELIVERY: [Outbox; 4] = [Outbox::Key, Outbox::Sequence, Outbox::DueAt, Outbox::Item];
 /// Parameters of a dead letter.
 const LETTER: [DeadLetter; 6] = [
@@ -43,62 +44,62 @@ const PAST: [History; 9] = [
     History::Tags,
     History::State,
 ];
-/// What names a message.
+/// The key columns of a broadcast message.
 const MESSAGE: [Broadcast; 4] =
     [Broadcast::System, Broadcast::Type, Broadcast::Shard, Broadcast::Id];
 
-/// A statement and how many rows it takes.
+/// A statement and its number of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Flow {
-    /// Makes rows of actors tombstones, or stops them from being any.
+    /// Marks actor rows as deleted, or clears that mark.
     Tombstones { rows: usize, deleted: bool },
-    /// Outbox rows.
+    /// Inserts outbox rows.
     Send { rows: usize },
     /// Removes outbox rows.
     End { rows: usize },
-    /// Dead letters that are not there.
+    /// Inserts dead letters, skipping existing ids.
     Bury { rows: usize },
-    /// Messages that are not there and not done.
+    /// Inserts broadcast messages, skipping any that exist or are done.
     Record { rows: usize },
-    /// How far a message got.
+    /// Updates a message's delivery cursor.
     Advance,
-    /// Notes that messages are done.
+    /// Records the ids of messages as done.
     Finish { rows: usize },
     /// Removes messages.
     Clear { rows: usize },
-    /// Past states.
+    /// Inserts past states.
     Keep { rows: usize },
     /// Removes past states below a revision.
     ForgetBelow { rows: usize },
-    /// Removes past states of before a time.
+    /// Removes past states older than a time.
     ForgetBefore { rows: usize },
-    /// Outbox rows of a shard that were sent at once.
+    /// Reads a shard's outbox rows that are due immediately.
     AtOnce,
-    /// Delayed outbox rows of a shard that are due.
+    /// Reads a shard's delayed outbox rows that are due.
     Delayed,
-    /// Outbox rows of one actor. Parameters: system, type, shard, key, limit.
+    /// Reads one actor's outbox rows. Parameters: system, type, shard, key, limit.
     OfActor,
-    /// When the next outbox row is due, and the last sequence.
+    /// Reads an outbox's next due time and highest sequence number.
     Ends,
-    /// Messages of a shard.
+    /// Reads a shard's pending messages.
     Broadcasts,
-    /// Keys of the living actors of a shard.
+    /// Lists the keys of a shard's actors, skipping deleted ones.
     Keys,
-    /// Past states below a revision, without the states.
+    /// Lists the history entries below a revision, without their states.
     PastBelow,
-    /// The past state of a revision.
+    /// Reads the past state at a revision.
     PastRevision,
-    /// The newest past state at a time.
+    /// Reads the newest past state at or before a time.
     PastTime,
-    /// Dead letters of a system, or of one type in it.
+    /// Reads the dead letters of a system, or of one of its types.
     Letters { of_type: bool },
-    /// One dead letter.
+    /// Reads one dead letter.
     Letter,
     /// Removes a dead letter.
     DropLetter,
-    /// How many ids of messages are old, up to a limit.
+    /// Counts expired message ids, up to a limit.
     OldCount,
-    /// Removes old ids of messages, up to a limit.
+    /// Deletes expired message ids, up to a limit.
     DropOld,
 }
 
@@ -155,13 +156,13 @@ pub(super) fn build(flow: Flow) -> String {
             let id = Condition::all().add(Expr::col(DeadLetter::Id).eq(bound()));
             delete(DeadLetter::Table, id)
         }
-        // Rows have numbers in this database, and a deletion takes no limit.
+        // SQLite's DELETE has no LIMIT, so a subquery selects the rows by rowid.
         Flow::OldCount => format!("SELECT count(*) FROM ({})", old()),
         Flow::DropOld => format!("DELETE FROM \"broadcast_done\" WHERE \"rowid\" IN ({})", old()),
     }
 }
 
-/// Rows with one of so many keys.
+/// Builds a condition that matches any of `rows` keys.
 fn any_of<C: IntoIden + Copy, const N: usize>(key: [C; N], rows: usize) -> Condition {
     let one = || {
         let equal = key.iter().map(|column| Expr::col(*column).eq(bound()));
@@ -174,8 +175,8 @@ fn delete(table: impl IntoIden, rows: Condition) -> String {
     text(&Query::delete().from_table(table.into_iden()).cond_where(rows).take())
 }
 
-/// A page of rows, which ends with its limit, the last parameter, or with the row with which it has
-/// [`limits::PAGE_BYTES`]. Sizes are found without reading what is large.
+/// Builds a query for one page. The page ends at the row limit (the last parameter), or with the row that reaches
+/// [`limits::PAGE_BYTES`]. Sizes are computed without reading the blobs.
 fn page<C: IntoIden + Copy>(rows: &SelectStatement, item: C, order: &[C]) -> String {
     let mut sizes = rows.clone();
     sizes.clear_selects().columns(order.iter().copied());
@@ -192,14 +193,14 @@ fn page<C: IntoIden + Copy>(rows: &SelectStatement, item: C, order: &[C]) -> Str
     )
 }
 
-/// The same text with parameters by number, so that they are those of the text around it.
+/// Numbers the placeholders (`?1`, `?2`, ...), so that a subquery reuses the parameters of the outer query.
 fn numbered(text: &str) -> String {
     let mut parts = text.split('?');
     let first = parts.next().unwrap_or_default().to_owned();
     parts.zip(1..).fold(first, |text, (part, number)| format!("{text}?{number}{part}"))
 }
 
-/// Its last parameter is the limit.
+/// Adds a LIMIT, as the last parameter.
 fn limited(mut select: SelectStatement) -> SelectStatement {
     select.limit(1).take()
 }
@@ -210,16 +211,17 @@ fn tombstones(rows: usize, deleted: bool) -> String {
     let update = Query::update()
         .table(Actors::Table)
         .value(Actors::Deleted, Expr::cust(value))
-        // This has the row removed and put in again. Only a removal merges the pages that lost their states.
+        // Assigning the rowid makes SQLite delete and reinsert the row. Only a deletion merges the pages that the
+        // removed state leaves nearly empty.
         .value("rowid", Expr::cust("rowid"))
         .cond_where(any_of([Actors::System, Actors::Type, Actors::Key], rows))
         .take();
     text(&update)
 }
 
-/// Parameters of each row: system, type, shard, id, sequence, when it came, message.
+/// Parameters of each row: system, type, shard, id, sequence, arrival time, message.
 fn record(rows: usize) -> String {
-    // A compound of values has columns without names of our own, which sea-query cannot put here.
+    // Written by hand, because sea-query cannot name the columns of a VALUES list in this position.
     let values = vec!["(?, ?, ?, ?, ?, ?, '', ?)"; rows].join(", ");
     format!(
         "WITH w(s, t, h, i, q, c, k, m) AS (VALUES {values}) INSERT INTO \"broadcast\" (\"system\", \"type\", \
@@ -259,7 +261,7 @@ fn finish(rows: usize) -> String {
     text(noted.on_conflict(OnConflict::new().do_nothing().to_owned()))
 }
 
-/// Parameters of each row: system, type, key, the bound.
+/// Parameters of each row: system, type, key, cutoff.
 fn forget(column: History, rows: usize) -> String {
     let one = || {
         Condition::all()
@@ -272,8 +274,7 @@ fn forget(column: History, rows: usize) -> String {
     delete(History::Table, any)
 }
 
-/// Rows that were sent at once come by the primary key. Parameters: system, type, shard, the sequence to start after,
-/// limit.
+/// Reads immediate rows by primary key. Parameters: system, type, shard, the sequence to start after, limit.
 fn at_once() -> String {
     let select = Query::select()
         .columns(DELIVERY)
@@ -286,8 +287,8 @@ fn at_once() -> String {
     page(&select, Outbox::Item, &[Outbox::Sequence])
 }
 
-/// The delayed ones come by an index of their own. Parameters: system, type, shard, the due time and sequence to start
-/// after, the latest due time, limit.
+/// Reads delayed rows by their own index. Parameters: system, type, shard, the due time and sequence to start after,
+/// the latest due time, limit.
 fn delayed() -> String {
     let place = Expr::tuple([Expr::col(Outbox::DueAt), Expr::col(Outbox::Sequence)]);
     let select = Query::select()
@@ -331,8 +332,8 @@ fn ends() -> String {
     text(&Query::select().exprs(both).take())
 }
 
-/// A shard has few messages under way: they are sorted. Parameters: system, type, shard, the sequence to start after,
-/// limit.
+/// Sorts without an index, because a shard has few pending messages. Parameters: system, type, shard, the sequence to
+/// start after, limit.
 fn broadcasts() -> String {
     let select = Query::select()
         .columns([Broadcast::Id, Broadcast::Sequence, Broadcast::Cursor, Broadcast::Item])
@@ -344,7 +345,7 @@ fn broadcasts() -> String {
     page(&select, Broadcast::Item, &[Broadcast::Sequence])
 }
 
-/// True of rows that are no tombstones.
+/// Returns a condition that excludes deleted actors.
 pub(super) fn lives() -> Expr {
     Expr::col(Actors::Deleted).ne(Expr::cust("\"revision\" + 1"))
 }
@@ -359,7 +360,7 @@ fn keys() -> String {
         .and_where(lives())
         .order_by(Actors::Key, Order::Asc)
         .take();
-    // Without being told, the planner now and then reads through the keys of all shards.
+    // Without the index hint, the planner sometimes scans the keys of all shards.
     let from = "FROM \"actors\"";
     text(&limited(select)).replacen(from, &format!("{from} INDEXED BY \"actors_shard\""), 1)
 }
@@ -378,7 +379,7 @@ fn past_states() -> SelectStatement {
     past().columns([History::ContentType, History::TypeUrl, History::Tags, History::State]).take()
 }
 
-/// Parameters: system, perhaps type, the id to start after, limit.
+/// Parameters: system, type (only if `of_type`), the id to start after, limit.
 fn letters(of_type: bool) -> String {
     let mut select = Query::select()
         .columns(LETTER)
@@ -393,7 +394,7 @@ fn letters(of_type: bool) -> String {
     page(&select, DeadLetter::Letter, &[DeadLetter::Id])
 }
 
-/// Parameters: a time, limit.
+/// Selects the rowids of expired message ids. Parameters: the arrival time cutoff, limit.
 fn old() -> String {
     let select = Query::select()
         .expr(Expr::cust("\"rowid\""))

@@ -1,4 +1,4 @@
-//! One batch, one transaction.
+//! Commits a batch in one transaction.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -20,15 +20,15 @@ use crate::{
     workflow::letters,
 };
 
-/// Actor rows of one statement: thirteen parameters each, of at most 32,766.
+/// The maximum number of actor rows per statement. Each row has 13 parameters, and a statement can have 32,766.
 const ROWS_MAX: usize = 256;
-/// Packs of one statement. Each spill table needs its own statements, so there should be few sizes.
+/// The maximum number of packs per statement. Each spill table needs its own statements, so there should be few sizes.
 const PACKS_MAX: usize = 64;
 
 /// How a transaction ended.
 enum Attempt {
     Committed,
-    /// Some row was not as expected; nothing was written.
+    /// A row did not have the expected revision, so nothing was written.
     Mismatch,
 }
 
@@ -40,18 +40,18 @@ struct Included<'a> {
     broadcasts: Vec<&'a BroadcastChange>,
     /// Packs by table.
     spill: BTreeMap<usize, Vec<(&'a ActorId, &'a SpillPack)>>,
-    /// Tables whose end rises, and the new end.
+    /// The spill tables whose upper bound rises, with the new bound.
     slots: Vec<(usize, i64)>,
 }
 
 impl Writer {
-    /// Commits what holds its fence and fits its row; says of the rest why not.
+    /// Commits the items that pass the fence and revision checks. Returns a result for every item.
     pub(super) async fn commit(&mut self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
         let mut verdicts = self.fences.verdicts(&batch);
         if self.commit_alone(&batch, &verdicts).await? {
             return Ok(verdicts);
         }
-        // Neighbours in the tree are written together.
+        // Sorting by id writes adjacent B-tree rows together.
         let mut order: Vec<usize> = (0..batch.actors.len()).collect();
         order.sort_unstable_by(|a, b| batch.actors[*a].id.cmp(&batch.actors[*b].id));
         let mut mismatched = false;
@@ -76,8 +76,9 @@ impl Writer {
         }
     }
 
-    /// The most frequent batch of a quiet node: one more turn of one actor. One statement is one trip to the
-    /// connection's thread instead of three. False if the batch is another one, or the row was not as expected.
+    /// Fast path for the most common batch on a lightly loaded node: one turn of one existing actor. It needs one round
+    /// trip to the connection's thread instead of three. Returns false for any other batch, or if the row's revision
+    /// does not match.
     async fn commit_alone(
         &mut self,
         batch: &CommitBatch,
@@ -113,7 +114,7 @@ impl Writer {
         let committed = |at: usize| verdicts[at] == Verdict::Committed;
         let actors: Vec<&ActorCommit> =
             order.iter().filter(|at| committed(**at)).map(|at| &batch.actors[*at]).collect();
-        // What is no actor's row stands in the batch as it does in the verdicts.
+        // The remaining results are in the same order as the batch's other items.
         let mut rest = (batch.actors.len()..verdicts.len()).map(committed);
         let mut next = || rest.next().unwrap_or(false);
         let inbox = batch.inbox.iter().filter(|_| next()).collect();
@@ -131,7 +132,7 @@ impl Writer {
                 *latest = end.max(*latest);
             }
         }
-        // From here on readers look into the tables; a pack must never be there without them knowing.
+        // Raises the bounds before writing, so that readers never miss a committed pack.
         for (slot, end) in &ends {
             self.ring.extend(*slot, *end);
         }
@@ -139,7 +140,7 @@ impl Writer {
         Included { actors, inbox, outbox_done, broadcasts, spill, slots }
     }
 
-    /// Writes everything inside a transaction and leaves it open. False if a row was not as expected.
+    /// Writes everything inside a transaction and leaves it open. Returns false if a row's revision does not match.
     async fn attempt(&mut self, included: &Included<'_>) -> Result<bool, Error> {
         if included.actors.is_empty() {
             let rows = self.lane.fixed(BEGIN).await?;
@@ -180,7 +181,7 @@ impl Writer {
                 }
                 let rows: usize = included.actors.iter().map(|item| row_bytes(item)).sum();
                 let calls: usize = (included.inbox.iter()).map(|item| item.call.len() + 256).sum();
-                // Few pages hold what is deleted and stepped on.
+                // Deletions and broadcast steps touch few pages.
                 let others = (included.outbox_done.len() + included.broadcasts.len()) * 256;
                 self.count((rows + calls + others) as u64);
                 Ok(Attempt::Committed)
@@ -196,7 +197,7 @@ impl Writer {
         }
     }
 
-    /// Upserts rows. False if a stored row has another revision than expected, or is missing.
+    /// Upserts rows. Returns false if a stored row is missing or has an unexpected revision.
     async fn upsert(&mut self, items: &[&ActorCommit], begin: bool) -> Result<bool, Error> {
         let mut parameters = Parameters::with_room(items.len() * ACTOR_COLUMNS.len());
         for item in items {
@@ -216,13 +217,13 @@ impl Writer {
             self.guard(answer.first().map_or(Ok(0), |row| row.number(0))?)?;
         }
         let counts = answer.last().ok_or_else(|| {
-            Error::Fatal("the database did not say how many rows were written".into())
+            Error::Fatal("the database did not report how many rows were written".into())
         })?;
         let (written, strays) = (counts.number(0)?, counts.number(1)?);
         Ok(written == signed(rows as u64) && strays == 0)
     }
 
-    /// Gives the actors whose stored revision is not the expected one their verdict.
+    /// Sets the result to `RevisionMismatch` for each actor whose stored revision is not the expected one.
     async fn find_mismatches(
         &mut self,
         batch: &CommitBatch,
@@ -327,7 +328,7 @@ impl Writer {
     }
 }
 
-/// True if a commit is nothing but the next version of a row that is no tombstone.
+/// Returns true if a commit only updates an actor's row to a new revision, without deleting the actor.
 fn is_only_a_row(item: &ActorCommit) -> bool {
     item.spill.is_empty()
         && item.inbox_done.is_empty()
@@ -339,7 +340,7 @@ fn is_only_a_row(item: &ActorCommit) -> bool {
         && item.record.revision > item.previous
 }
 
-/// Notes in the database what spill tables hold.
+/// Stores the upper bounds of spill tables.
 pub(super) async fn write_slots(
     lane: &mut Lane,
     statements: &mut Statements,
@@ -356,7 +357,7 @@ pub(super) async fn write_slots(
     lane.execute(text, parameters).await.map(|_| ())
 }
 
-/// The columns that do not depend on the kind of statement.
+/// Appends the columns that the upsert and the single-row update have in common.
 fn rest_of_row(parameters: &mut Parameters, item: &ActorCommit) {
     let record = &item.record;
     let Millis(updated_at) = record.updated_at;
@@ -375,7 +376,7 @@ fn rest_of_row(parameters: &mut Parameters, item: &ActorCommit) {
     };
 }
 
-/// What a row and its packs add to the log, roughly: pages are written whole.
+/// Estimates how many bytes an actor's commit adds to the log, which stores whole pages.
 fn row_bytes(item: &ActorCommit) -> usize {
     let state = item.record.state.as_ref().map_or(0, |state| state.data.len());
     let spill: usize = item.spill.iter().map(|pack| pack.data.len() + 4_096).sum();

@@ -1,4 +1,4 @@
-//! Gives free pages back to the file system, a few at a time between commits. The next checkpoint cuts the file.
+//! Returns free pages to the file system, in small steps between commits. The next checkpoint truncates the file.
 
 use std::{pin::Pin, time::Duration};
 
@@ -13,17 +13,18 @@ use crate::{columns::Columns, counter::unsigned, jobs::Job, sqlite::lane::Parame
 
 /// How often free pages are counted.
 const LOOK: Duration = Duration::from_secs(1);
-/// The same after it could not be done.
+/// The delay before retrying after a failed step.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
-/// Less free space is left for the next commits.
+/// The minimum free space that triggers shrinking. Smaller amounts are left for later commits to reuse.
 const FREE_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
-/// So is less than one part in so many of the file: expiring outcomes free pages all the time, and new ones need them.
+/// Shrinking also requires that at least 1/`FREE_PARTS` of the file is free. Expiring outcomes free pages constantly,
+/// and new outcomes reuse them.
 const FREE_PARTS: u64 = 10;
-/// How long commits should wait for a step, beside the sync that any commit takes.
+/// The target duration of a step, excluding its sync. Commits wait during a step.
 const STEP: Duration = Duration::from_millis(20);
-/// Least and most pages of a step.
+/// The minimum and maximum number of pages per step.
 const STEP_PAGES: (u64, u64) = (256, 2_048);
-/// Commits have so many times as long as a step took before the next one.
+/// The pause between steps, as a multiple of the last step's duration.
 const PAUSE_STEPS: u32 = 2;
 
 const SIZES: &str =
@@ -46,7 +47,7 @@ impl Shrinker {
         }
     }
 
-    /// Takes the steps that fall due until the writer has its next job.
+    /// Waits for the writer's next request, and runs the shrink steps that become due in the meantime.
     pub(super) async fn until_job(
         &mut self,
         writer: &mut Writer,
@@ -59,7 +60,7 @@ impl Shrinker {
                 job = jobs.recv() => return job,
             }
             let pause = self.step(writer).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "free space of the store is not given back for now");
+                tracing::warn!(%error, "failed to release the store's free space; retrying later");
                 writer.health.note(&error);
                 LOOK_AGAIN
             });
@@ -67,7 +68,7 @@ impl Shrinker {
         }
     }
 
-    /// Returns the time until the next one.
+    /// Runs one step if needed. Returns the delay until the next one.
     async fn step(&mut self, writer: &mut Writer) -> Result<Duration, Error> {
         writer.health.check()?;
         let rows = writer.lane.fixed(SIZES).await?;
@@ -83,8 +84,9 @@ impl Shrinker {
             if !std::mem::replace(&mut self.has_advised, true) {
                 tracing::info!(
                     free_bytes,
-                    "a store that an earlier release made reuses its free space and cannot give it back; to change \
-                     that, stop the node and run `callboard vacuum` on its data folder once"
+                    "this store was created by an earlier release, so it reuses free space but cannot return \
+                         it to the file system; to change that, stop the node and run `callboard vacuum` on its \
+                         data directory once"
                 );
             }
             return Ok(LOOK);

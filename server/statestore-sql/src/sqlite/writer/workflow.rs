@@ -1,4 +1,4 @@
-//! What a commit brings beside the rows of actors, inside its transaction.
+//! Writes a commit's outbox rows, history, dead letters and broadcast steps, inside its transaction.
 
 use callboard_statestore::{ActorCommit, BroadcastChange, DeadLetterRow, Error, OutboxDone};
 use callboard_types::ActorId;
@@ -14,14 +14,14 @@ use crate::{
     workflow::{Pasts, Steps, sent, tombstones},
 };
 
-/// Rows of one statement.
+/// The maximum number of rows per statement.
 const ROWS_MAX: usize = 128;
 
-/// The sizes of the statements that so many rows are split into.
+/// The row counts of the statements that a list of rows is split into.
 type Sizes = Box<dyn Iterator<Item = usize> + Send>;
 
 impl Writer {
-    /// Outbox rows, past states and tombstones of turns.
+    /// Writes the outbox rows, tombstones and past states of turns.
     pub(super) async fn write_flow(&mut self, actors: &[&ActorCommit]) -> Result<(), Error> {
         let rows = sent(actors);
         let sizes = Box::new(chunks(rows.len(), ROWS_MAX));
@@ -85,11 +85,11 @@ impl Writer {
         .await
     }
 
-    /// Removes rows that were delivered or given up.
+    /// Deletes the outbox rows that were delivered or have failed permanently.
     pub(super) async fn end_deliveries(&mut self, ended: &[&OutboxDone]) -> Result<(), Error> {
         self.name_padded(
             ended,
-            // There may be as many as turns, and each that is named once more costs a search.
+            // There can be one per turn, and each padding row costs an index lookup, so pad little.
             eighths,
             |rows| Flow::End { rows },
             |parameters, done| {
@@ -103,7 +103,7 @@ impl Writer {
         .await
     }
 
-    /// Keeps letters of what was given up.
+    /// Inserts dead letters in the current transaction.
     pub(super) async fn bury(&mut self, letters: &[&DeadLetterRow]) -> Result<(), Error> {
         let sizes = Box::new(powers(letters.len(), ROWS_MAX));
         self.put(
@@ -119,7 +119,7 @@ impl Writer {
         .await
     }
 
-    /// Carries out the steps of messages.
+    /// Applies broadcast steps.
     pub(super) async fn step(&mut self, changes: &[&BroadcastChange]) -> Result<(), Error> {
         let steps = Steps::of(changes);
         let sizes = Box::new(powers(steps.records.len(), ROWS_MAX));
@@ -166,7 +166,7 @@ impl Writer {
         Ok(())
     }
 
-    /// How many ids of messages are older than a time, as far as one piece goes.
+    /// Counts the message ids that are older than `before`, up to `most`.
     pub(super) async fn old_ids(&mut self, before: i64, most: i64) -> Result<i64, Error> {
         let mut parameters = Parameters::with_room(2);
         parameters.number(before).number(most);
@@ -175,7 +175,7 @@ impl Writer {
         rows.first().map_or(Ok(0), |row| row.number(0))
     }
 
-    /// Drops a piece of them.
+    /// Deletes up to `most` message ids that are older than `before`.
     pub(super) async fn drop_old_ids(&mut self, before: i64, most: i64) -> Result<(), Error> {
         let mut parameters = Parameters::with_room(2);
         parameters.number(before).number(most);
@@ -183,7 +183,7 @@ impl Writer {
         self.lane.execute(text, parameters).await.map(|_| ())
     }
 
-    /// Removes a dead letter, in a transaction of the caller.
+    /// Deletes a dead letter, in the caller's transaction.
     pub(super) async fn drop_letter(&mut self, id: String) -> Result<bool, Error> {
         let mut parameters = Parameters::with_room(1);
         parameters.string(id);
@@ -211,7 +211,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Runs a statement that names rows. It does no harm to name the last one several times.
+    /// Runs a statement that selects rows by key. It is padded by repeating the last key, which is harmless.
     async fn name<T>(
         &mut self,
         items: &[T],
@@ -221,7 +221,7 @@ impl Writer {
         self.name_padded(items, padded, shape, row).await
     }
 
-    /// The same, with a size of the caller's for each number of rows.
+    /// Runs a statement that selects rows by key, padded to the row count that `size` returns.
     async fn name_padded<T>(
         &mut self,
         items: &[T],

@@ -1,4 +1,5 @@
-//! Server certificates that libpq accepts and rustls does not: the error says how to replace them, and the advice works.
+//! Tests server certificates that libpq accepts and rustls does not. The error must explain how to replace them, and
+//! that advice must work.
 
 use std::{fs::File, process::Command, sync::Arc};
 

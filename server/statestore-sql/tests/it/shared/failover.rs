@@ -1,4 +1,4 @@
-//! PostgreSQL with a synchronous standby.
+//! Tests failover of PostgreSQL with a synchronous standby.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{batch, commit, id, revision, turn};
 
-/// A primary, its standby, and a URL with both, the standby first.
+/// Starts a primary and its standby. Also returns a URL that lists both, with the standby first.
 async fn pair() -> (Postgres, Postgres, String) {
     let primary = Postgres::start();
     let standby = primary.standby();
@@ -29,7 +29,7 @@ async fn until(server: &Postgres, condition: &str) {
     }
 }
 
-/// These tests wait until the store's patience has run out.
+/// Returns options with a short lease, because these tests wait for the store's timeouts.
 fn impatient(url: &str) -> SharedOptions {
     SharedOptions { lease: Duration::from_secs(4), ..SharedOptions::new(url) }
 }
@@ -38,11 +38,11 @@ fn impatient(url: &str) -> SharedOptions {
 async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_read() {
     let (primary, standby, url) = pair().await;
     let why = refusal(standby.url()).await;
-    assert!(why.contains("standby") && why.contains("Name the primary"), "{why}");
+    assert!(why.contains("standby") && why.contains("Put the primary"), "{why}");
     let store = open_with(impatient(&url)).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     standby.sql("SELECT pg_promote(false)");
-    // Until then it confirms the old primary's commits.
+    // Until its promotion completes, the standby still confirms the old primary's commits.
     until(&standby, "SELECT NOT pg_is_in_recovery()").await;
     let (verdicts, _) = commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
     assert_eq!(verdicts, [Verdict::Committed]);
@@ -52,13 +52,13 @@ async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_re
         assert_eq!(revision_whatever_it_takes(&store, "a").await, 2);
     }
 
-    // Nor when it confirms commits by itself, and its successor is away.
+    // The old primary is not used even if it no longer needs a standby and the new primary is down.
     primary.sql("ALTER SYSTEM RESET synchronous_standby_names");
     primary.sql("SELECT pg_reload_conf()");
     standby.halt();
     let named = async {
         loop {
-            let refused = store.load(&[id("a")]).await.expect_err("its rows are old");
+            let refused = store.load(&[id("a")]).await.expect_err("its rows are stale");
             if refused.to_string().contains("former primary") {
                 break;
             }
@@ -67,7 +67,7 @@ async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_re
     tokio::time::timeout(Duration::from_secs(120), named).await.expect("the cause is named");
 }
 
-/// After a restart the primary shows a commit that the standby has never seen.
+/// After a restart, the primary shows a commit that the standby never received.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_that_only_the_primary_has_is_neither_acknowledged_nor_read() {
     let (primary, standby, url) = pair().await;

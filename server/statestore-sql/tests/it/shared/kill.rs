@@ -1,4 +1,4 @@
-//! A node's process that dies: its commits stay, and it leaves nothing behind that stands in the next owner's way.
+//! Tests that a killed node keeps its commits and leaves no locks that block the next owner.
 
 use std::{
     io::{BufRead, BufReader},
@@ -18,8 +18,8 @@ fn takeover(epoch: u64) -> ShardClaim {
     ShardClaim { epoch: Epoch(epoch), node: NodeId(epoch), ..claim() }
 }
 
-/// Not a test of its own: the process that the test below starts and kills. Commits one turn after the other, each
-/// with an outbox row, and prints each revision once it is acknowledged.
+/// Not a real test: this is the child process that the test below starts and kills. It commits turns in a loop, each
+/// with an outbox row, and prints each acknowledged revision.
 #[tokio::test]
 #[ignore = "started by the test that kills it"]
 #[expect(clippy::print_stdout, reason = "its output is what the parent reads")]
@@ -67,7 +67,7 @@ async fn a_killed_process_keeps_its_commits_and_is_taken_over_at_once(kind: Kind
             }
         }
         child.kill().expect("kill");
-        // What it still printed was acknowledged too.
+        // Revisions that were printed before the kill were acknowledged too.
         let rest = output.lines().map_while(Result::ok);
         let last = rest
             .filter_map(|line| line.strip_prefix("committed ")?.parse().ok())
@@ -77,7 +77,7 @@ async fn a_killed_process_keeps_its_commits_and_is_taken_over_at_once(kind: Kind
         assert_eq!(held, [Claimed::Held { low_water: Millis(0) }]);
         let (a, b) = (revision(&next, "a").await, revision(&next, "b").await);
         assert!(a >= last, "{last} was acknowledged, {a} is stored");
-        assert!(a <= last + 1 && a == b, "nothing happens by halves: {a}, {b}, {last}");
+        assert!(a <= last + 1 && a == b, "commits are atomic: {a}, {b}, {last}");
         assert_eq!(sequences(&next).await, (1..=a).collect::<Vec<_>>(), "one row for each turn");
     }
 }

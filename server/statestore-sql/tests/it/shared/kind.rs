@@ -1,4 +1,4 @@
-//! The kinds of shared databases, and an empty store of each.
+//! The kinds of shared databases under test, and helpers that create an empty database of each kind.
 
 use std::{
     ops::Deref,
@@ -22,7 +22,7 @@ static GALERA: LazyLock<[Mysql; 2]> = LazyLock::new(|| {
     let second = Mysql::galera(Some(&first));
     [first, second]
 });
-/// Databases whose test is over. Emptying their tables takes a fraction of the time of making them.
+/// Databases of finished tests, kept for reuse. Emptying their tables is much faster than creating them.
 static SPARE: Mutex<Vec<(Kind, String)>> = Mutex::new(vec![]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,19 +32,19 @@ pub(crate) enum Kind {
     Serializable,
     /// PostgreSQL behind PgBouncer in transaction mode.
     Pooled,
-    /// Of the [`flavor`].
+    /// MariaDB or MySQL, as selected by [`flavor`].
     MySql,
-    /// Each node at another member.
+    /// A Galera cluster, in which consecutive nodes connect to different members.
     Galera,
 }
 
-/// MariaDB, unless `CALLBOARD_TEST_MYSQL` is set.
+/// Returns MariaDB, or MySQL if `CALLBOARD_TEST_MYSQL` is set.
 pub(super) fn flavor() -> Flavor {
     std::env::var_os("CALLBOARD_TEST_MYSQL").map_or(Flavor::MariaDb, |_| Flavor::MySql)
 }
 
 impl Kind {
-    /// A server of one's own.
+    /// Starts a dedicated server.
     pub(super) fn start(self) -> Box<dyn Deref<Target = Daemon> + Send + Sync> {
         match self {
             Self::MySql => Box::new(Mysql::start(flavor())),
@@ -52,7 +52,7 @@ impl Kind {
         }
     }
 
-    /// A database without rows.
+    /// Returns a database without rows.
     pub(crate) fn database(self) -> Database {
         let spare = SPARE.lock().expect("a list").extract_if(.., |(kind, _)| *kind == self).next();
         let mut database = spare.map_or_else(|| self.empty_database(), |(_, url)| self.at(url));
@@ -70,7 +70,7 @@ impl Kind {
         database
     }
 
-    /// A database without tables.
+    /// Returns a database without tables.
     pub(super) fn empty_database(self) -> Database {
         let url = self.mysql().map_or_else(|| Postgres::shared().database(), Mysql::database);
         self.at(match self {
@@ -79,7 +79,7 @@ impl Kind {
             Self::Pooled => {
                 url.replace(Postgres::shared().host(), POOLER.host()) + "?pool_mode=transaction"
             }
-            // The proxy has to read along.
+            // TLS is off, because the test proxy has to inspect the traffic.
             Self::MySql => format!("{url}?sslmode=disable"),
         })
     }
@@ -97,7 +97,7 @@ impl Kind {
     }
 }
 
-/// Stands for its URL.
+/// A test database. It dereferences to its URL.
 pub(crate) struct Database {
     kind: Kind,
     url: String,
@@ -113,7 +113,7 @@ impl Database {
         }
     }
 
-    /// Its URL; at the other member each time, if there are two.
+    /// Returns the database's URL. For Galera, it alternates between the two members.
     pub(crate) fn at_next_host(&self) -> String {
         match (self.kind, self.opened.fetch_add(1, Ordering::Relaxed) % 2) {
             (Kind::Galera, 1) => self.replace(GALERA[0].host(), GALERA[1].host()),

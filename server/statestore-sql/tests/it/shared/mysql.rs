@@ -1,4 +1,4 @@
-//! What is particular to MariaDB and MySQL.
+//! Tests that are specific to MariaDB and MySQL.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn settings_of_the_server_are_refused_at_the_start_and_an_outage_later() {
     for (setting, value, cause) in [
         ("innodb_flush_log_at_trx_commit", "2", "innodb_flush_log_at_trx_commit=2"),
         ("max_allowed_packet", "1048576", "16M"),
-        ("read_only", "ON", "takes no writes"),
+        ("read_only", "ON", "does not accept writes"),
     ] {
         server.sql(&format!("SET GLOBAL {setting} = {value}"));
         let why = refusal(server.url()).await;
@@ -36,9 +36,9 @@ async fn settings_of_the_server_are_refused_at_the_start_and_an_outage_later() {
         server.sql(&format!("SET GLOBAL {setting} = DEFAULT"));
     }
     let others = open(server.url()).await;
-    // The first costs the connection, and the second keeps a new one from being made.
+    // The first change closes the connection, and the second prevents reconnecting.
     for (change, cause) in [
-        ("SET GLOBAL read_only = ON", "takes no writes"),
+        ("SET GLOBAL read_only = ON", "does not accept writes"),
         ("SET GLOBAL read_only = OFF, GLOBAL max_connections = 10", "connections"),
     ] {
         server.sql(change);
@@ -53,7 +53,8 @@ async fn settings_of_the_server_are_refused_at_the_start_and_an_outage_later() {
     assert_eq!(server.sql("SELECT count(*) FROM callboard.store_meta"), "2");
 }
 
-/// Text columns would take these for the same, and the table of a statement gets the widths of its columns from its rows.
+/// Text columns would treat some of these keys as equal. The long key checks that a statement's derived table, whose
+/// column widths are inferred from its rows, truncates nothing.
 #[tokio::test]
 async fn keys_that_a_collation_confuses_and_batches_beyond_a_packet_stay_whole() {
     let database = Kind::MySql.database();
@@ -78,7 +79,7 @@ async fn keys_that_a_collation_confuses_and_batches_beyond_a_packet_stay_whole()
     assert_eq!(revision(&store, "b").await, 0);
 }
 
-/// Its steps are no transactions: a node that dies leaves some of a step behind.
+/// Migrations are not transactional in MySQL, so a crash can leave one partly applied.
 #[tokio::test]
 async fn a_schema_that_was_left_half_made_is_finished() {
     let database = Kind::MySql.empty_database();

@@ -1,4 +1,4 @@
-//! What is refused when a store is opened, what several nodes do that open one at once, and what it says of itself.
+//! Tests the errors of opening a shared store, concurrent opening by several nodes, and the store's metadata.
 
 use callboard_statestore::{Error, ShardClaim, StateStore};
 use callboard_statestore_sql::SqlStore;
@@ -61,12 +61,12 @@ async fn the_store_belongs_to_the_cluster_that_named_it_first(kind: Kind) {
     first.bind_cluster("ours").await.expect("record");
     second.bind_cluster("ours").await.expect("the same");
     let Err(Error::Refused(why)) = second.bind_cluster("theirs").await else {
-        panic!("a foreign cluster took the store");
+        panic!("another cluster was bound to the store");
     };
     assert!(why.contains("ours") && why.contains("theirs"), "{why}");
     assert!(why.contains(name(&url)) && !why.contains("callboard:callboard"), "{why}");
     assert_eq!(second.cluster_id().await.expect("read").as_deref(), Some("ours"));
-    // A refusal is an answer, not a failure of the store.
+    // The rejection does not put the store into a failed state.
     commit(&second, vec![turn("a", 0, b"1")]).await;
 }
 

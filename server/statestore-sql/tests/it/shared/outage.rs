@@ -1,4 +1,4 @@
-//! A database that goes away and comes back.
+//! Tests database outages and restarts.
 
 use std::{
     sync::{
@@ -22,7 +22,7 @@ async fn an_outage_is_told_as_such_and_ends_with_the_same_data(kind: Kind) {
         for _ in 0..3 {
             let written = store.commit(batch(vec![turn("a", round, b"2")])).await;
             assert!(matches!(written, Err(Error::Unavailable(_))), "{written:?}");
-            // Never a blank state: no answer at all.
+            // A read must fail, and never return an empty state.
             let read = store.load(&[id("a")]).await;
             assert!(matches!(read, Err(Error::Unavailable(_))), "{read:?}");
             let claimed = store.claim(&[claim()]).await;
@@ -32,14 +32,14 @@ async fn an_outage_is_told_as_such_and_ends_with_the_same_data(kind: Kind) {
             assert!(matches!(listed, Err(Error::Unavailable(_))), "{listed:?}");
         }
         server.again();
-        // The first attempt succeeds: dead connections are replaced, not waited for.
+        // The first attempt succeeds, because dead connections are replaced immediately.
         commit(&store, vec![turn("a", round, b"2")]).await;
         assert_eq!(revision(&store, "a").await, round + 1);
     }
     store.close().await;
 }
 
-/// A restart between two requests costs nobody a failure.
+/// A restart between two requests causes no failure.
 async fn a_restart_that_nobody_was_waiting_for_goes_unnoticed(kind: Kind) {
     let server = kind.start();
     let store = open_with(options(server.url())).await;

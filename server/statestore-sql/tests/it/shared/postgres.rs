@@ -1,4 +1,4 @@
-//! What is particular to PostgreSQL: its settings, its roles, its poolers.
+//! Tests that are specific to PostgreSQL: settings, roles and poolers.
 
 use std::{net::TcpStream, os::fd::AsFd, time::Duration};
 
@@ -19,7 +19,7 @@ async fn weak_durability_is_refused_wherever_it_is_set() {
     }
     sql(&url, &format!("ALTER DATABASE {database} SET synchronous_commit = remote_apply"));
     SqlStore::open_shared(SharedOptions::new(&url)).await.expect("strong").close().await;
-    // A role's settings count as well.
+    // A role's settings are checked too.
     sql(&url, &format!("ALTER DATABASE {database} RESET synchronous_commit"));
     sql(&url, "CREATE ROLE hasty LOGIN SUPERUSER PASSWORD 'hasty'");
     sql(&url, "ALTER ROLE hasty SET synchronous_commit = off");
@@ -27,7 +27,7 @@ async fn weak_durability_is_refused_wherever_it_is_set() {
     assert!(refusal(&hasty).await.contains("synchronous_commit=off"));
 }
 
-/// These are settings of the whole server.
+/// These settings apply to the whole server, so the test starts its own.
 #[tokio::test]
 async fn a_server_without_its_safety_net_is_refused() {
     let server = Postgres::start();
@@ -68,7 +68,7 @@ async fn what_cannot_work_is_refused_by_name() {
         let refused = SqlStore::open_shared(options).await;
         assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
     }
-    // Nobody listens there.
+    // No server is listening on this port.
     let (proxy, _) = Proxy::start(&url).await;
     let nobody = format!("postgres://a:b@127.0.0.1:{}/c", free_port(&proxy));
     let refused = SqlStore::open_shared(SharedOptions::new(nobody)).await;
@@ -143,7 +143,7 @@ async fn a_pooler_in_transaction_mode_is_noticed_and_its_sessions_stay_as_they_w
     );
 }
 
-/// Otherwise each turn would write every index of the table and leave an entry behind in each.
+/// Otherwise each turn would update every index of the table and leave a dead entry in each.
 #[tokio::test]
 async fn turns_write_no_index_of_the_actors_table() {
     let url = Postgres::shared().database();
@@ -156,7 +156,7 @@ async fn turns_write_no_index_of_the_actors_table() {
         let query = format!("SELECT {what} FROM pg_stat_user_tables WHERE relname = 'actors'");
         sql(&url, &query).parse::<u64>().expect("a number")
     };
-    // A session tells its counts when it ends at the latest.
+    // A session's statistics are published with a delay, at the latest when it ends.
     while count("n_tup_upd") < 398 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -164,17 +164,17 @@ async fn turns_write_no_index_of_the_actors_table() {
     assert!(in_place * 10 >= updates * 9, "{in_place} of {updates}");
 }
 
-/// Without it every commit of several packets waits 40 ms for an acknowledgement.
+/// Without `TCP_NODELAY`, every commit that spans several packets waits 40 ms for an acknowledgement.
 #[tokio::test]
 async fn every_connection_sends_at_once() {
-    // The proxy's port is nobody else's, so these are the store's own sockets.
+    // Only this store connects to the proxy's port, so these are its sockets.
     let (proxy, url) = Proxy::start(&Postgres::shared().database()).await;
     let store = open(&url).await;
     let options = SharedOptions::new(url);
     let sockets = leading_to(proxy.port());
     assert_eq!(sockets.len(), options.writers + options.readers);
     assert!(sockets.iter().all(|socket| socket.nodelay().expect("open")));
-    // Connections that are made later are no different.
+    // Reopened connections have the same setting.
     drop(sockets);
     proxy.cut_all();
     while store.commit(batch(vec![turn("a", 0, b"1")])).await.is_err() {}
@@ -184,18 +184,18 @@ async fn every_connection_sends_at_once() {
     assert!(sockets.iter().all(|socket| socket.nodelay().expect("open")));
 }
 
-/// This process's connections to a port.
+/// Returns this process's connections to a port.
 fn leading_to(port: u16) -> Vec<TcpStream> {
     let files = std::fs::read_dir("/proc/self/fd").expect("listable");
     let numbers: Vec<i32> =
         files.flatten().filter_map(|file| file.file_name().to_str()?.parse().ok()).collect();
     let duplicate = |number: i32| {
-        #[expect(unsafe_code, reason = "a test looks at sockets that the driver keeps to itself")]
-        // SAFETY: only duplicated; a number that was closed in the meantime is refused by the system.
+        #[expect(unsafe_code, reason = "the test inspects sockets that the driver does not expose")]
+        // SAFETY: the descriptor is only duplicated, which fails if it has been closed in the meantime.
         let file = unsafe { std::os::fd::BorrowedFd::borrow_raw(number) };
         file.as_fd().try_clone_to_owned().ok().map(|file| (number, TcpStream::from(file)))
     };
-    // All numbers are looked at before any is duplicated into one of them.
+    // A duplicate can reuse a listed descriptor number, so the sockets are deduplicated below.
     let open: Vec<_> = numbers.into_iter().filter_map(duplicate).collect();
     let leads = |socket: &TcpStream| socket.peer_addr().is_ok_and(|peer| peer.port() == port);
     let mut seen = std::collections::HashSet::new();

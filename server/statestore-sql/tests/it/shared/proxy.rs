@@ -1,4 +1,4 @@
-//! A TCP proxy that knows one thing about the databases' protocols: what a COMMIT looks like.
+//! A TCP proxy that recognises COMMIT statements and injects faults into them.
 
 use std::sync::{
     Arc,
@@ -14,22 +14,22 @@ use tokio::{
     sync::watch,
 };
 
-/// How a simple query that commits ends, for PostgreSQL and for MySQL.
+/// The last bytes of a simple query that commits, for PostgreSQL and for MySQL.
 const COMMIT: [&[u8]; 2] = [b"COMMIT\0", b"COMMIT"];
 
-/// What happens to the next COMMIT.
+/// The fault to inject into the next COMMIT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Fault {
-    /// Nothing.
+    /// No fault.
     None,
-    /// The connection is cut before the server gets it.
+    /// The connection is cut before the server receives the COMMIT.
     CutBefore,
-    /// The server gets it, and the connection is cut at once.
+    /// The COMMIT is forwarded, and the connection is cut immediately afterwards.
     CutAtOnce,
-    /// The server gets it and answers, and the connection is cut instead of passing the answer on.
+    /// The server responds to the COMMIT, and the connection is cut before the client receives the response.
     CutAfter,
-    /// It is held back, with the connection open, until [`Proxy::release`].
+    /// The COMMIT is held back, with the connection open, until [`Proxy::release`].
     Hold,
 }
 
@@ -49,7 +49,7 @@ struct Shared {
 }
 
 impl Proxy {
-    /// A proxy to the server of an address, and the same address by way of the proxy.
+    /// Starts a proxy for the server in `url`. Also returns the URL that connects through the proxy.
     pub(crate) async fn start(url: &str) -> (Self, String) {
         let (front, database) = url.rsplit_once('/').expect("a database");
         let (front, port) = front.rsplit_once(':').expect("a port");
@@ -72,12 +72,12 @@ impl Proxy {
         (Self { port, shared }, format!("{front}:{port}/{database}"))
     }
 
-    /// What happens to the next COMMIT that comes by, once.
+    /// Sets the fault for the next COMMIT only.
     pub(crate) fn next(&self, fault: Fault) {
         self.shared.next.store(fault as u8, Ordering::SeqCst);
     }
 
-    /// How many faults came to pass.
+    /// Returns the number of faults injected so far.
     pub(crate) fn hits(&self) -> usize {
         self.shared.hit.load(Ordering::SeqCst)
     }
@@ -88,7 +88,7 @@ impl Proxy {
         held.wait_for(|held| *held).await.expect("running");
     }
 
-    /// Lets the held COMMIT go.
+    /// Forwards the held COMMIT.
     pub(crate) fn release(&self) {
         self.shared.held.send_replace(false);
     }
@@ -98,7 +98,7 @@ impl Proxy {
         self.shared.cut.send_modify(|count| *count += 1);
     }
 
-    /// Its port.
+    /// Returns the proxy's port.
     pub(crate) fn port(&self) -> u16 {
         self.port
     }
@@ -142,7 +142,7 @@ async fn requests(
             let mut held = shared.held.subscribe();
             let _gone = held.wait_for(|held| !*held).await;
         }
-        // From here on, the next answer ends the connection.
+        // For `CutAfter`, the next response closes the connection.
         swallow.store(fault == Fault::CutAfter as u8, Ordering::SeqCst);
         if to.write_all(part).await.is_err() || fault == Fault::CutAtOnce as u8 {
             return;

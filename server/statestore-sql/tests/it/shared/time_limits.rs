@@ -18,7 +18,8 @@ use crate::{commit, revision, turn};
 
 /// Longer than the limit of one second that these tests set.
 const SLOW: Duration = Duration::from_secs(2);
-/// States of a megabyte. Together they do not fit into the buffers of a socket, so the server has to wait for the reader.
+/// The number of one-megabyte states. Together they exceed a socket's buffers, so the server has to wait for the
+/// reader.
 const LARGE_STATES: usize = 24;
 
 async fn fill(store: &SqlStore, states: usize) {
@@ -27,7 +28,7 @@ async fn fill(store: &SqlStore, states: usize) {
     }
 }
 
-/// Takes a backup whose reader stalls after the first large piece.
+/// Takes a backup whose reader stalls after the first large chunk.
 async fn back_up(store: &SqlStore, stall: Duration) -> Vec<Vec<u8>> {
     let mut snapshot = Snapshot::prepare(store).await.expect("connect");
     snapshot.take().await.expect("a snapshot");
@@ -52,7 +53,8 @@ async fn a_slow_backup_completes(store: &SqlStore) {
     assert!(bytes > LARGE_STATES * 1_000_000, "{bytes}");
 }
 
-/// An empty PostgreSQL database with time limits, and the body of a trigger function that is slow once.
+/// Returns an empty PostgreSQL database with time limits, and the body of a trigger function that is slow on its first
+/// call.
 fn limited(kind: Kind) -> (Database, String) {
     let database = kind.empty_database();
     for limit in ["statement_timeout", "idle_in_transaction_session_timeout"] {

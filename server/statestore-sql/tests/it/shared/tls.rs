@@ -1,9 +1,9 @@
-//! TLS to the database, with a certificate on either side.
+//! Tests TLS to the database, with server and client certificates.
 
 use super::{Postgres, daemon::Daemon, kind::flavor, mysql_server::Mysql, open, refusal};
 use crate::{commit, revision, turn};
 
-/// The server lets the user `certified` in by certificate only.
+/// Checks certificate verification. The server must authenticate the user `certified` by certificate only.
 async fn is_verified(server: &Daemon) {
     let [ca, other, cert, key] =
         ["ca.pem", "other-ca.pem", "client.pem", "client.key"].map(|name| server.file(name));
@@ -33,7 +33,7 @@ async fn on_postgres() {
     let server = Postgres::start_tls();
     server.sql("CREATE ROLE certified LOGIN; GRANT CREATE ON SCHEMA public TO certified");
     is_verified(&server).await;
-    // Without a word in the URL: TLS if the server takes it from this role, else none.
+    // Without `sslmode`, TLS is used if the server accepts it for this role, and plain text otherwise.
     server.sql("CREATE ROLE plain LOGIN SUPERUSER PASSWORD 'callboard'");
     for (role, is_encrypted) in [("callboard", "t"), ("plain", "f")] {
         let _store = open(&server.url().replace("callboard:", &format!("{role}:"))).await;

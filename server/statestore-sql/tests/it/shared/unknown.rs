@@ -1,4 +1,4 @@
-//! Commits whose answer is lost.
+//! Tests commits whose response is lost.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ async fn a_commit_that_never_reached_the_server_is_known_to_have_changed_nothing
     assert_eq!(proxy.hits(), 10);
 }
 
-/// Whether the server acts on it or not is a race; the answer must be right either way.
+/// The server may or may not apply the commit. The store's result must be correct in both cases.
 async fn a_commit_whose_connection_is_cut_at_once_is_never_guessed(kind: Kind) {
     let database = kind.database();
     let (proxy, url) = Proxy::start(&database).await;
@@ -88,7 +88,7 @@ async fn an_accepted_call_is_looked_up_too(kind: Kind) {
     }
 }
 
-/// State and outbox rows have one fate; a batch that only ends deliveries may be repeated whatever became of it.
+/// A state and its outbox rows are committed atomically. A batch that only completes deliveries can always be retried.
 async fn what_a_turn_sent_has_the_fate_of_its_state(kind: Kind) {
     let database = kind.database();
     let (proxy, url) = Proxy::start(&database).await;
@@ -114,7 +114,7 @@ async fn what_a_turn_sent_has_the_fate_of_its_state(kind: Kind) {
         assert_eq!(sequences(&store).await, [round + 1], "{fault:?}");
     }
     proxy.next(Fault::None);
-    // A commit without a new revision has no row that tells what became of it but the one that it sent.
+    // For a commit without a new revision, only its outbox row shows whether it was applied.
     for (sequence, fault) in (100..).zip([Fault::CutAfter, Fault::CutBefore]) {
         proxy.next(fault);
         let mut same = sending("a", 29, sequence);
@@ -130,7 +130,7 @@ async fn what_a_turn_sent_has_the_fate_of_its_state(kind: Kind) {
     }
 }
 
-/// Repeats a batch until there are verdicts.
+/// Retries a batch until it returns results.
 async fn commit_until_told(store: &SqlStore, batch: &CommitBatch) -> Vec<Verdict> {
     loop {
         match store.commit(batch.clone()).await {
@@ -140,8 +140,8 @@ async fn commit_until_told(store: &SqlStore, batch: &CommitBatch) -> Vec<Verdict
     }
 }
 
-/// A node that stops in the middle of a commit (a pause of its machine, a cut cable) gives up its fence rows before half
-/// of its lease has passed, and what it sends later changes nothing.
+/// A node that stalls during a commit, for example through a paused machine or a network failure, loses its locks on
+/// fence rows within half of its lease. Anything that it sends later has no effect.
 async fn a_stopped_owner_cannot_hold_its_fence_rows(kind: Kind) {
     let database = kind.database();
     let (proxy, url) = Proxy::start(&database).await;
@@ -160,7 +160,7 @@ async fn a_stopped_owner_cannot_hold_its_fence_rows(kind: Kind) {
     while let Err(error) = next.claim(std::slice::from_ref(&takeover)).await {
         assert!(matches!(error, Error::Unavailable(_)), "{error}");
     }
-    // The limits of the server are below half the lease; the rest is room for a busy machine.
+    // The server's timeouts are below half the lease. The rest is slack for a busy machine.
     let took = Duration::from_micros(Tick::now().micros_since(began));
     assert!(took < lease, "{took:?}");
     assert_eq!(revision(&next, "a").await, 1);
@@ -184,7 +184,7 @@ async fn connections_that_are_cut_anywhere_lose_and_repeat_nothing(kind: Kind) {
     let mut failures = 0;
     for previous in 0..COMMITS {
         let turns = batch(vec![turn("a", previous, b"x"), turn("b", previous, b"x")]);
-        // Later and later in the course of a commit, and sometimes after its end.
+        // Cuts at increasingly late points of the commit, and sometimes after it has finished.
         let cutting = async {
             tokio::time::sleep(Duration::from_micros(previous % 20 * 250)).await;
             proxy.cut_all();
@@ -194,7 +194,7 @@ async fn connections_that_are_cut_anywhere_lose_and_repeat_nothing(kind: Kind) {
         assert_eq!(verdicts, [Verdict::Committed; 2], "commit {previous}");
         failures += failed;
     }
-    assert!(failures > 0, "no connection was cut in the middle of anything");
+    assert!(failures > 0, "no connection was cut during a commit");
     assert_eq!(revision_whatever_it_takes(&store, "a").await, COMMITS);
     assert_eq!(revision_whatever_it_takes(&store, "b").await, COMMITS);
 }
