@@ -1,10 +1,10 @@
-//! Bugs on purpose: each takes one safeguard away, and the simulation must notice.
+//! Deliberate bugs. Each one disables a safeguard, and the simulation must detect it.
 
 use std::str::FromStr;
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $name:ident = $text:literal;)*) => {
-        /// A safeguard that is missing.
+        /// A safeguard to disable.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Bug {
             $($(#[$doc])* $name,)*
@@ -14,7 +14,7 @@ macro_rules! bugs {
             /// Every bug.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// Its name on the command line.
+            /// Returns the bug's name on the command line.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
@@ -24,19 +24,19 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// The store takes commits of any epoch.
+    /// The store accepts commits from any epoch.
     SkipFenceCheck = "skip-fence-check";
-    /// A new owner loads and serves before the store holds its epoch.
+    /// A new owner loads and serves actors before its epoch is in the store.
     ServeBeforeFence = "serve-before-fence";
-    /// The leader gives shards away without waiting until leases have ended.
+    /// The leader reassigns shards without waiting for leases to expire.
     NoTakeoverWait = "no-takeover-wait";
-    /// Leases are measured by a clock that may step.
+    /// Leases are measured with the wall clock, which can jump.
     WallClockLease = "wall-clock-lease";
-    /// A leader confirms renewals without asking a majority.
+    /// A leader confirms renewals without contacting a quorum.
     RenewalWithoutQuorum = "renewal-without-quorum";
-    /// Callers are told before the commit is durable.
+    /// Callers get their reply before the commit is durable.
     ReplyBeforeCommit = "reply-before-commit";
-    /// The answer of an abandoned attempt is taken for the one that is awaited.
+    /// The result of an abandoned attempt is accepted as the result of the current attempt.
     StaleAttempt = "stale-attempt";
     /// A commit of unknown outcome is reported as failed.
     UnknownCommitAsFailure = "unknown-commit-as-failure";
@@ -44,7 +44,7 @@ bugs! {
     ReadUncommitted = "read-uncommitted";
     /// Outcomes are not stored with the state.
     NoStoredOutcome = "no-stored-outcome";
-    /// A confirmation counts although the node has not applied what the leader had.
+    /// A lease renewal takes effect before the node has caught up with the leader's log.
     LeaseBeforeApplied = "lease-before-applied";
 }
 
@@ -55,7 +55,7 @@ impl FromStr for Bug {
         let found = Self::ALL.iter().find(|bug| bug.name() == text);
         found.copied().ok_or_else(|| {
             let names: Vec<&str> = Self::ALL.iter().map(|bug| bug.name()).collect();
-            format!("no such bug; there are {}", names.join(", "))
+            format!("no such bug; the valid names are {}", names.join(", "))
         })
     }
 }

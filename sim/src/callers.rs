@@ -1,4 +1,4 @@
-//! Those who call actors from outside, and keep at it until they know how a call ended.
+//! External callers. Each retries its call until it gets a final result or its deadline passes.
 
 use std::rc::Rc;
 
@@ -11,17 +11,17 @@ use crate::{
     state,
 };
 
-/// After which time a caller tries another gateway, in microseconds.
+/// The time after which a caller tries another gateway, in microseconds.
 pub(crate) const TRY_TIMEOUT: u64 = 1_200_000;
-/// How long a caller keeps at it, in microseconds.
+/// The total time for which a caller retries, in microseconds.
 const PATIENCE: u64 = 9_000_000;
 
-/// An operation under way.
+/// An operation in progress.
 #[derive(Debug)]
 pub(crate) struct UnderWay {
-    /// What is sent.
+    /// The request to send.
     pub(crate) request: Rc<Request>,
-    /// The caller that makes it.
+    /// The index of the caller.
     pub(crate) caller: usize,
     /// When the next attempt is due.
     pub(crate) due: u64,
@@ -30,7 +30,7 @@ pub(crate) struct UnderWay {
 /// All callers.
 #[derive(Debug, Default)]
 pub(crate) struct Callers {
-    /// By operation.
+    /// The operations in progress, by operation number.
     pub(crate) under_way: std::collections::BTreeMap<u32, UnderWay>,
 }
 
@@ -38,14 +38,14 @@ pub(crate) struct Callers {
 pub(crate) const ACTORS: [(u32, u32, u32); 7] =
     [(0, 3, 0), (0, 3, 1), (0, 3, 2), (0, 3, 3), (1, 1, 10), (2, 1, 20), (VOLATILE, 2, 30)];
 
-/// Shards of each type, by type id.
+/// The number of shards of each type, by type id.
 pub(crate) const SHARDS: [u32; 4] = [3, 1, 1, 2];
 
-/// The type whose actors keep nothing: no commit covers any answer of theirs.
+/// The id of the volatile type. Its actors store nothing, so none of their replies is backed by a commit.
 pub(crate) const VOLATILE: u32 = 3;
 
 impl Callers {
-    /// Makes an operation. Returns its number.
+    /// Starts an operation and returns its number.
     pub(crate) fn begin(
         &mut self,
         (now, wall): (u64, i64),
@@ -71,7 +71,7 @@ impl Callers {
         operation
     }
 
-    /// A gateway told how an operation ended. True if the caller is free now, with its number.
+    /// Handles a gateway's result for an operation. Returns the caller's index if the result is final.
     pub(crate) fn told(
         &mut self,
         now: u64,
@@ -96,8 +96,8 @@ impl Callers {
         Some(caller)
     }
 
-    /// The operations whose next attempt is due. Those whose time is over end unknown; their callers are returned as
-    /// well.
+    /// Returns the requests whose next attempt is due. Also completes expired operations as unknown, and returns their
+    /// callers.
     pub(crate) fn due(
         &mut self,
         now: u64,

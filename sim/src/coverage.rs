@@ -1,10 +1,11 @@
-//! What the seeds of a run went through: a kind of fault that never struck, or never had an effect, proves nothing.
+//! Counts the faults and effects that occurred in a run. A fault that never occurred, or never had an effect, tested
+//! nothing.
 
 use std::collections::BTreeMap;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $text:literal;)*) => {
-        /// Something that must have happened in a run.
+        /// A fault or effect that must occur at least once in a full run.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Seen {
             $($(#[$doc])* $name,)*
@@ -14,7 +15,7 @@ macro_rules! kinds {
             /// Every kind.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// Its name in reports.
+            /// Returns the name used in reports.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
@@ -26,41 +27,41 @@ macro_rules! kinds {
 kinds! {
     /// Two nodes could not reach each other.
     PartitionPair = "fault: partition of a pair";
-    /// One node could not send to another, which could send to it.
+    /// Messages from one node to another were dropped, in one direction only.
     PartitionOneWay = "fault: one-way partition";
-    /// The nodes fell into two groups.
+    /// The nodes were split into two groups.
     PartitionGroups = "fault: partition into groups";
     /// The leader was cut off from all other nodes.
     IsolateLeader = "fault: leader isolated";
     /// A node was cut off from all other nodes.
     IsolateNode = "fault: node isolated";
-    /// A node was cut off from the others while its commits were on a slow way.
+    /// A node was cut off from the others while its commits were delayed.
     Zombie = "fault: isolated node with late commits";
-    /// A node was cut off from all other nodes, and learned late what they agreed on meanwhile.
+    /// A node was cut off from all other nodes, and then received the missed log entries late.
     Lag = "fault: isolated node with a late log";
     /// A node could not reach the store.
     StoreCut = "fault: node without store";
-    /// Nobody could reach the store.
+    /// No node could reach the store.
     StoreDown = "fault: store down";
-    /// Answers of the store were lost.
-    LostVerdicts = "fault: lost answers of the store";
+    /// Responses from the store were lost.
+    LostVerdicts = "fault: lost store responses";
     /// Commits arrived very late.
     LateCommits = "fault: late commits";
     /// Messages between nodes were lost.
     Loss = "fault: message loss";
     /// Messages between nodes were late and out of order.
     Delay = "fault: delay and reordering";
-    /// A process stood still for less than a lease.
+    /// A process was paused for less than a lease.
     PauseShort = "fault: pause";
-    /// A process stood still for longer than a lease.
+    /// A process was paused for longer than a lease.
     PauseLong = "fault: pause longer than a lease";
     /// A process was killed and started again.
     Crash = "fault: crash and restart";
     /// All processes were killed and started again.
     CrashAll = "fault: crash of all nodes";
-    /// A host broke off while it ran turns.
+    /// A host crashed while it was running turns.
     HostCrash = "fault: crash of a host";
-    /// All hosts of a node were away for a time.
+    /// All hosts of a node were disconnected for a while.
     HostsLeave = "fault: hosts leave a node";
     /// The wall clock of a node jumped.
     ClockStep = "fault: clock step";
@@ -68,58 +69,58 @@ kinds! {
     Drain = "fault: drain";
     /// A leader was elected after the first one.
     LeaderChange = "effect: change of leader";
-    /// A renewal was asked of a leader that could not confirm it.
+    /// A leader received a lease renewal and could not confirm it.
     Unconfirmed = "effect: renewal not confirmed";
-    /// A lease ended while its node was running.
-    LeaseLapsed = "effect: answer withheld for want of a lease";
+    /// A lease expired while its node was running.
+    LeaseLapsed = "effect: reply withheld after lease expiry";
     /// A node was declared down, and its shards went to others.
     Takeover = "effect: takeover";
-    /// A node that was declared down came back in the same life.
+    /// A node that was declared down came back in the same incarnation.
     CameBack = "effect: return of a node that was down";
     /// A node became a member.
     Joined = "effect: join";
-    /// A planned move came to its end.
+    /// A planned shard move completed.
     Moved = "effect: planned move";
-    /// A commit of an epoch that was over reached the store and was refused.
+    /// The store rejected a commit from a stale epoch.
     Fenced = "effect: commit refused by the fence";
-    /// The outcome of a commit had to be found out.
+    /// The status of a commit had to be looked up.
     UnknownCommit = "effect: unknown commit resolved";
-    /// A claim was refused because the store knew a higher epoch.
+    /// A claim was rejected because the store had a higher epoch.
     ClaimLost = "effect: claim refused";
-    /// A call was sent on by its gateway after a redirect.
+    /// A gateway forwarded a call again after a redirect.
     Redirected = "effect: redirect";
-    /// A request that was answered already was answered again, with the same outcome.
+    /// A duplicate of a completed request received a reply.
     Repeated = "effect: repeated request";
-    /// An answer of an attempt that was given up arrived.
-    StaleAnswer = "effect: answer of an abandoned attempt";
-    /// The store was asked for outcomes that left the row.
+    /// The result of an abandoned attempt arrived.
+    StaleAnswer = "effect: result of an abandoned attempt";
+    /// Spilled outcomes were looked up in the store.
     LookedUp = "effect: look-up of an older outcome";
 }
 
-/// How often each kind was seen.
+/// The number of occurrences of each kind.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage(BTreeMap<Seen, u64>);
 
 impl Coverage {
-    /// It happened.
+    /// Records one occurrence.
     pub fn saw(&mut self, what: Seen) {
         *self.0.entry(what).or_default() += 1;
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         for (what, count) in &other.0 {
             *self.0.entry(*what).or_default() += count;
         }
     }
 
-    /// How often it happened.
+    /// Returns the number of occurrences of one kind.
     #[must_use]
     pub fn count(&self, what: Seen) -> u64 {
         self.0.get(&what).copied().unwrap_or_default()
     }
 
-    /// What never happened.
+    /// Returns the kinds that never occurred.
     #[must_use]
     pub fn missing(&self) -> Vec<Seen> {
         Seen::ALL.iter().copied().filter(|what| self.count(*what) == 0).collect()

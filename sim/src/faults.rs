@@ -1,23 +1,23 @@
-//! What goes wrong in a simulation, and when: drawn from the seed before it begins.
+//! The fault schedule of a simulation, which is generated from the seed in advance.
 
 use crate::{coverage::Seen, rng::Rng};
 
 /// One fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
-    /// When it begins, in microseconds of true time.
+    /// The start time, in microseconds of true time.
     pub(crate) begins: u64,
-    /// When it is over.
+    /// The end time.
     pub(crate) ends: u64,
-    /// What it is; one of the kinds that are called faults.
+    /// The kind of fault. Never one of the effect kinds.
     pub(crate) kind: Seen,
-    /// The node that it strikes, unless that is found when it begins.
+    /// The affected node. A fault that targets the leader replaces this when it starts.
     pub(crate) node: usize,
     /// The other node of a pair.
     pub(crate) other: usize,
 }
 
-/// The kinds with how often they are drawn and how long they last, in milliseconds.
+/// Each kind of fault, with its weight and its minimum and maximum duration in milliseconds.
 const KINDS: [(Seen, u64, u64, u64); 21] = [
     (Seen::PartitionPair, 3, 300, 4_000),
     (Seen::PartitionOneWay, 3, 300, 4_000),
@@ -42,7 +42,7 @@ const KINDS: [(Seen, u64, u64, u64); 21] = [
     (Seen::Drain, 3, 1_000, 3_000),
 ];
 
-/// Draws what goes wrong between two times.
+/// Generates random faults between two times.
 pub(crate) fn draw(rng: &mut Rng, nodes: usize, from: u64, to: u64) -> Vec<Fault> {
     let count = rng.between(3, 10);
     let weights: u64 = KINDS.iter().map(|(_, weight, ..)| weight).sum();

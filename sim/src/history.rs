@@ -1,4 +1,4 @@
-//! What happened in a simulation, as the invariants look at it: by true time, which nobody inside it knows.
+//! The record of a simulation that the invariants check. It uses true time, which the simulated nodes cannot observe.
 
 use callboard_types::{Epoch, NodeId};
 
@@ -9,31 +9,31 @@ pub(crate) type Shard = (u32, u32);
 /// (type id, key)
 pub(crate) type Actor = (u32, u32);
 
-/// How an operation ended for its caller.
+/// The result of an operation, as its caller saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// An add was acknowledged: it is the n-th of its actor, counted from 1.
+    /// An add was acknowledged as the actor's n-th, counted from 1.
     Added(usize),
     /// A read returned these adds, in order.
     Read(Vec<u32>),
-    /// The caller was told that it did not and will not happen.
+    /// The caller received a permanent failure: the operation was not applied and never will be.
     Failed,
-    /// The caller gave up and knows nothing.
+    /// The caller timed out without a result.
     Unknown,
 }
 
-/// One operation of a caller, whatever number of attempts it took.
+/// One operation of a caller, including all of its attempts.
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
-    /// Whom it was for.
+    /// The target actor.
     pub(crate) actor: Actor,
     /// True for a read.
     pub(crate) reads: bool,
-    /// True if it was made after the last fault was over.
+    /// True for a liveness probe, which is sent after the last fault has ended.
     pub(crate) probe: bool,
     /// When it was first sent.
     pub(crate) invoked: u64,
-    /// When and how it ended.
+    /// The completion time and result.
     pub(crate) ended: Option<(u64, End)>,
 }
 
@@ -42,55 +42,55 @@ pub(crate) struct Operation {
 pub(crate) struct Commit {
     /// When it became visible.
     pub(crate) at: u64,
-    /// Under which epoch.
+    /// The epoch of the commit.
     pub(crate) epoch: Epoch,
     /// The shard.
     pub(crate) shard: Shard,
     /// The actor.
     pub(crate) actor: Actor,
-    /// The adds that the row holds from now on, in order.
+    /// The adds in the row after this commit, in order.
     pub(crate) adds: Vec<u32>,
 }
 
-/// An answer that no commit covers.
+/// A reply that is not backed by a commit, so that only the lease protects it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Uncovered {
     /// When it was sent.
     pub(crate) at: u64,
-    /// By whom.
+    /// The node that sent the reply.
     pub(crate) node: NodeId,
-    /// As the owner of this shard.
+    /// The shard that the node was serving.
     pub(crate) shard: Shard,
-    /// At this epoch.
+    /// The epoch under which the node owned the shard.
     pub(crate) epoch: Epoch,
 }
 
-/// Everything that invariants are checked on.
+/// All data that the invariants check.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    /// By number; the numbers are what adds append to states.
+    /// The operations, indexed by number. An add appends its operation number to the actor's state.
     pub(crate) operations: Vec<Operation>,
-    /// In the order of their becoming visible.
+    /// The commits, in the order in which they became visible.
     pub(crate) commits: Vec<Commit>,
-    /// In the order of true time.
+    /// The replies without a commit, in true-time order.
     pub(crate) uncovered: Vec<Uncovered>,
     /// Each change of an owner or epoch, in the order of the log: (shard, owner, epoch).
     pub(crate) owners: Vec<(Shard, NodeId, Epoch)>,
-    /// The redirects of each attempt that ended, if any.
+    /// The number of redirects of each completed attempt.
     pub(crate) redirects: Vec<u32>,
     /// The first replica that was found to differ, as (log index, node).
     pub(crate) diverged: Option<(usize, usize)>,
 }
 
 impl History {
-    /// The adds of an actor as they stand in the store, in order.
+    /// Returns an actor's stored adds, in order.
     #[must_use]
     pub(crate) fn stored(&self, actor: Actor) -> &[u32] {
         let last = self.commits.iter().rev().find(|commit| commit.actor == actor);
         last.map_or(&[], |commit| &commit.adds)
     }
 
-    /// The actors that anybody spoke to and that keep their state.
+    /// Returns the durable actors that received at least one operation.
     #[must_use]
     pub(crate) fn durable_actors(&self) -> std::collections::BTreeSet<Actor> {
         let actors = self.operations.iter().map(|operation| operation.actor);

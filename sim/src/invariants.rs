@@ -1,4 +1,4 @@
-//! What must be true of every history, one file each.
+//! The invariants that every history must satisfy, one per file.
 
 pub(crate) mod acknowledged;
 pub(crate) mod applied_once;
@@ -12,7 +12,7 @@ pub(crate) mod serving_intervals;
 
 use crate::history::History;
 
-/// What a history breaks, in words.
+/// A description of a violated invariant.
 pub(crate) type Violation = String;
 
 /// An invariant.
@@ -31,7 +31,7 @@ pub(crate) const ALL: [(&str, Check); 9] = [
     ("liveness", liveness::check),
 ];
 
-/// Checks all of them. Tells each that is broken.
+/// Checks all invariants and returns the violations.
 #[must_use]
 pub(crate) fn check_all(history: &History) -> Vec<(&'static str, Violation)> {
     let broken = |(name, check): &(&'static str, Check)| Some((*name, check(history).err()?));

@@ -1,11 +1,13 @@
-//! A simulation of a cluster: many nodes, one thread, no clock, every run the same for its seed.
+//! A deterministic cluster simulation. It runs many nodes on one thread in virtual time, and each seed always produces
+//! the same run.
 //!
-//! What is simulated is real where the cluster's safety is decided: the control machine with its planner
-//! (`callboard_control_plane::machine`), the lease machines (`callboard_control_plane::lease`) and the activations
-//! (`callboard_data_plane::activation`). Around them is the least that brings them into trouble: a small consensus
-//! protocol (`raft`), a network (`net`), a store with fence rows (`store`), clocks with offset and rate
-//! (`clock`), hosts, gateways (`node`) and callers who repeat themselves (`callers`). `faults` decides what goes
-//! wrong; `invariants` says what must be true all the same.
+//! The components that determine the cluster's safety are the production code: the control state machine and its
+//! planner (`callboard_control_plane::machine`), the lease state machines (`callboard_control_plane::lease`) and the
+//! activations (`callboard_data_plane::activation`).
+//!
+//! Everything else is a minimal model: a small consensus protocol (`raft`), a network (`net`), a store with fence rows
+//! (`store`), clocks with offset and drift (`clock`), hosts and gateways (`node`), and callers that retry (`callers`).
+//! `faults` schedules the faults, and `invariants` checks the resulting history.
 
 pub mod bugs;
 mod callers;
@@ -29,18 +31,18 @@ use bugs::Bug;
 use coverage::Coverage;
 use world::World;
 
-/// What came of a seed.
+/// The result of running one seed.
 #[derive(Debug)]
 pub struct Report {
-    /// The invariants that are broken, with words. Empty is good.
+    /// The violated invariants, each with a description. Empty if the run passed.
     pub violations: Vec<(&'static str, String)>,
-    /// What was seen.
+    /// The faults and effects that occurred.
     pub coverage: Coverage,
     /// How many events happened.
     pub events: u64,
-    /// How much time passed inside, in microseconds.
+    /// The simulated time, in microseconds.
     pub simulated: u64,
-    /// Operations of callers.
+    /// The number of operations that callers started.
     pub operations: usize,
 }
 
@@ -51,7 +53,7 @@ pub fn run(seed: u64, bug: Option<Bug>, trace: bool) -> Report {
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).is_err();
     let mut violations = invariants::check_all(&world.history);
     if panicked {
-        violations.insert(0, ("no_panic", "a machine met what cannot be".into()));
+        violations.insert(0, ("no_panic", "a state machine panicked".into()));
     }
     Report {
         violations,

@@ -17,40 +17,40 @@ use callboard_sim::{
 use callboard_types::Tick;
 use clap::Parser;
 
-/// A kind of fault that did not strike in so many seeds is one that cannot.
+/// A run with at least this many seeds fails if some fault or effect never occurred.
 const COVERED_WITHIN: u64 = 1_000;
 
-/// Simulates clusters under faults and checks what must be true of them.
+/// Simulate clusters under faults and check their invariants.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How many seeds.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 1_000)]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// This seed only.
+    /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
     /// Print every event.
     #[arg(long)]
     trace: bool,
-    /// Take a safeguard away; the run is to fail then.
+    /// Disable a safeguard. The run should then fail.
     #[arg(long)]
     bug: Option<Bug>,
-    /// How many seeds run side by side; as many as there are processors if not given.
+    /// Number of seeds to run in parallel. Default: the number of processors.
     #[arg(long)]
     jobs: Option<usize>,
 }
 
-/// What the seeds of a run came to.
+/// The totals over all seeds of a run.
 #[derive(Debug, Default)]
 struct Sum {
     coverage: Coverage,
     events: u64,
     simulated: u64,
     operations: usize,
-    /// The lowest seed that failed, as far as was run.
+    /// The lowest seed that has failed so far, with its report.
     failed: Option<(u64, Report)>,
 }
 
@@ -67,7 +67,7 @@ impl Sum {
     }
 }
 
-/// Runs seeds side by side until one fails.
+/// Runs seeds in parallel, and stops early if one fails.
 fn run_all(from: u64, seeds: u64, jobs: usize, arguments: &Arguments) -> Sum {
     let (next, sum) = (AtomicU64::new(from), Mutex::new(Sum::default()));
     let work = || loop {

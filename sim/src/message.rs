@@ -1,4 +1,4 @@
-//! What travels in a simulation.
+//! The messages of a simulation.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use crate::{
     store::{Answer, Envelope},
 };
 
-/// A caller's operation as it travels; the same for all its attempts.
+/// The request for a caller's operation. All attempts send the same request.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     /// The operation's number.
@@ -28,88 +28,88 @@ pub(crate) struct Request {
     pub(crate) reads: bool,
     /// When it was first sent, by its caller's clock.
     pub(crate) created_at: i64,
-    /// When nobody waits any longer, in true time.
+    /// The caller's deadline, in true time.
     pub(crate) deadline: u64,
 }
 
 /// A request on its way from a gateway to an owner.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
-    /// The gateway's number for the custody.
+    /// The id of the call in the gateway's forwarding queue.
     pub(crate) custody: u64,
-    /// The gateway's count of attempts in that custody.
+    /// The attempt's number for that call.
     pub(crate) number: u32,
     /// The gateway.
     pub(crate) gateway: usize,
-    /// Its life.
+    /// The gateway's incarnation.
     pub(crate) life: u64,
-    /// What is asked.
+    /// The forwarded request.
     pub(crate) request: Rc<Request>,
-    /// What the gateway had applied.
+    /// The log index that the gateway had applied.
     pub(crate) view: u64,
 }
 
-/// How an attempt ended at an owner, or a call at a gateway.
+/// The result of an attempt at an owner, or of a call at a gateway.
 #[derive(Clone, Debug)]
 pub(crate) enum Ended {
-    /// With these bytes.
+    /// A reply with these bytes.
     Replied(bytes::Bytes),
-    /// The receiver, which applied this much, does not serve the shard.
+    /// The receiver does not serve the shard.
     Redirected {
-        /// What it applied.
+        /// The log index that the receiver had applied.
         view: u64,
     },
-    /// With an error.
+    /// An error.
     Failed(ErrorKind),
 }
 
 /// A message.
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
-    /// Consensus.
+    /// A consensus message.
     Raft(RaftMessage),
     /// A command for the leader.
     Propose(Rc<Command>),
-    /// A sign of life for the leader.
+    /// A lease renewal for the leader.
     Renew { life: u64, number: u64 },
-    /// Its confirmation.
+    /// The leader's confirmation of a renewal.
     Renewed { life: u64, number: u64, index: u64 },
-    /// A caller's call, with the number of the caller's attempt.
+    /// A call from a caller to a gateway.
     Call { request: Rc<Request> },
-    /// To an owner.
+    /// A call that a gateway forwards to an owner.
     Forward(Box<Attempt>),
-    /// Back to the gateway.
+    /// An owner's response to a forwarded call.
     Forwarded { life: u64, custody: u64, number: u32, end: Ended },
-    /// To the store.
+    /// A request to the store.
     Ask(Box<Envelope>),
-    /// From the store.
+    /// A response from the store.
     Answered { life: u64, shard: Shard, answer: Box<Answer> },
-    /// A host's answers to a run.
+    /// A host's results for a run.
     Results { life: u64, shard: Shard, key: u32, session: SessionId, ends: Vec<(u64, TurnEnd)> },
 }
 
-/// What a node wants to happen.
+/// An output of a node.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
-    /// A message leaves.
+    /// Sends a message over the network.
     Send {
-        /// To whom.
+        /// The recipient.
         to: Place,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// A message comes back to the node itself after a time, whatever the network is like.
+    /// Delivers a message to the node itself after a delay, bypassing the network.
     Later {
-        /// After so many microseconds.
+        /// The delay, in microseconds.
         after: u64,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// A caller is told.
+    /// Reports a result to a caller.
     Tell {
         /// The operation.
         operation: u32,
-        /// How it ended.
+        /// The result.
         end: Ended,
     },
 }

@@ -1,10 +1,10 @@
-//! The ways between nodes, and between nodes and the store: how long a message takes, and whether it arrives.
+//! The network between nodes and the store. It decides each message's delay, and whether the message arrives.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::rng::Rng;
 
-/// Who sends or receives.
+/// A sender or recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     /// A node.
@@ -13,28 +13,28 @@ pub(crate) enum Place {
     Store,
 }
 
-/// The network as it is now.
+/// The current state of the network.
 #[derive(Clone, Debug)]
 pub(crate) struct Net {
-    /// Ways that are cut, as (from, to).
+    /// The links that are cut, as (from, to).
     pub(crate) cut: BTreeSet<(Place, Place)>,
-    /// Of a thousand messages, how many are lost.
+    /// The message loss rate, per thousand.
     pub(crate) loss: u64,
-    /// Microseconds that a message takes at most.
+    /// The maximum message delay, in microseconds.
     pub(crate) delay: u64,
-    /// Nodes whose commits take this long at most, in microseconds.
+    /// The nodes whose commits are delayed, by up to [`LATE`].
     pub(crate) late: BTreeSet<usize>,
-    /// Nodes that learn late what is agreed on, with the time until which that is so.
+    /// The nodes that receive log entries late, each with the time at which that ends.
     pub(crate) lagging: BTreeMap<usize, u64>,
-    /// Nodes that get every other answer of the store only.
+    /// The nodes that lose half of the store's responses.
     pub(crate) deaf: BTreeSet<usize>,
 }
 
-/// What an ordinary message takes at most.
+/// The maximum delay of an ordinary message.
 pub(crate) const DELAY: u64 = 3_000;
-/// What a late entry of the log takes at most.
+/// The maximum delay of a late log entry.
 pub(crate) const LAG: u64 = 1_500_000;
-/// What a late commit takes at most: longer than a takeover.
+/// The maximum delay of a late commit, which is longer than a takeover.
 pub(crate) const LATE: u64 = 5_000_000;
 
 impl Default for Net {
@@ -51,7 +51,7 @@ impl Default for Net {
 }
 
 impl Net {
-    /// How long a message takes; `None` if it is lost.
+    /// Returns a message's delay, or `None` if the message is lost.
     pub(crate) fn travel(&self, from: Place, to: Place, rng: &mut Rng) -> Option<u64> {
         if from == to {
             return Some(1);
@@ -69,7 +69,7 @@ impl Net {
         }
     }
 
-    /// Cuts or mends both directions.
+    /// Cuts or restores a link in both directions.
     pub(crate) fn set(&mut self, a: Place, b: Place, cut: bool) {
         for way in [(a, b), (b, a)] {
             if cut {

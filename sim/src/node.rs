@@ -1,8 +1,8 @@
-//! A node: the machines under test, put together as a server puts them together, with messages in the place of I/O.
+//! A simulated node. It combines the state machines under test as the server does, with messages instead of I/O.
 //!
-//! * `control`: consensus, the control machine, renewals, what a leader does.
-//! * `owner`: claims, activations, commits, releases of the shards that the node owns.
-//! * `gateway`: custody of callers' requests until an owner answered them.
+//! * `control`: consensus, the control state machine, lease renewals and the leader's duties.
+//! * `owner`: claims, activations, commits and releases of the node's shards.
+//! * `gateway`: the forwarding queue, which holds requests until an owner replies.
 
 mod actor;
 mod control;
@@ -31,38 +31,38 @@ use owner::Owner;
 pub(crate) use control::life_of;
 pub(crate) use control::{joins, started};
 
-/// How often a node looks after what nothing wakes it for, in microseconds.
+/// The interval of a node's periodic work, in microseconds.
 pub(crate) const TICK: u64 = 50_000;
 
-/// What everything inside a simulation may use at a moment.
+/// The shared simulation state that a node can use while it handles an event.
 #[derive(Debug)]
 pub(crate) struct Stage<'a> {
     /// True time, in microseconds.
     pub(crate) now: u64,
-    /// Chance.
+    /// The random number generator.
     pub(crate) rng: &'a mut Rng,
-    /// What is broken on purpose.
+    /// The planted bug, if any.
     pub(crate) bug: Option<Bug>,
-    /// What happened.
+    /// The history that the invariants check.
     pub(crate) history: &'a mut History,
-    /// What was seen.
+    /// The coverage counters.
     pub(crate) coverage: &'a mut Coverage,
-    /// The machine after each index, as the first node had it.
+    /// The state machine after each log index, as computed by the first node that applied the index.
     pub(crate) agreed: &'a mut Vec<Machine>,
-    /// What is to happen.
+    /// The node's pending outputs.
     pub(crate) out: &'a mut Vec<Outgoing>,
 }
 
-/// What the parts of a node know of each other.
+/// The state that a node's components share.
 #[derive(Debug)]
 pub(crate) struct Facts {
-    /// The node, counted from 0.
+    /// The node's index, counted from 0.
     pub(crate) me: usize,
-    /// Its life.
+    /// The node's incarnation.
     pub(crate) life: u64,
-    /// Its clocks.
+    /// The node's clocks.
     pub(crate) clock: Clock,
-    /// Its hosts' sessions.
+    /// The sessions of the node's hosts.
     pub(crate) hosts: Vec<SessionId>,
     /// The types, by id.
     pub(crate) types: Rc<[TypeDefinition]>,
@@ -71,11 +71,11 @@ pub(crate) struct Facts {
 /// A node.
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// What it is.
+    /// The state that the node's components share.
     pub(crate) facts: Facts,
     /// False while its process is dead.
     pub(crate) alive: bool,
-    /// What it agrees on with others.
+    /// The node's control plane.
     pub(crate) control: Control,
     owner: Owner,
     gateway: Gateway,
@@ -83,21 +83,21 @@ pub(crate) struct Node {
 }
 
 impl Facts {
-    /// The node's number in the cluster.
+    /// Returns the node's id in the cluster.
     #[must_use]
     pub(crate) fn id(&self) -> NodeId {
         node_id(self.me)
     }
 }
 
-/// The number that a node has in the cluster.
+/// Converts a node index to its id in the cluster.
 #[must_use]
 pub(crate) fn node_id(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }
 
 impl Node {
-    /// A node that is part of a cluster whose log so far is known to all.
+    /// Creates a node that starts with the same committed log as all other nodes.
     #[must_use]
     pub(crate) fn new(facts: Facts, raft: (usize, usize, Vec<Entry>), machine: Machine) -> Self {
         let (voters, nodes, log) = raft;
@@ -113,14 +113,14 @@ impl Node {
         }
     }
 
-    /// Ends the process. What it had in memory is gone.
+    /// Kills the process, which loses its in-memory state.
     pub(crate) fn crash(&mut self) {
         self.alive = false;
         self.control.crash();
         self.owner = Owner::default();
     }
 
-    /// Starts the process anew.
+    /// Restarts the process as a new incarnation.
     pub(crate) fn start(&mut self, hosts: usize) {
         self.alive = true;
         self.facts.life += 1;
@@ -129,7 +129,7 @@ impl Node {
         self.connect_hosts(hosts);
     }
 
-    /// Hosts open sessions.
+    /// Opens sessions for `hosts` new hosts.
     pub(crate) fn connect_hosts(&mut self, hosts: usize) {
         for _ in 0..hosts {
             self.facts.hosts.push(SessionId(self.next_session));
@@ -137,7 +137,7 @@ impl Node {
         }
     }
 
-    /// A host breaks off. Its turns are run again; its answers may still arrive.
+    /// Disconnects one host. Its turns are run again, but its results may still arrive.
     pub(crate) fn lose_host(&mut self, stage: &mut Stage<'_>) {
         if let Some(session) = self.facts.hosts.pop() {
             self.owner.session_lost(&self.facts, session, stage);
@@ -145,14 +145,14 @@ impl Node {
         }
     }
 
-    /// Time passes.
+    /// Runs the node's periodic work.
     pub(crate) fn tick(&mut self, stage: &mut Stage<'_>) {
         self.control.tick(&self.facts, &self.owner.wishes(), stage);
         self.owner.tick(&self.facts, stage);
         self.settle(stage);
     }
 
-    /// Takes a message.
+    /// Handles a message.
     pub(crate) fn receive(&mut self, from: Place, message: Message, stage: &mut Stage<'_>) {
         let life = self.facts.life;
         match message {
@@ -184,7 +184,7 @@ impl Node {
         self.settle(stage);
     }
 
-    /// Lets the parts hand things to each other until nothing is left to hand over.
+    /// Passes work between the node's components until none remains.
     fn settle(&mut self, stage: &mut Stage<'_>) {
         if self.control.take_changed() {
             self.owner.follow(&self.facts, &self.control, stage);

@@ -1,30 +1,30 @@
-//! A small consensus protocol: an ordered feed of commands with terms, elections and minorities that stall.
+//! A minimal Raft: an ordered log of commands, with terms and elections, in which a minority cannot make progress.
 //!
-//! It stands in for openraft, which is not what is tested here. It behaves like it where it matters: entries of a
-//! deposed leader may survive or vanish, commands reach nodes late, a leader may not know that it was deposed, and
-//! reading by a quorum round works as in Raft. Pure: messages in, messages out.
+//! It replaces openraft, which is not under test, and matches its relevant behaviour. A deposed leader's entries may
+//! survive or be lost, commands can reach nodes late, a deposed leader may still consider itself the leader, and reads
+//! are confirmed by a quorum round. It does no I/O: it only consumes and produces messages.
 
 use std::{collections::BTreeSet, rc::Rc};
 
 use callboard_control_plane::machine::Command;
 
-/// An entry of the log; `None` is what a new leader begins its term with.
+/// A log entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    /// The term of the leader that made it.
+    /// The term of the leader that created the entry.
     pub(crate) term: u64,
-    /// What is agreed on.
+    /// The command, or `None` for the entry with which a new leader starts its term.
     pub(crate) command: Option<Rc<Command>>,
 }
 
-/// What nodes say to each other.
+/// A Raft message between nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum RaftMessage {
     /// Asks for a vote.
     Vote { term: u64, last_term: u64, last_index: usize },
     /// Answers a [`RaftMessage::Vote`].
     Voted { term: u64, granted: bool },
-    /// Entries after `before`, or none as a sign of life.
+    /// Replicates the entries after `before`. Without entries, it is a heartbeat.
     Append {
         term: u64,
         before: usize,
@@ -37,12 +37,12 @@ pub(crate) enum RaftMessage {
     Appended { term: u64, matched: Option<usize>, length: usize, round: u64 },
 }
 
-/// Who waits for a quorum round.
+/// Identifies a lease renewal that is waiting for a quorum round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadTag {
-    /// The node whose renewal it is.
+    /// The node that sent the renewal.
     pub(crate) node: usize,
-    /// Its life.
+    /// That node's incarnation.
     pub(crate) life: u64,
     /// The renewal's number.
     pub(crate) number: u64,
@@ -65,7 +65,7 @@ enum Role {
     Leader(Leading),
 }
 
-/// One node's part. Term, vote and log survive a crash.
+/// One node's Raft state. The term, vote and log survive a crash.
 #[derive(Clone, Debug)]
 pub(crate) struct Raft {
     me: usize,
@@ -79,7 +79,7 @@ pub(crate) struct Raft {
     leader: Option<usize>,
     heard_at: u64,
     election_at: u64,
-    /// Sent with the next batch of messages.
+    /// The outgoing messages, each with its recipient.
     pub(crate) out: Vec<(usize, RaftMessage)>,
 }
 
@@ -88,7 +88,7 @@ const ELECTION_MIN: u64 = 300_000;
 const ELECTION_SPAN: u64 = 300_000;
 
 impl Raft {
-    /// A follower with entries that everybody has.
+    /// Creates a follower whose initial log is already committed on all nodes.
     #[must_use]
     pub(crate) fn new(me: usize, voters: usize, nodes: usize, log: Vec<Entry>) -> Self {
         Self {
@@ -107,7 +107,7 @@ impl Raft {
         }
     }
 
-    /// The process died: only what is on disk is left. `applied` is where its state machine begins again.
+    /// Simulates a crash, which keeps only the persistent state. The state machine restarts at index `applied`.
     pub(crate) fn crash(&mut self, applied: usize) {
         self.role = Role::Follower;
         self.leader = None;
@@ -116,31 +116,31 @@ impl Raft {
         self.out.clear();
     }
 
-    /// True if it believes that it leads.
+    /// Returns true if the node considers itself the leader.
     #[must_use]
     pub(crate) fn leads(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Whom it believes to lead.
+    /// Returns the node that this node considers the leader.
     #[must_use]
     pub(crate) fn leader(&self) -> Option<usize> {
         if self.leads() { Some(self.me) } else { self.leader }
     }
 
-    /// Its term.
+    /// Returns the current term.
     #[must_use]
     pub(crate) fn term(&self) -> u64 {
         self.term
     }
 
-    /// How far the log is known to be agreed on.
+    /// Returns the commit index.
     #[must_use]
     pub(crate) fn committed(&self) -> usize {
         self.commit
     }
 
-    /// An entry, counted from 1.
+    /// Returns the entry at an index, counted from 1.
     #[must_use]
     pub(crate) fn entry(&self, index: usize) -> &Entry {
         &self.log[index - 1]
@@ -154,7 +154,7 @@ impl Raft {
         self.voters / 2 + 1
     }
 
-    /// Time passes. `draw` is any number; it decides the next election timeout.
+    /// Runs the heartbeat and election timers. `random` determines the next election timeout.
     pub(crate) fn tick(&mut self, now: u64, draw: u64) {
         if let Role::Leader(leading) = &mut self.role {
             if now >= leading.heartbeat_at {
@@ -180,7 +180,7 @@ impl Raft {
         }
     }
 
-    /// Takes a command to be agreed on, if this node leads.
+    /// Appends a command to the log. Returns false if this node is not the leader.
     pub(crate) fn propose(&mut self, command: Rc<Command>) -> bool {
         if !self.leads() {
             return false;
@@ -191,7 +191,7 @@ impl Raft {
         true
     }
 
-    /// Asks a majority whether this node still leads. The answer comes from [`Raft::confirmed`].
+    /// Starts a quorum round to confirm that this node is still the leader. [`Raft::confirmed`] returns the result.
     pub(crate) fn read(&mut self, tag: ReadTag) {
         if let Role::Leader(leading) = &mut self.role {
             leading.round += 1;
@@ -200,7 +200,7 @@ impl Raft {
         }
     }
 
-    /// The reads that a majority confirmed. Each may name [`Raft::committed`] as its index.
+    /// Returns the reads that a quorum has confirmed. [`Raft::committed`] is a valid read index for each.
     pub(crate) fn confirmed(&mut self) -> Vec<ReadTag> {
         let (majority, me, voters) = (self.majority(), self.me, self.voters);
         let own_term =
@@ -268,11 +268,11 @@ impl Raft {
         }
     }
 
-    /// Takes a message of another node.
+    /// Handles a message from another node.
     pub(crate) fn receive(&mut self, from: usize, message: RaftMessage, now: u64, draw: u64) {
         match message {
             RaftMessage::Vote { term, last_term, last_index } => {
-                // Who hears a leader helps nobody to depose it.
+                // A node with a live leader ignores vote requests.
                 let content = self.leads() || now < self.heard_at + ELECTION_MIN;
                 if content && self.leader.is_some() {
                     return;
@@ -299,7 +299,7 @@ impl Raft {
             }
             RaftMessage::Append { term, before, before_term, entries, commit, round } => {
                 self.follow(term);
-                // A leader that is out of date is told so, and nothing that could pass for a confirmation.
+                // A stale leader gets the current term, but nothing that it could count as a confirmation.
                 let (mut matched, mut acked) = (None, 0);
                 if term == self.term {
                     acked = round;
@@ -309,7 +309,7 @@ impl Raft {
                     self.election_at = now + ELECTION_MIN + draw % ELECTION_SPAN;
                     matched = self.append(before, before_term, entries, commit);
                 }
-                // What was agreed on is the same at the leader: from there on it fits.
+                // On a mismatch, the leader can resend from the commit index, because committed entries always match.
                 let length = if matched.is_some() { self.log.len() } else { self.commit };
                 let term = self.term;
                 let answer = RaftMessage::Appended { term, matched, length, round: acked };
@@ -336,7 +336,7 @@ impl Raft {
         let end = before + entries.len();
         for (at, entry) in (before..).zip(entries) {
             if self.log.get(at).is_some_and(|known| known.term != entry.term) {
-                assert!(at >= self.commit, "an agreed entry is never replaced");
+                assert!(at >= self.commit, "a committed entry is never replaced");
                 self.log.truncate(at);
             }
             if at == self.log.len() {
@@ -366,7 +366,7 @@ impl Raft {
         match matched {
             Some(matched) => {
                 leading.matched[from] = leading.matched[from].max(matched);
-                // What was lost on the way is sent again with the next sign of life.
+                // Lost entries are resent with the next heartbeat.
                 if matched < leading.next[from] && length <= matched {
                     leading.next[from] = matched;
                 }

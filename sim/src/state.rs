@@ -4,30 +4,30 @@ use bytes::Bytes;
 use callboard_data_plane::call::Payload;
 use callboard_statestore::StateBlob;
 
-/// What every payload here is.
+/// The content type of every payload in the simulation.
 pub(crate) const CONTENT_TYPE: &str = "application/octet-stream";
 
-/// The adds that a state holds.
+/// Returns the adds in a state.
 #[must_use]
 pub(crate) fn adds(state: Option<&StateBlob>) -> Vec<u32> {
     state.map_or_else(Vec::new, |state| decode(&state.data))
 }
 
-/// The adds in encoded form.
+/// Decodes a list of adds.
 #[must_use]
 pub(crate) fn decode(data: &[u8]) -> Vec<u32> {
     let numbers = data.chunks_exact(4);
     numbers.map(|it| u32::from_le_bytes([it[0], it[1], it[2], it[3]])).collect()
 }
 
-/// A state that holds these adds.
+/// Encodes a list of adds as a state.
 #[must_use]
 pub(crate) fn blob(adds: &[u32]) -> StateBlob {
     let data: Vec<u8> = adds.iter().flat_map(|add| add.to_le_bytes()).collect();
     StateBlob { content_type: CONTENT_TYPE.into(), type_url: String::new(), data: data.into() }
 }
 
-/// A payload that holds one number.
+/// Encodes one number as a payload.
 #[must_use]
 pub(crate) fn number(number: u32) -> Payload {
     let data = Bytes::copy_from_slice(&number.to_le_bytes());

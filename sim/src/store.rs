@@ -1,8 +1,8 @@
 //! The store that all nodes share: fence rows, actor rows, and commits that check both.
 //!
-//! Each request takes effect at one point in time, which may be long after it was sent. A node's requests travel on a
-//! session; when the outcome of a commit is not known, the node takes the fence row by a newer session, which shuts the
-//! older one out, and only then asks.
+//! Each request takes effect at one instant, which may be long after it was sent. Every request belongs to a session.
+//! When a commit's outcome is unknown, the node opens a newer session, which fences off the older one, and only then
+//! looks up the commit's status.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::{
     state,
 };
 
-/// What a node asks.
+/// A request to the store.
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
     /// Write the fence row.
@@ -28,11 +28,11 @@ pub(crate) enum Request {
     LookUp { key: u32, request_id: String, created_at: i64 },
     /// Commit one actor's turns.
     Commit { number: u64, key: u32, commit: Box<ActorCommit> },
-    /// Shut out every session of this life below the request's own, then say what became of a commit.
+    /// Fence off this incarnation's older sessions for the shard, then report a commit's status.
     Resolve { number: u64 },
 }
 
-/// What the store answers.
+/// A response from the store.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     /// The fence row holds the epoch, or a higher one.
@@ -41,16 +41,16 @@ pub(crate) enum Answer {
     Loaded { key: u32, record: Option<Box<ActorRecord>> },
     /// The outcome.
     LookedUp { key: u32, request_id: String, looked: Box<LookedUp> },
-    /// What became of a commit.
+    /// The result of a commit.
     Committed { number: u64, verdict: Verdict },
-    /// What had become of it. The fence row holds `stored`.
+    /// The status of an earlier commit. `stored` is the epoch in the fence row.
     Resolved { number: u64, committed: bool, stored: Epoch },
 }
 
-/// What became of a commit.
+/// The result of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It is durable.
+    /// The commit is durable.
     Done,
     /// Another epoch holds the shard.
     FenceLost,
@@ -58,12 +58,12 @@ pub(crate) enum Verdict {
     Mismatch,
 }
 
-/// A request on its way.
+/// A request with its sender and shard.
 #[derive(Clone, Debug)]
 pub(crate) struct Envelope {
-    /// The life of the node; no two nodes have the same.
+    /// The sender's incarnation, which is unique across nodes.
     pub(crate) life: u64,
-    /// Its session; newer ones have higher numbers.
+    /// The sender's session. Newer sessions have higher numbers.
     pub(crate) session: u64,
     /// The shard that the request is about.
     pub(crate) shard: Shard,
@@ -77,14 +77,14 @@ pub(crate) struct Store {
     fences: BTreeMap<Shard, Epoch>,
     rows: BTreeMap<Actor, ActorRecord>,
     spilled: BTreeMap<Actor, Vec<SpillPack>>,
-    /// (life, number) of what was committed.
+    /// The (incarnation, commit number) of each applied commit.
     committed: BTreeSet<(u64, u64)>,
-    /// The lowest session of each life and shard that may still commit.
+    /// The lowest session that may still commit, for each incarnation and shard.
     shut_out: BTreeMap<(u64, Shard), u64>,
 }
 
 impl Store {
-    /// Carries out a request. `None` if its session was shut out: there is nobody left to answer.
+    /// Executes a request. Returns `None` for a commit whose session has been fenced off.
     pub(crate) fn handle(
         &mut self,
         now: u64,
@@ -149,7 +149,7 @@ impl Store {
         let stored = self.fences.get(&shard).copied().unwrap_or_default();
         let is_fenced = match bug {
             Some(Bug::SkipFenceCheck) => false,
-            // Its own row may come later.
+            // With this bug, a commit can arrive before its own claim.
             Some(Bug::ServeBeforeFence) => stored > commit.epoch,
             _ => stored != commit.epoch,
         };

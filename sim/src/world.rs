@@ -1,4 +1,4 @@
-//! One simulation: nodes, network, store, callers and faults, as events in the order of true time.
+//! One simulation. It runs the nodes, network, store, callers and faults as events in true-time order.
 
 mod setup;
 mod strike;
@@ -21,29 +21,29 @@ use crate::{
     store::{Request as Asked, Store},
 };
 
-/// When faults may begin, and when the last one is over, in microseconds.
+/// The period in which faults can occur, in microseconds.
 const FAULTS: (u64, u64) = (1_000_000, 10_000_000);
-/// When probes are sent: everything must have settled by then.
+/// The time at which liveness probes are sent. The cluster must have recovered by then.
 const PROBES_AT: u64 = 14_000_000;
-/// When the probes must have been answered: two hosts may be too slow for one, and the third attempt comes after a pause.
+/// The deadline for the probes. It allows two attempts on slow hosts, and a third after a delay.
 const END: u64 = 22_500_000;
-/// Callers besides the probes.
+/// The number of callers, excluding the probes.
 const CALLERS: usize = 4;
 
-/// What happens at a time.
+/// The kind of an event.
 #[derive(Debug)]
 enum What {
-    /// A message arrives. `life` of the sender, for messages that a dead process did not get out any more.
+    /// A message arrives.
     Arrives { from: Place, to: Place, message: Message },
-    /// A node looks after itself.
+    /// A node runs its periodic work.
     Tick(usize),
-    /// Callers look after themselves.
+    /// Callers send the attempts that are due.
     Callers,
     /// A caller makes its next call.
     Next(usize),
     /// A fault begins.
     Strike(usize),
-    /// A fault is over.
+    /// A fault ends.
     Mend(usize),
     /// Probes are sent.
     Probe,
@@ -56,7 +56,7 @@ struct Event {
     what: What,
 }
 
-/// A simulation under way.
+/// A running simulation.
 #[derive(Debug)]
 pub(crate) struct World {
     now: u64,
@@ -70,14 +70,14 @@ pub(crate) struct World {
     net: Net,
     store: Store,
     nodes: Vec<Node>,
-    /// Until when each node stands still, and what waits for it.
+    /// For each node: the end of its pause, and the events that are waiting for it.
     paused: Vec<(u64, Vec<What>)>,
     callers: Callers,
     faults: Vec<Fault>,
     agreed: Vec<Machine>,
-    /// What happened.
+    /// The history that the invariants check.
     pub(crate) history: History,
-    /// What was seen.
+    /// The coverage counters.
     pub(crate) coverage: Coverage,
     out: Vec<Outgoing>,
 }
@@ -97,14 +97,14 @@ impl PartialOrd for Event {
 }
 
 impl Ord for Event {
-    /// The earliest is the greatest, as a heap wants it.
+    /// Reverses the order, so that the max-heap returns the earliest event first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.order).cmp(&(self.at, self.order))
     }
 }
 
 impl World {
-    /// Runs to the end.
+    /// Runs the simulation to its end.
     pub(crate) fn run(&mut self) {
         while let Some(Event { at, what, .. }) = self.queue.pop() {
             if at > END || self.is_done(at) {
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// True time, in microseconds.
+    /// Returns the true time, in microseconds.
     #[must_use]
     pub(crate) fn now(&self) -> u64 {
         self.now
@@ -173,7 +173,7 @@ impl World {
         self.now < self.paused[node].0
     }
 
-    /// Lets a node do something, and sends what it wants sent.
+    /// Runs `act` on a node, and processes the node's outputs.
     fn on_node(&mut self, node: usize, act: impl FnOnce(&mut Node, &mut Stage<'_>)) {
         let mut out = std::mem::take(&mut self.out);
         let mut stage = Stage {
@@ -255,7 +255,7 @@ impl World {
                 let node = self.rng.below(self.nodes.len());
                 let message = Message::Call { request: request.clone() };
                 let takes = self.rng.between(200, 2_000);
-                // Callers reach every node: what the nodes make of it is the question.
+                // Network faults do not affect callers, because the test is about how the nodes behave.
                 let (from, to) = (Place::Node(node), Place::Node(node));
                 self.schedule(self.now + takes, What::Arrives { from, to, message });
             }
@@ -268,7 +268,7 @@ impl World {
         self.callers.begin((self.now, wall), caller, what, probe, &mut self.history)
     }
 
-    /// A caller has nothing to do: it calls again after a while.
+    /// Schedules an idle caller's next call after a random delay.
     fn free(&mut self, caller: Option<usize>) {
         if let Some(caller) = caller.filter(|caller| *caller < CALLERS) {
             let pause = self.rng.between(1_000, 120_000);
@@ -291,7 +291,7 @@ impl World {
         leaders.max_by_key(|node| self.nodes[*node].control.term()).unwrap_or(0)
     }
 
-    #[expect(clippy::print_stdout, reason = "a trace is what the user asked for")]
+    #[expect(clippy::print_stdout, reason = "the user asked for a trace")]
     fn print(&self, what: &What) {
         let quiet = matches!(
             what,

@@ -1,4 +1,4 @@
-//! Seeds that found something once find nothing now, and every seed is the same run each time.
+//! Tests that seeds that once found a bug still pass, and that runs are deterministic.
 
 use callboard_sim::run;
 

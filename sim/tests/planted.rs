@@ -1,8 +1,8 @@
-//! The simulation finds what it is there to find: with any one safeguard taken out, it fails soon.
+//! Tests that the simulation quickly detects each disabled safeguard.
 
 use callboard_sim::{bugs::Bug, run};
 
-/// Seeds within which each planted bug must be found; `make sim` runs many times as many.
+/// The number of seeds within which each planted bug must be found. `make sim` runs many more.
 const SEEDS: u64 = 2_000;
 
 #[test]

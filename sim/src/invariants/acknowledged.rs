@@ -1,12 +1,13 @@
-//! What was acknowledged is durable before its caller hears of it and stays; what was refused for good never happened.
+//! An acknowledged add is durable before its caller is notified, and is never lost. An add that failed permanently is
+//! never applied.
 
 use super::Violation;
 use crate::history::{End, History};
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// An acknowledgement that does not hold.
+/// Describes an add whose reported result disagrees with the store.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     let durable = history.durable_actors();
     let adds = (0_u32..).zip(&history.operations);
@@ -27,7 +28,7 @@ pub(crate) fn check(history: &History) -> Result<(), Violation> {
                 }
             }
             Some((_, End::Failed)) if stored.contains(&number) => {
-                return Err(format!("add {number} was refused for good, and it is stored"));
+                return Err(format!("add {number} failed permanently, but it is stored"));
             }
             _ => {}
         }

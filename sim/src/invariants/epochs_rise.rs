@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::Violation;
 use crate::history::History;
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// A shard whose epoch did not rise.
+/// Describes a shard whose epoch did not rise.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     let mut highest = BTreeMap::new();
     for (shard, owner, epoch) in &history.owners {

@@ -7,10 +7,10 @@ use callboard_types::Epoch;
 use super::Violation;
 use crate::history::History;
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// A commit of an epoch that was over.
+/// Describes a commit from a stale epoch.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     let mut newest: BTreeMap<_, Epoch> = BTreeMap::new();
     for commit in &history.commits {

@@ -1,12 +1,12 @@
-//! Once nothing goes wrong any more, everything is served again.
+//! After the last fault has ended, every actor is served again.
 
 use super::Violation;
 use crate::history::{End, History};
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// A probe that was not answered.
+/// Describes a probe that got no reply.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     let probes = history.operations.iter().filter(|operation| operation.probe);
     let mut count = 0;

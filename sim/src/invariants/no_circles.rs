@@ -1,18 +1,18 @@
-//! A call meets at most two redirects before its caller hears something.
+//! A call is redirected at most twice before its caller gets a response.
 
 use super::Violation;
 use crate::history::History;
 
-/// Redirects that a call may meet.
+/// The maximum number of redirects per call.
 const REDIRECTS_MAX: u32 = 2;
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// A call that travelled further.
+/// Describes a call with too many redirects.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     match history.redirects.iter().find(|redirects| **redirects > REDIRECTS_MAX) {
         None => Ok(()),
-        Some(redirects) => Err(format!("a call met {redirects} redirects")),
+        Some(redirects) => Err(format!("a call was redirected {redirects} times")),
     }
 }

@@ -1,19 +1,19 @@
-//! Reads see what was committed, all of it that anybody knew of when the read began, and nothing else: by true time, each
-//! actor is a linearizable register.
+//! Each actor is a linearizable register. A read returns only committed adds, including every add that any caller had
+//! observed before the read began.
 
 use super::Violation;
 use crate::history::{End, History, Operation};
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// A read that saw too little or too much.
+/// Describes a read that returned stale or uncommitted data.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     for actor in history.durable_actors() {
         let of_actor = |operation: &&Operation| operation.actor == actor;
         let operations: Vec<&Operation> = history.operations.iter().filter(of_actor).collect();
         let stored = history.stored(actor);
-        // (when it ended, how many adds were known by then to have happened)
+        // For each completed operation: its end time, and the number of adds that it observed.
         let known: Vec<(u64, usize)> = operations.iter().filter_map(|it| known_by(it)).collect();
         for read in operations.iter().filter(|it| it.reads) {
             let Some((ended, End::Read(seen))) = &read.ended else { continue };

@@ -3,13 +3,13 @@
 use super::Violation;
 use crate::history::History;
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// A node that differs.
+/// Describes a node whose state differs.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     match history.diverged {
         None => Ok(()),
-        Some((index, node)) => Err(format!("node {node} holds another state at index {index}")),
+        Some((index, node)) => Err(format!("node {node} has a different state at index {index}")),
     }
 }

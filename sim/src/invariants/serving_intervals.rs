@@ -1,5 +1,5 @@
-//! Answers that no commit covers come from one owner at a time, by true time: once a newer epoch answered or committed,
-//! nobody answers for an older one.
+//! Only one owner at a time sends replies that are not backed by a commit. Once a newer epoch has replied or committed,
+//! no node replies under an older one.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use callboard_types::{Epoch, NodeId};
 use super::Violation;
 use crate::history::{History, Shard};
 
-/// Checks it.
+/// Checks the invariant.
 ///
 /// # Errors
-/// An answer of an owner whose time was over.
+/// Describes a reply from a former owner.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     let mut signs: Vec<(u64, Shard, Epoch, Option<NodeId>)> = Vec::new();
     signs.extend(history.commits.iter().map(|it| (it.at, it.shard, it.epoch, None)));

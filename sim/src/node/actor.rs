@@ -1,4 +1,4 @@
-//! One activation of the data plane, with those who wait for its answers.
+//! One data plane activation, and the calls that are waiting for its replies.
 
 use callboard_data_plane::{
     activation::machine::{Activation, Effect, Env, Timer, TurnEnd},
@@ -18,10 +18,10 @@ use crate::{
     store::Request,
 };
 
-/// Turns that one run takes to a host at most.
+/// The maximum number of turns in one run.
 const RUN_TURNS: usize = 4;
 
-/// Where an activation lives.
+/// The node, shard and time in which an activation runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Home<'a> {
     pub(super) facts: &'a Facts,
@@ -36,10 +36,10 @@ pub(super) struct Actor {
     activation: Activation,
     key: u32,
     waiters: Vec<(Attempt, oneshot::Receiver<Outcome>)>,
-    /// The session that runs its turns now.
+    /// The session that is running the actor's turns.
     session: Option<SessionId>,
     wake: Tick,
-    /// What the store was asked and has not answered, with the time of asking.
+    /// The outstanding store requests, each with the time at which it was sent.
     pub(super) asked: Vec<(Request, u64)>,
 }
 
@@ -87,7 +87,7 @@ impl Actor {
         (shard.0, self.key)
     }
 
-    /// Feeds the activation and carries out what it asks for.
+    /// Passes an input to the activation and carries out the resulting effects.
     fn step<R>(
         &mut self,
         home: Home<'_>,
@@ -106,14 +106,14 @@ impl Actor {
                     self.asked.push((request, 0));
                 }
                 Effect::Wake(at) => self.wake = self.wake.min(at),
-                // Nobody here accepts calls, cancels turns at hosts, or calls from turns.
+                // The simulation has no accepted calls, turn cancellations or calls between actors.
                 _ => {}
             }
         }
         result
     }
 
-    /// Takes a call.
+    /// Handles a call.
     pub(super) fn call(&mut self, home: Home<'_>, attempt: Attempt, stage: &Stage<'_>) {
         let (to, waiter) = oneshot::channel();
         let tick = home.facts.clock.tick(home.now);
@@ -146,7 +146,7 @@ impl Actor {
         self.waiters.push((attempt, waiter));
     }
 
-    /// Takes up the row.
+    /// Handles the loaded row.
     pub(super) fn loaded(
         &mut self,
         home: Home<'_>,
@@ -161,7 +161,7 @@ impl Actor {
         }
     }
 
-    /// Takes up an older outcome.
+    /// Handles the result of an outcome lookup.
     pub(super) fn looked_up(
         &mut self,
         home: Home<'_>,
@@ -175,7 +175,7 @@ impl Actor {
         });
     }
 
-    /// Takes turns to a host, which computes their answers at once; they arrive later.
+    /// Sends turns to a host. The results are computed immediately and delivered later.
     pub(super) fn take_run(
         &mut self,
         home: Home<'_>,
@@ -210,7 +210,7 @@ impl Actor {
         Some(Run { session, ends: ends.collect() })
     }
 
-    /// Takes a host's answer. True if it was for a turn that is not awaited.
+    /// Handles a host's result. Returns true if the result is stale.
     pub(super) fn result(
         &mut self,
         home: Home<'_>,
@@ -229,14 +229,14 @@ impl Actor {
         answered == Answered::Stale
     }
 
-    /// A host is gone.
+    /// Handles the loss of a host session.
     pub(super) fn session_lost(&mut self, home: Home<'_>, session: SessionId) {
         if self.session == Some(session) {
             self.step(home, |activation, env, fx| activation.on_run_lost(env, session, fx));
         }
     }
 
-    /// Everything that was settled since the last commit.
+    /// Builds a commit from all turns that were settled since the last commit.
     pub(super) fn take_commit(
         &mut self,
         home: Home<'_>,
@@ -254,21 +254,21 @@ impl Actor {
         self.step(home, |activation, env, fx| activation.on_committed(env, up_to, fx));
     }
 
-    /// Starts over from the store.
+    /// Discards the in-memory state and reloads it from the store.
     pub(super) fn restart(&mut self, home: Home<'_>) {
         self.step(home, |activation, env, fx| activation.restart(env, fx));
         self.session = None;
         self.asked = vec![(Request::Load { key: self.key }, 0)];
     }
 
-    /// Ends every call with an error.
+    /// Fails every pending call.
     pub(super) fn fail(&mut self, home: Home<'_>, kind: ErrorKind) {
         let error = callboard_types::CallError::new(kind, "ended");
         self.step(home, |activation, _, fx| activation.fail_all(&error, fx));
         self.session = None;
     }
 
-    /// Wakes the activation if it asked for it. True if it may be dropped.
+    /// Fires the activation's timer if it is due. Returns true if the activation can be evicted.
     pub(super) fn wake(&mut self, home: Home<'_>) -> bool {
         if self.wake > home.facts.clock.tick(home.now) {
             return false;
@@ -277,12 +277,12 @@ impl Actor {
         self.step(home, |activation, env, fx| activation.on_timer(env, fx)) == Timer::Evict
     }
 
-    /// True while a host runs turns.
+    /// Returns true while a host is running the actor's turns.
     pub(super) fn is_running(&self) -> bool {
         self.activation.run().next().is_some()
     }
 
-    /// The answers that are there, with what they were computed under.
+    /// Removes and returns the completed attempts with their outcomes.
     pub(super) fn take_answers(&mut self) -> Vec<(Attempt, Outcome)> {
         let mut answers = Vec::new();
         let mut at = 0;
@@ -299,7 +299,7 @@ impl Actor {
     }
 }
 
-/// How an outcome looks to a gateway.
+/// Converts an outcome to the result for the gateway.
 pub(super) fn ended(outcome: Outcome, view: u64) -> Ended {
     match outcome {
         Ok(reply) => Ended::Replied(reply.payload.data),

@@ -1,4 +1,4 @@
-//! Consensus, the control machine and leases of a node, and what it does while it leads.
+//! A node's consensus, control state machine and leases, and its duties as leader.
 
 use std::rc::Rc;
 
@@ -24,18 +24,19 @@ use crate::{
     raft::{Raft, RaftMessage, ReadTag},
 };
 
-/// How often wishes are proposed again, in microseconds.
+/// The interval at which pending commands are proposed again, in microseconds.
 const PROPOSE_EVERY: u64 = 200_000;
-/// How often a leader plans, in microseconds.
+/// The interval at which a leader plans shard moves, in microseconds.
 const PLAN_EVERY: u64 = 300_000;
-/// A pause between two looks after which a leader trusts no silence, in microseconds.
+/// A gap between ticks above which a leader assumes that it was paused, and does not blame other nodes for missing
+/// renewals. In microseconds.
 const STALL: u64 = 1_000_000;
-/// Shards on their way at a time.
+/// The maximum number of concurrent shard moves.
 const MOVES: usize = 2;
-/// How long hosts may be away before the node stops being eligible, in microseconds.
+/// How long a node can be without hosts before it stops being eligible for shards, in microseconds.
 const GRACE: u64 = 300_000;
 
-/// A node's share in what the cluster agrees on.
+/// A node's control plane.
 #[derive(Debug)]
 pub(crate) struct Control {
     raft: Raft,
@@ -44,7 +45,7 @@ pub(crate) struct Control {
     changed: bool,
     holder: Holder,
     keeper: Keeper,
-    /// The term in which it became leader, if it leads.
+    /// The term in which the node became leader, if it is the leader.
     leads_in: Option<u64>,
     lease: Lease,
     renew_at: u64,
@@ -53,11 +54,11 @@ pub(crate) struct Control {
     plan_at: u64,
     hosts_gone_since: Option<u64>,
     ticked_at: u64,
-    /// True while the node is asked to give its shards away.
+    /// True while the node is being drained.
     pub(crate) draining: bool,
 }
 
-/// The first life of a node.
+/// Returns a node's first incarnation number.
 #[must_use]
 pub(crate) fn life_of(node: usize) -> u64 {
     (node as u64 + 1) * 1_000
@@ -96,7 +97,7 @@ impl Control {
 
     pub(super) fn crash(&mut self) {
         self.raft.crash(self.applied);
-        // The state comes back from a snapshot.
+        // The state is restored from a snapshot.
         use callboard_control_plane::machine::stored::Stored;
         self.machine = Machine::from(Stored::from(&self.machine));
         self.changed = true;
@@ -107,25 +108,25 @@ impl Control {
         self.draining = false;
     }
 
-    /// What was agreed on, as far as the node knows.
+    /// Returns the node's copy of the cluster metadata.
     #[must_use]
     pub(crate) fn machine(&self) -> &Machine {
         &self.machine
     }
 
-    /// How much of the log the node applied.
+    /// Returns the last log index that the node has applied.
     #[must_use]
     pub(crate) fn applied(&self) -> u64 {
         self.applied as u64
     }
 
-    /// True if the node believes that it leads.
+    /// Returns true if the node considers itself the leader.
     #[must_use]
     pub(crate) fn leads(&self) -> bool {
         self.raft.leads()
     }
 
-    /// The node's term.
+    /// Returns the node's Raft term.
     #[must_use]
     pub(crate) fn term(&self) -> u64 {
         self.raft.term()
@@ -135,7 +136,7 @@ impl Control {
         std::mem::take(&mut self.changed)
     }
 
-    /// What the node's machine says about the node.
+    /// Returns the node's membership status according to its own state machine.
     pub(super) fn standing(&self, facts: &Facts) -> Standing {
         let member = self.machine.member(facts.id());
         let is_in =
@@ -143,7 +144,7 @@ impl Control {
         if is_in { Standing::Member } else { Standing::Out }
     }
 
-    /// True if an answer that no commit covers may leave at this moment.
+    /// Returns true if the lease currently allows a reply that is not backed by a commit.
     pub(super) fn may_answer(&self, facts: &Facts, stage: &Stage<'_>) -> bool {
         self.lease.holds_at(lease_tick(facts, stage))
     }
@@ -178,7 +179,7 @@ impl Control {
         }
     }
 
-    /// Sends a command to the leader. A lost one is wanted again.
+    /// Sends a command to the leader. A lost command is proposed again in a later round.
     fn propose(&mut self, command: Command, stage: &mut Stage<'_>) {
         if let Some(leader) = self.raft.leader() {
             let message = Message::Propose(Rc::new(command));
@@ -186,7 +187,7 @@ impl Control {
         }
     }
 
-    /// What the node wants to be agreed on and is not.
+    /// Returns the commands that the node needs and that are not committed yet.
     fn wanted(&mut self, facts: &Facts, wishes: &Wishes, stage: &Stage<'_>) -> Vec<Command> {
         let (node, mut commands) = (facts.id(), Vec::new());
         let Some(member) = self.machine.member(node) else {
@@ -203,7 +204,7 @@ impl Control {
             let shards = wishes.released.clone();
             commands.push(Command::Released(Released { node, shards }));
         }
-        // A report of an owner of before is no reason to disturb the present one.
+        // The owner keeps only the requests for shards that this node still owns, so they cannot disturb a newer owner.
         let raised: Vec<_> = wishes.raised.clone();
         if !raised.is_empty() {
             commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised }));
@@ -231,7 +232,7 @@ impl Control {
         (!command.types.is_empty()).then_some(Command::HostedChanged(command))
     }
 
-    /// What a leader looks after.
+    /// Runs the leader's duties: declares nodes down and plans shard moves.
     fn steward(&mut self, facts: &Facts, stage: &mut Stage<'_>) {
         let nodes = self.keeper.due(facts.clock.tick(stage.now));
         if !nodes.is_empty() {
@@ -246,7 +247,7 @@ impl Control {
         }
     }
 
-    /// Takes a command, if this node leads and the command would change anything.
+    /// Appends a command to the log, if this node is the leader and the command would change the state.
     pub(super) fn on_propose(&mut self, command: Rc<Command>, stage: &mut Stage<'_>) {
         let admitted = self.machine.admits(&command);
         if admitted && self.machine.clone().apply(Command::clone(&command)).changed {
@@ -365,16 +366,16 @@ impl Control {
             }
             return;
         }
-        assert_eq!(stage.agreed.len(), index, "nobody applies what nobody applied before it");
+        assert_eq!(stage.agreed.len(), index, "log entries are applied in order");
         let command = self.raft.entry(index).command.as_deref();
         record_change(stage, &self.machine, command);
         stage.agreed.push(self.machine.clone());
     }
 }
 
-/// Notes what an entry changed, once for all nodes.
+/// Records an entry's ownership changes in the history. Called only by the first node that applies the entry.
 fn record_change(stage: &mut Stage<'_>, after: &Machine, command: Option<&Command>) {
-    let before = stage.agreed.last().expect("the log begins with agreed entries");
+    let before = stage.agreed.last().expect("the log begins with committed entries");
     let pairs = before.types().zip(after.types());
     let mut given_away = false;
     for (old, new) in pairs.filter(|(old, new)| old.shards != new.shards) {
@@ -399,7 +400,7 @@ fn up(machine: &Machine) -> impl Iterator<Item = (NodeId, u64)> {
     up.map(|(node, member)| (node, member.life()))
 }
 
-/// A command by which a node becomes a member.
+/// Returns the command that adds a node to the cluster.
 pub(crate) fn joins(node: usize) -> Command {
     let (commands_min, commands_max) = COMMAND_VERSIONS;
     Command::AllocateNode(AllocateNode {
@@ -411,7 +412,7 @@ pub(crate) fn joins(node: usize) -> Command {
     })
 }
 
-/// A command by which a node begins a life.
+/// Returns the command that registers a node's new incarnation.
 pub(crate) fn started(node: NodeId, life: u64, previous_life: u64) -> Command {
     let (commands_min, commands_max) = COMMAND_VERSIONS;
     Command::NodeStarted(NodeStarted {

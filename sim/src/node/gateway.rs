@@ -1,4 +1,4 @@
-//! Custody: a caller's request stays with its gateway until an owner answered it.
+//! The forwarding queue. A gateway keeps each request until an owner has replied to it.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -10,23 +10,23 @@ use crate::{
     message::{Attempt, Ended, Outgoing, Request},
 };
 
-/// After which time an attempt counts as lost, in microseconds.
+/// The time after which an attempt is considered lost, in microseconds.
 const ATTEMPT_TIMEOUT: u64 = 800_000;
-/// How long a call that came back waits before it goes to the same owner again, in microseconds.
+/// The delay before a redirected call is sent to the same owner again, in microseconds.
 const PAUSE: u64 = 100_000;
-/// Redirects that a call may meet.
+/// The maximum number of redirects per call.
 pub(crate) const REDIRECTS_MAX: u32 = 2;
 
 #[derive(Debug)]
 struct Kept {
     request: Rc<Request>,
-    /// Counts attempts.
+    /// The number of attempts so far.
     number: u32,
     redirects: u32,
-    /// What the node must have applied before it tries again.
+    /// The log index that the node must have applied before the next attempt.
     view: u64,
     not_before: u64,
-    /// When the present attempt was sent, if there is one.
+    /// The time at which the current attempt was sent, if there is one.
     sent: Option<u64>,
 }
 
@@ -43,14 +43,14 @@ impl Gateway {
         Self { life, next: 0, kept: BTreeMap::new() }
     }
 
-    /// Takes a call.
+    /// Queues a call.
     pub(super) fn take(&mut self, request: Rc<Request>) {
         self.next += 1;
         let kept = Kept { request, number: 0, redirects: 0, view: 0, not_before: 0, sent: None };
         self.kept.insert(self.next, kept);
     }
 
-    /// Sends what can be sent now, as (node, attempt).
+    /// Returns the attempts that can be sent now, as (node, attempt).
     pub(super) fn route(
         &mut self,
         facts: &Facts,
@@ -92,23 +92,24 @@ impl Gateway {
         sent
     }
 
-    /// An attempt ended.
+    /// Handles the result of an attempt.
     pub(super) fn on_end(&mut self, custody: u64, number: u32, end: Ended, stage: &mut Stage<'_>) {
         let Some(kept) = self.kept.get_mut(&custody) else { return };
         let Ended::Redirected { view } = end else {
-            let kept = self.kept.remove(&custody).expect("it was there a line ago");
+            let kept = self.kept.remove(&custody).expect("the call is queued");
             return tell(kept.request.operation, end, kept.redirects, stage);
         };
         if kept.number != number {
             return;
         }
-        // Only a receiver that knows as much as the sender did redirects; what it says moves the call on.
+        // A redirect carries the receiver's log index. If that is newer, the call is retried as soon as this node has
+        // caught up; otherwise after a pause.
         kept.sent = None;
         kept.redirects += 1;
         kept.not_before = if view > kept.view { stage.now } else { stage.now + PAUSE };
         kept.view = kept.view.max(view);
         if kept.redirects > REDIRECTS_MAX {
-            let kept = self.kept.remove(&custody).expect("it was there a line ago");
+            let kept = self.kept.remove(&custody).expect("the call is queued");
             let redirects = kept.redirects - 1;
             tell(kept.request.operation, Ended::Failed(ErrorKind::NotOwner), redirects, stage);
         } else {
@@ -117,7 +118,7 @@ impl Gateway {
     }
 }
 
-/// The node that serves a shard, unless it is about to change or down.
+/// Returns a shard's owner, unless the shard is moving or the owner is down.
 fn owner(control: &Control, (type_id, number): (u32, u32)) -> Option<usize> {
     let machine = control.machine();
     let owner: ShardOwner = *machine.type_by_id(type_id)?.shards.get(number as usize)?;

@@ -25,26 +25,26 @@ use crate::{
     store::{Answer, Envelope, Request, Verdict},
 };
 
-/// After which time the store is asked again, in microseconds.
+/// The time after which a store request is retried, in microseconds.
 const ASK_AGAIN: u64 = 500_000;
-/// After which time a commit counts as unknown, in microseconds.
+/// The time after which a commit's outcome is treated as unknown, in microseconds.
 const COMMIT_TIMEOUT: u64 = 700_000;
 /// How long a moving shard waits for its running turns, in microseconds.
 const MOVE_PATIENCE: u64 = 1_000_000;
-/// How long a call waits for a view that its sender has, in microseconds.
+/// How long a call waits for this node to catch up with its sender's cluster view, in microseconds.
 const VIEW_PATIENCE: u64 = 500_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Nothing was asked of it in this epoch.
+    /// The shard has received no call in this epoch.
     Idle,
     /// The fence row is being written.
     Claiming,
-    /// It is served.
+    /// The shard is being served.
     Held,
-    /// The store knows a newer owner.
+    /// The shard has a newer owner.
     Lost,
-    /// It was let go.
+    /// The shard was released for a move.
     Released,
 }
 
@@ -60,7 +60,7 @@ struct InFlight {
     number: u64,
     key: u32,
     up_to: u64,
-    /// When it was sent or last asked after.
+    /// The time at which the commit, or the last status lookup for it, was sent.
     at: u64,
 }
 
@@ -79,27 +79,28 @@ struct Held {
     touched: bool,
 }
 
-/// What a node's owner wants to be agreed on.
+/// The changes that a shard owner needs the control plane to commit.
 #[derive(Debug, Default)]
 pub(crate) struct Wishes {
-    /// Shards that were let go.
+    /// The shards that the node has released.
     pub(crate) released: Vec<Release>,
     /// Shards whose epochs are below the store's.
     pub(crate) raised: Vec<Raised>,
 }
 
-/// What a node does as an owner.
+/// The part of a node that serves its shards.
 #[derive(Debug, Default)]
 pub(super) struct Owner {
     shards: BTreeMap<Shard, Held>,
     inbox: Vec<Attempt>,
-    /// Calls whose sender knows more than this node, with the time until which they wait.
+    /// The calls whose sender has a newer cluster view than this node, each with its deadline for waiting.
     ahead: Vec<(Attempt, u64)>,
     ended: Vec<(Attempt, Ended)>,
     raised: Vec<Raised>,
     next_turn: u64,
     next_commit: u64,
-    /// The newest session with the store. What was shut out once stays so, whatever shard comes back.
+    /// The newest store session number. It only increases, so a session that was fenced off is never reused, even if
+    /// its shard returns.
     newest_session: u64,
 }
 
@@ -130,7 +131,7 @@ impl Held {
         stage.out.push(Outgoing::Send { to: Place::Store, message });
     }
 
-    /// Ends every call, so that its gateway looks for another owner.
+    /// Fails every call with `NotOwner`, so that its gateway looks for another owner.
     fn let_go(&mut self, facts: &Facts, shard: Shard, phase: Phase, now: u64) {
         let home = self.home(facts, shard, now);
         for actor in self.actors.values_mut() {
@@ -142,7 +143,7 @@ impl Held {
         self.touched = true;
     }
 
-    /// True if nothing is on its way that could still change or answer anything.
+    /// Returns true if no commit is pending, and running turns have finished or timed out.
     fn is_quiet(&self, now: u64) -> bool {
         let patience = self.moving_since.is_some_and(|since| now >= since + MOVE_PATIENCE);
         let running = self.actors.values().any(Actor::is_running) && !patience;
@@ -151,17 +152,17 @@ impl Held {
 }
 
 impl Owner {
-    /// Takes a call of a gateway.
+    /// Queues a call from a gateway.
     pub(super) fn take(&mut self, attempt: Attempt) {
         self.inbox.push(attempt);
     }
 
-    /// The attempts that ended.
+    /// Removes and returns the completed attempts.
     pub(super) fn take_ended(&mut self) -> Vec<(Attempt, Ended)> {
         std::mem::take(&mut self.ended)
     }
 
-    /// What is to be agreed on.
+    /// Returns the changes that the control plane should commit.
     pub(super) fn wishes(&self) -> Wishes {
         let released = self.shards.iter().filter(|(_, held)| held.phase == Phase::Released);
         let release = |((type_id, shard), held): (&Shard, &Held)| Release {
@@ -172,7 +173,7 @@ impl Owner {
         Wishes { released: released.map(release).collect(), raised: self.raised.clone() }
     }
 
-    /// Takes up what was agreed on.
+    /// Updates the owned shards from the committed cluster metadata.
     pub(super) fn follow(&mut self, facts: &Facts, control: &Control, stage: &mut Stage<'_>) {
         let (me, now) = (facts.id(), stage.now);
         let is_in = control.standing(facts) == Standing::Member;
@@ -210,7 +211,7 @@ impl Owner {
         }
     }
 
-    /// Works until nothing is left to do at this moment.
+    /// Processes all work that is ready.
     pub(super) fn settle(&mut self, facts: &Facts, control: &Control, stage: &mut Stage<'_>) {
         let ahead = std::mem::take(&mut self.ahead);
         for (attempt, until) in ahead {
@@ -261,7 +262,7 @@ impl Owner {
         held.waiting.push(attempt);
     }
 
-    /// Does what is due in a shard: admits, loads, runs, commits, releases.
+    /// Advances one shard: admits calls, loads actors, runs turns, commits and releases.
     fn work(&mut self, facts: &Facts, shard: Shard, stage: &mut Stage<'_>) {
         let Some(held) = self.shards.get_mut(&shard) else { return };
         held.touched = false;
@@ -331,7 +332,7 @@ impl Owner {
         }
     }
 
-    /// Gives the answers that are there to whom they are for.
+    /// Collects the completed calls for their gateways.
     fn collect(&mut self, facts: &Facts, control: &Control, stage: &mut Stage<'_>) {
         let view = control.applied();
         for (shard, held) in &mut self.shards {
@@ -390,7 +391,7 @@ impl Owner {
         }
     }
 
-    /// Time passes.
+    /// Runs timers and retries.
     pub(super) fn tick(&mut self, facts: &Facts, stage: &mut Stage<'_>) {
         for (shard, held) in &mut self.shards {
             let home = held.home(facts, *shard, stage.now);
@@ -413,7 +414,7 @@ impl Owner {
                 held.in_flight = None;
                 continue;
             }
-            // A newer session takes the fence row and shuts the older one out before it asks.
+            // The lookup uses a new session, which first fences off the old one so that the commit cannot arrive later.
             self.newest_session += 1;
             held.session = self.newest_session;
             held.ask(facts, *shard, Request::Resolve { number }, stage);

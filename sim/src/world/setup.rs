@@ -1,4 +1,4 @@
-//! How a simulation begins.
+//! Builds the initial state of a simulation.
 
 use std::{collections::BinaryHeap, rc::Rc};
 
@@ -27,14 +27,14 @@ use crate::{
 pub(super) const HOSTS: usize = 2;
 
 impl World {
-    /// A simulation that depends on its seed only, and on what is broken on purpose.
+    /// Creates a simulation that depends only on its seed and the planted bug.
     #[must_use]
     pub(crate) fn new(seed: u64, bug: Option<Bug>, trace: bool) -> Self {
         let mut rng = Rng::new(seed);
         let count = usize::try_from(rng.between(3, 8)).expect("few");
         let voters = if count >= 5 { 5 } else { 3 };
         let types: Rc<[TypeDefinition]> = definitions().into();
-        // The last node may join while the others are at work.
+        // The last node may join while the cluster is already running.
         let members = count - usize::from(count > voters && rng.chance(500));
         let commands = first_commands(members, &types);
         let (log, agreed) = agree(&commands);
@@ -111,7 +111,7 @@ fn definitions() -> Vec<TypeDefinition> {
     SHARDS.iter().enumerate().map(definition).collect()
 }
 
-/// The log with which all nodes begin: they are members, up, and have hosts of every type.
+/// Returns the initial log, after which all nodes are members, are up, and have hosts for every type.
 fn first_commands(nodes: usize, types: &[TypeDefinition]) -> Vec<Command> {
     let (commands_min, commands_max) = COMMAND_VERSIONS;
     let folder_id = |node: usize| format!("folder {node}");
@@ -140,14 +140,14 @@ fn first_commands(nodes: usize, types: &[TypeDefinition]) -> Vec<Command> {
     commands
 }
 
-/// The log of commands that everybody has, and the machine after each index.
+/// Applies the initial commands. Returns the log, and the state machine after each index.
 fn agree(commands: &[Command]) -> (Vec<Entry>, Vec<Machine>) {
     let mut agreed = vec![Machine::default()];
     let mut log = Vec::new();
     for command in commands {
-        let mut machine = agreed.last().expect("it begins with one").clone();
+        let mut machine = agreed.last().expect("the list starts with one machine").clone();
         let applied = machine.apply(command.clone());
-        applied.outcome.expect("the first commands are right");
+        applied.outcome.expect("the initial commands are valid");
         agreed.push(machine);
         log.push(Entry { term: 1, command: Some(Rc::new(command.clone())) });
     }

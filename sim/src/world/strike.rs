@@ -1,4 +1,4 @@
-//! Faults begin and end.
+//! Starts and ends faults.
 
 use super::{What, World, setup::HOSTS};
 use crate::{
@@ -16,7 +16,7 @@ impl World {
         }
         let Fault { kind, node, other, ends, .. } = *fault;
         self.coverage.saw(kind);
-        // A machine that is moved loses its peers and its time together.
+        // A machine that is migrated can lose its connections and have its clock jump at the same time.
         let moved = matches!(kind, Seen::IsolateLeader | Seen::IsolateNode | Seen::PauseLong);
         if moved && self.rng.chance(400) {
             self.coverage.saw(Seen::ClockStep);
@@ -69,7 +69,7 @@ impl World {
 
     fn crash(&mut self, node: usize) {
         self.nodes[node].crash();
-        // What a process that stood still had not read is gone with it.
+        // A paused process loses its unread messages when it crashes.
         self.paused[node].1.retain(|what| matches!(what, What::Tick(_)));
     }
 
@@ -120,7 +120,7 @@ impl World {
             Seen::LateCommits => change(&mut self.net.late, node, on),
             Seen::Loss => self.net.loss = if on { 200 } else { 0 },
             Seen::Delay => self.net.delay = if on { 300_000 } else { crate::net::DELAY },
-            _ => unreachable!("{kind:?} is no fault of the network"),
+            _ => unreachable!("{kind:?} is not a network fault"),
         }
     }
 }
