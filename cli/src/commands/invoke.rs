@@ -263,7 +263,7 @@ mod tests {
             },
         };
         let mut out = Vec::new();
-        Printer::new(format, &mut out).one(&invocation).expect("a vector takes everything");
+        Printer::new(format, &mut out).one(&invocation).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

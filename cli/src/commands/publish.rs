@@ -111,7 +111,7 @@ mod tests {
             types: 2,
         };
         let mut out = Vec::new();
-        Printer::new(format, &mut out).one(&publication).expect("a vector takes everything");
+        Printer::new(format, &mut out).one(&publication).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

@@ -194,7 +194,7 @@ mod tests {
             resume_token: "a-1-2".into(),
         });
         let mut out = Vec::new();
-        Printer::new(format, &mut out).one(&heard).expect("a vector takes everything");
+        Printer::new(format, &mut out).one(&heard).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

@@ -215,7 +215,7 @@ mod tests {
         let mut out = Vec::new();
         Printer::new(format, &mut out)
             .list(&[actor("u1", true), actor("a/b", false)], true)
-            .expect("a vector takes everything");
+            .expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

@@ -304,7 +304,7 @@ mod tests {
             leader_answered: true,
         });
         let mut out = Vec::new();
-        Printer::new(format, &mut out).one(&cluster).expect("a vector takes everything");
+        Printer::new(format, &mut out).one(&cluster).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 
@@ -316,7 +316,7 @@ mod tests {
         seen by:     node 1, view 42
         its lease:   held
         tolerates:   no loss: losing one more voter stops the cluster
-        advice:      start node 3 (10.0.0.3:7070) again, or a new node with an empty data folder, which takes its place: `callboard serve --join 10.0.0.1:7072`
+        advice:      start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`
         time zones:  2026a at node 2, 2026f at node 1 and 3; schedules may fire an hour early or late until all machines have the same tzdata
 
         NODE  STATE  ROLE    SHARDS  MOVING  LEASE   VERSION  ADDRESS        PEER ADDRESS
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     fn the_json_contract_of_a_cluster_holds() {
         insta::assert_snapshot!(printed(Format::Jsonl), @r#"
-        {"apiVersion":"callboard.io/cli/v1","kind":"Cluster","clusterId":"0193-abc","nodeId":1,"leaderId":2,"term":7,"viewVersion":42,"commandVersion":1,"leaseHeld":true,"leaderAnswered":true,"lossesTolerated":0,"advice":"start node 3 (10.0.0.3:7070) again, or a new node with an empty data folder, which takes its place: `callboard serve --join 10.0.0.1:7072`","nodes":[{"nodeId":1,"state":"up","role":"voter","address":"10.0.0.1:7070","peerAddress":"10.0.0.1:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":30,"shardsLeaving":0,"shardsArriving":2,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":2,"state":"up","role":"leader","address":"10.0.0.2:7070","peerAddress":"10.0.0.2:7072","version":"0.1.0","timeZones":"2026a","shardsOwned":34,"shardsLeaving":2,"shardsArriving":0,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":3,"state":"down","role":"voter","address":"10.0.0.3:7070","peerAddress":"10.0.0.3:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":0,"shardsLeaving":0,"shardsArriving":0,"renewedAgoMs":null,"leaseRemainingMs":null,"viewVersion":0}]}
+        {"apiVersion":"callboard.io/cli/v1","kind":"Cluster","clusterId":"0193-abc","nodeId":1,"leaderId":2,"term":7,"viewVersion":42,"commandVersion":1,"leaseHeld":true,"leaderAnswered":true,"lossesTolerated":0,"advice":"start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`","nodes":[{"nodeId":1,"state":"up","role":"voter","address":"10.0.0.1:7070","peerAddress":"10.0.0.1:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":30,"shardsLeaving":0,"shardsArriving":2,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":2,"state":"up","role":"leader","address":"10.0.0.2:7070","peerAddress":"10.0.0.2:7072","version":"0.1.0","timeZones":"2026a","shardsOwned":34,"shardsLeaving":2,"shardsArriving":0,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":3,"state":"down","role":"voter","address":"10.0.0.3:7070","peerAddress":"10.0.0.3:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":0,"shardsLeaving":0,"shardsArriving":0,"renewedAgoMs":null,"leaseRemainingMs":null,"viewVersion":0}]}
         "#);
     }
 }

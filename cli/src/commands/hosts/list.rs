@@ -115,7 +115,7 @@ mod tests {
             node_id: 1,
         });
         let mut out = Vec::new();
-        Printer::new(format, &mut out).list(&[host], false).expect("a vector takes everything");
+        Printer::new(format, &mut out).list(&[host], false).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

@@ -197,7 +197,7 @@ mod tests {
         });
         let mut out = Vec::new();
         let mut printer = Printer::new(format, &mut out);
-        printer.list(&[schedule], false).expect("a vector takes everything");
+        printer.list(&[schedule], false).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

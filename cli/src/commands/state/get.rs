@@ -116,7 +116,7 @@ mod tests {
             tags: BTreeMap::from([("tier".into(), "gold".into())]),
         };
         let mut out = Vec::new();
-        Printer::new(format, &mut out).one(&state).expect("a vector takes everything");
+        Printer::new(format, &mut out).one(&state).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

@@ -154,7 +154,7 @@ mod tests {
         let mut out = Vec::new();
         Printer::new(format, &mut out)
             .one(&Described { item: item.into(), shard_owners })
-            .expect("a vector takes everything");
+            .expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 
