@@ -1,4 +1,4 @@
-<!-- The frame: who looks, the way to each page, and what keys do. -->
+<!-- The application shell: sign-in, navigation and keyboard shortcuts. -->
 <script lang="ts">
   import { Code } from "@connectrpc/connect";
   import { tick } from "svelte";
@@ -29,7 +29,7 @@
   const detail = $derived(DETAILS.find(({ path }) => path === route.page));
   const section = $derived(PAGES.find(({ path }) => path === (detail?.under ?? route.page)));
   const Page = $derived((detail ?? section)?.view);
-  /** A page begins anew when it is about something else. */
+  /** Identifies the page's subject. The page is remounted when this changes. */
   const subject = $derived(JSON.stringify([route.system, route.page, detail && [route.get("type"), route.get("key")]]));
   const title = $derived(detail ? plain([route.get("type"), route.get("key")].filter(Boolean).join("/")) : (section?.title ?? "No such page"));
 
@@ -83,7 +83,7 @@
   <SignIn problem={session.key ? systems.problem : undefined} optional={!turnedAway} done={() => (signingIn = false)} />
 {:else}
   <div class="frame">
-    <button class="skip" onclick={() => heading?.focus()}>Skip to the page</button>
+    <button class="skip" onclick={() => heading?.focus()}>Skip to content</button>
     <aside>
       <a class="brand" href={link("overview")}><Icon path="M6 7h12M6 12h7M6 17h10" />Callboard</a>
       <nav aria-label="Pages">
@@ -109,17 +109,17 @@
       {:else if principal}
         <button class="who" onclick={() => (signingIn = true)}>Sign in</button>
       {/if}
-      <button class="square" aria-label="Light or dark" title="Light or dark" onclick={() => session.switchTheme()}>
+      <button class="square" aria-label="Switch theme" title="Switch theme" onclick={() => session.switchTheme()}>
         <Icon path="M20 14.5A8.5 8.5 0 0 1 9.5 4 8.5 8.5 0 1 0 20 14.5" />
       </button>
     </header>
     <main>
       {#if session.staleSince}
-        <p class="notice" role="status">Not up to date: a refresh got no answer. This page shows data from {moment(session.staleSince)}.</p>
+        <p class="notice" role="status">Not up to date: a refresh failed. This page shows data from {moment(session.staleSince)}.</p>
       {/if}
       {#if admitted}
         {#key subject}
-          {#if Page}<Page />{:else}<p class="empty">There is no such page. <a href={link("overview")}>To the overview</a></p>{/if}
+          {#if Page}<Page />{:else}<p class="empty">There is no such page. <a href={link("overview")}>Go to the overview</a></p>{/if}
         {/key}
       {/if}
     </main>

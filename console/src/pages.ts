@@ -25,7 +25,7 @@ export const PAGES = [
   { path: "playground", title: "Playground", letter: "p", view: Playground, icon: "M7 4l13 8-13 8z" },
 ];
 
-/** Pages about one thing, each under an entry of the menu. */
+/** The detail pages, each of which belongs to a menu entry. */
 export const DETAILS = [
   { path: "type", under: "types", view: Type },
   { path: "actor", under: "actors", view: Actor },

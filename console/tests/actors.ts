@@ -1,4 +1,4 @@
-// A small shop, with what an operator has to find in it.
+// The actors of a small test shop, with faults for an operator to find.
 import { once } from "node:events";
 
 import { ActorError, Code, type Ctx, defineActor, defineChannel, to } from "@callboard/sdk";
@@ -8,7 +8,7 @@ import type { Delivery } from "./gen/stock_pb.js";
 
 export const orders = defineChannel<{ cart: string; items: number }>("orders");
 
-/** What can be mended while the tests run. */
+/** Simulated external state, which tests change while they run. */
 export const world = { mailWorks: false, sent: [] as string[] };
 
 export const Mailer = defineActor({
@@ -80,7 +80,7 @@ export class Stock extends StockActor {
 
 export const shop = [Cart, Mailer, Payment, Stock];
 
-/** Keeps, says and throws whatever it is given. */
+/** Stores, publishes or throws any text that it receives. */
 export const Note = defineActor({
   type: "Note",
   history: { revisions: 10 },
@@ -104,7 +104,7 @@ export const Note = defineActor({
   },
 });
 
-/** What Echo has been given, in order. */
+/** The calls that Echo has received, in order. */
 export const echoed: { key: string; argument: unknown }[] = [];
 
 export const Echo = defineActor({

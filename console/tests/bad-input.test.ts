@@ -1,4 +1,4 @@
-// What users store is text, however it looks and however much of it there is.
+// Checks that user data is rendered as plain text, regardless of its content and size.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -56,7 +56,7 @@ story("HTML, ANSI codes, formulas and marks of direction stay text on every page
   await staysText(page, "Now", "State", "History", "Newest failures");
   await picture(page, "bad-text");
 
-  // An actor's own UNAUTHENTICATED is its answer, and no reason to sign in.
+  // An UNAUTHENTICATED error from the actor itself is a call result, and must not open the sign-in page.
   await page.getByRole("link", { name: "Call", exact: true }).click();
   await page.getByLabel("Action").selectOption("refuse");
   await page.getByRole("textbox", { name: "Argument" }).fill(JSON.stringify(NASTY));
@@ -96,7 +96,8 @@ story("the playground's call is the same in curl, grpcurl, TypeScript, Python an
     assert.deepEqual(echoed.splice(0), [made], words.join(" "));
   }
 
-  // Building the SDK for Java would take longer than all of these tests. Its compiler reads the strings.
+  // Building the Java SDK would take longer than all of these tests, so only check that Java parses the string
+  // literals.
   const [, , written, , json] = (await snippet("Java")).match(/"(?:[^"\\]|\\.)*"/g)!;
   const source = join(folder(), "Strings.java");
   const printed = `System.out.write((${written} + "\\0" + ${json}).getBytes("UTF-8")); System.out.flush();`;
@@ -109,7 +110,7 @@ story("the playground's call is the same in curl, grpcurl, TypeScript, Python an
 story("the playground reads a stream, and makes no call of what is no JSON", async (page) => {
   for (const item of ["tea", "jam"]) await client.ref(Cart, "c").add({ item, count: 1 });
   await open(page, site, "playground", { type: "Cart", key: "c", action: "each" });
-  await page.getByLabel("Answers").selectOption("A stream");
+  await page.getByLabel("Reply mode").selectOption("A stream");
   await sees(panel(page, "The same call"), "x-ndjson");
   await page.getByRole("textbox", { name: "Argument" }).press("Control+Enter");
   await sees(panel(page, "Reply"), "2 messages");

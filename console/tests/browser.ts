@@ -1,4 +1,4 @@
-// Chromium, and the ways in which the tests look at a page.
+// Launches Chromium and provides helpers for inspecting pages.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -39,7 +39,7 @@ export function story(name: string, body: (page: Page) => Promise<void>, options
   });
 }
 
-/** Goes to a page of the console, as "actor" with a type and a key. */
+/** Opens a page of the console, for example "actor" with a type and a key. */
 export async function open(page: Page, site: string, path: string, params: Record<string, string> = {}): Promise<void> {
   await page.goto(`${site}/console/#/${path}?${new URLSearchParams(params)}`);
 }
@@ -50,18 +50,21 @@ export const button = (within: Page | Locator, name: string): Locator => within.
 
 export const rows = (within: Locator, hasText?: string | RegExp): Locator => within.locator("tbody tr").filter({ hasText });
 
-/** Waits until a text is there. */
+/** Waits until the text is visible. */
 export const sees = (within: Page | Locator, text: string | RegExp): Promise<void> => within.getByText(text).first().waitFor();
 
-/** Waits until there are exactly so many. */
+/** Waits until the locator matches exactly `count` elements. */
 export async function counts(found: Locator, count: number): Promise<void> {
   await until(`there are ${count} of ${found}`, async () => (await found.count()) === count);
 }
 
-/** For a link or a button in a list that still grows: a click is lost if its row moves between the mouse's down and up. */
+/**
+ * Activates a link or button with the keyboard. In a growing list, a click is lost if the row moves between mouse down
+ * and mouse up.
+ */
 export const choose = (moving: Locator): Promise<void> => moving.press("Enter");
 
-/** Presses a button that asks back. */
+/** Presses a button and then its confirmation. */
 export async function confirm(within: Locator, name: string): Promise<void> {
   await button(within, name).click();
   await button(within, "Sure?").click();

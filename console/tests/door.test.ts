@@ -1,4 +1,4 @@
-// A node that asks who you are, behind a proxy with a prefix, and a tab that stays open through it all.
+// Tests the console on a node with authentication, behind a proxy with a path prefix.
 import assert from "node:assert/strict";
 
 import { to } from "@callboard/sdk";
@@ -98,7 +98,7 @@ story("a hidden tab asks nothing for a day and holds no trace open, and goes on 
     globalThis.requests = [];
     globalThis.fetch = (url, options) => (requests.push(options!.signal!), real(url, options));
   });
-  // Chromium without a screen hides no tab.
+  // Headless Chromium never hides a tab, so simulate it.
   const hide = (hidden: boolean) =>
     page.evaluate(async (value) => {
       Object.defineProperty(document, "hidden", { value, configurable: true });

@@ -1,4 +1,4 @@
-// Every page, on a cluster of three nodes with a shop that is at work.
+// Tests every page on a three-node cluster that runs the test shop.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
@@ -16,9 +16,9 @@ await first.host(shop, { version: "1.4.0" });
 await third.host([Cart], { version: "1.4.0" });
 const client = third.client();
 
-// A shard that moves takes its calls along, and leaves what its node has counted.
+// Wait for rebalancing first: a shard's calls move with it, but its statistics stay on the old node.
 await until("the shards are spread", async () => {
-  // Refused while an election lasts.
+  // Rebalancing is rejected during an election.
   await first.cli("cluster", "rebalance").catch(console.error);
   return (await membersOf(first)).every(({ shardsOwned, shardsLeaving }) => shardsOwned >= 80 && !shardsLeaving);
 });
@@ -36,7 +36,7 @@ await client.schedules.create({ call: to(Mailer, "daily").digest(), cron: "0 3 1
 await client.schedules.create({ call: to(Mailer, "news").digest(), cron: "0 */3 * * *", timeZone: "Europe/Berlin" }, { name: "digest" });
 await client.schedules.create({ call: to(Cart, "standing").order(), every: "45m" }, { name: "standing-order" });
 
-/** Runs `body` while `again` is done five times a second. */
+/** Runs `body` while calling `again` five times a second. */
 async function during(again: (round: number) => Promise<unknown>, body: () => Promise<unknown>): Promise<void> {
   let going = true;
   const rounds = (async () => {
@@ -51,7 +51,7 @@ function shopping(round: number): Promise<unknown> {
   return Promise.all([guest.add({ item: "jam", count: 1 }), round % 2 || guest.order(), round % 3 || restock()]);
 }
 
-/** Each page with what it has to show. */
+/** Each page with a check of its expected content. */
 const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) => Promise<unknown>][] = [
   ["cluster", {}, async (page) => {
     await counts(rows(panel(page, "Nodes"), "up"), 3);
@@ -77,7 +77,7 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
     await sees(panel(page, "Turn").locator(".added"), '"jam"');
   }],
   ["schedules", {}, async (page) => {
-    // A day has eight of them, and one more or less when the clocks change.
+    // The three-hourly schedule fires eight times a day, or once more or less when the clocks change.
     await panel(page, "Calendar").getByRole("img", { name: /^[789] in the next 24 hours/ }).waitFor();
     await panel(page, "Calendar").getByRole("img", { name: /^3[12] in the next 24 hours/ }).waitFor();
   }],
@@ -162,7 +162,7 @@ story("a stuck actor says what runs and what waits, and goes on when the call is
   await rows(panel(page, "Calls"), /charge\s*waiting/).waitFor();
   await picture(page, "actor-stuck");
   await confirm(rows(panel(page, "Calls"), /settle\s*running/), "Cancel");
-  await sees(page, "The call is cancelled.");
+  await sees(page, "The call was cancelled.");
   await sees(panel(page, "State"), '"cents": 30');
   await button(page, "Deactivate").click();
   await sees(panel(page, "Now"), "stored");
@@ -191,7 +191,7 @@ story("a call is traced with its trace id and its waterfall", async (page) => {
   const call = () => cart("traced").add({ item: "tea", count: 1 }, { metadata: { traceparent: `00-${id}-00f067aa0ba902b7-01` } });
   const trace = panel(page, "Live trace");
   const traced = async (): Promise<number> => {
-    // A node that is late for the beginning of a trace stays out of it.
+    // A node that misses the start of a trace never joins it, so reload the page.
     if (await trace.getByText("No answer from node").count()) await page.reload();
     return rows(trace).count();
   };
@@ -221,7 +221,7 @@ story("dead letters are tried again and dropped", async (page) => {
   world.mailWorks = true;
   await button(rows(letters, "ann@"), "Retry").click();
   await until("the mail is sent", () => world.sent.length);
-  await sees(page, "The letter is delivered again.");
+  await sees(page, "The dead letter was retried.");
   await rows(letters, "ann@").waitFor({ state: "detached" });
   await confirm(rows(letters, "bob@"), "Drop");
   await counts(rows(letters), 1);
@@ -241,7 +241,7 @@ story("the keyboard reaches pages, their search and the other theme", async (pag
   await page.locator("h1:focus", { hasText: "Stock" }).waitFor();
   const background = () => page.evaluate(() => getComputedStyle(document.documentElement).backgroundColor);
   const light = await background();
-  await button(page, "Light or dark").press("Enter");
+  await button(page, "Switch theme").press("Enter");
   await page.reload();
   await panel(page, "Actions").waitFor();
   assert.notEqual(await background(), light);
@@ -262,7 +262,7 @@ story("nothing on the overview moves when its figures come", async (page) => {
 });
 
 story("the map follows the shards of a node that is drained", async (page) => {
-  // Events are told from the beginning of their stream on.
+  // Wait for the stream to open, because it reports only later events.
   await Promise.all([page.waitForResponse(/WatchClusterStatus/), open(page, site, "cluster")]);
   const map = page.getByRole("group", { name: "Shards of Cart" });
   await map.getByRole("img", { name: /^Node 2: \d+, / }).waitFor();

@@ -37,7 +37,7 @@ story("a named timer and a delayed tell are listed and cancelled", async (page) 
   const pending = panel(page, "Pending");
   await rows(pending, /tell.*Mailer\/seller\s*digest/).waitFor();
   await confirm(rows(pending, /timer deadline\s*Lot\/clock\s*close/), "Cancel");
-  await sees(page, "The call is cancelled.");
+  await sees(page, "The call was cancelled.");
   await counts(rows(pending), 1);
   const described = await node.cli("-o", "json", "actors", "get", "Lot/clock");
   assert.deepEqual([described.includes("deadline"), described.includes("digest")], [false, true]);
@@ -67,7 +67,7 @@ story("the playground shows a JSON action's schema, and starts from a sample of 
 });
 
 story("dead letters raise an alert, and are retried and dropped by filter", async (page) => {
-  // More than one batch of the node.
+  // More dead letters than the node handles in one batch.
   const MAILS = 120;
   const addresses = Array.from({ length: MAILS / 2 }, (_, at) => `${at}@example.com`);
   for (const key of ["ann", "bob"]) await client.ref(Cart, key).remind(addresses);
@@ -81,7 +81,7 @@ story("dead letters raise an alert, and are retried and dropped by filter", asyn
   const result = page.getByRole("group", { name: "Result" });
   await open(page, site, "dead-letters", { hours: "-24" });
   await sees(letters, "No dead letter matches the filter.");
-  await page.getByLabel("Given up").selectOption("In the last hour");
+  await page.getByLabel("Failed at").selectOption("In the last hour");
   await counts(rows(letters), 25);
   await button(page, "Drop all matching").click();
   await sees(confirmation, "cannot be recovered");
@@ -91,7 +91,7 @@ story("dead letters raise an alert, and are retried and dropped by filter", asyn
 
   world.mailWorks = true;
   await button(page, "Retry all matching").click();
-  await sees(confirmation, /to type "Mailer", given up since/);
+  await sees(confirmation, /to type "Mailer", failed since/);
   await picture(page, "dead-letters-confirmation");
   assert.equal(await deadLetters(), MAILS + 3);
   await button(confirmation, "Retry all").click();

@@ -1,4 +1,4 @@
-// Nodes, hosts and a proxy for a file of tests. Each listens on a port that the system gives it, and ends with the file.
+// Starts nodes, hosts and a proxy for a test file. They listen on free ports and stop when the file's tests finish.
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -17,13 +17,13 @@ import { type AnyActor, type Client, connect, serve, silentLogger } from "@callb
 export const PATIENCE_MS = 180_000;
 
 const endings: (() => unknown)[] = [];
-/** Runs when the file's tests are over, the last first. */
+/** Registers a cleanup to run after the file's tests, in reverse order of registration. */
 export const atEnd = (ending: () => unknown): number => endings.unshift(ending);
 after(async () => {
   for (const ending of endings) await ending();
 });
 
-/** Runs a program; what it printed. */
+/** Runs a program and returns its stdout. */
 export const run = async (program: string, ...words: string[]): Promise<string> => (await promisify(execFile)(program, words)).stdout;
 
 export function folder(): string {
@@ -32,16 +32,16 @@ export function folder(): string {
   return made;
 }
 
-/** Asks until the answer is truthy. */
+/** Polls `ask` until it returns a truthy value. */
 export async function until<T>(what: string, ask: () => T | Promise<T>): Promise<T> {
   for (const end = Date.now() + PATIENCE_MS; Date.now() < end; await pause(100)) {
     const answer = await ask();
     if (answer) return answer;
   }
-  throw new Error(`this does not happen: ${what}`);
+  throw new Error(`timed out waiting until ${what}`);
 }
 
-/** Starts a program that goes on after it has printed a line. */
+/** Starts a long-running program and waits for its first line of output. */
 async function started(program: string, words: string[], signal?: NodeJS.Signals): Promise<[line: string, end: () => Promise<void>]> {
   const child: ChildProcess = spawn(program, words, { stdio: ["pipe", "pipe", "pipe"] });
   let log = "";
@@ -57,7 +57,7 @@ async function started(program: string, words: string[], signal?: NodeJS.Signals
 }
 
 export class Node {
-  /** From its kill on, its port may be another program's. */
+  /** True once the node is killed. Another program may then reuse its port. */
   killed = false;
 
   private constructor(
@@ -68,7 +68,7 @@ export class Node {
 
   static async start(settings: Record<string, string> = {}, data = folder()): Promise<Node> {
     const any = "127.0.0.1:0";
-    // The hosts are in this process, and answer no ping while it loads a compiler.
+    // The hosts run in this process, so they cannot reply to pings while it loads the TypeScript compiler.
     const usual = { "node.workers": "1", "node.host_ping_ms": String(PATIENCE_MS) };
     const sets = Object.entries({ ...usual, ...settings }).flatMap(([name, value]) => ["--set", `${name}=${value}`]);
     const words = ["-o", "jsonl", "serve", "--listen", any, "--admin", any, "--peer-listen", any, "--data", data, ...sets];
@@ -105,7 +105,7 @@ export class Node {
   }
 }
 
-/** A node as `cluster status` tells it. */
+/** A node as reported by `cluster status`. */
 export interface Member {
   peerAddress: string;
   role: string;
@@ -115,10 +115,10 @@ export interface Member {
 
 export const membersOf = async (node: Node): Promise<Member[]> => JSON.parse(await node.cli("-o", "json", "cluster", "status")).nodes;
 
-/** Three nodes on PostgreSQL. */
+/** Starts a three-node cluster on PostgreSQL. */
 export async function cluster(more: Record<string, string> = {}): Promise<Node[]> {
   const [store] = await started("../tests/scripts/postgres.sh", ["run"]);
-  // A busy machine is to cost no node its lease, and no leader its place.
+  // Use long timeouts, so that a busy machine causes no lost leases or elections.
   const patient = { "cluster.lease_ms": "20000", "cluster.lease_margin_ms": "1000", "cluster.election_min_ms": "3000", "cluster.election_max_ms": "6000" };
   const settings = { "store.url": store, "cluster.secret": "the secret of the console's tests, long enough", ...patient, ...more };
   const first = await Node.start({ ...settings, "cluster.bootstrap_expect": "1" });
@@ -128,7 +128,7 @@ export async function cluster(more: Record<string, string> = {}): Promise<Node[]
   return nodes;
 }
 
-/** True while one works on the console: the binary has an older one than dist/. */
+/** If true, serves dist/ from disk, because during development the binary embeds an older build. */
 const FROM_DISK = !!process.env.CALLBOARD_CONSOLE_FROM_DISK;
 const FILES: Record<string, [name: string, type: string]> = {
   "/console/": ["index.html", "text/html"],
@@ -136,7 +136,10 @@ const FILES: Record<string, [name: string, type: string]> = {
   "/console/app.css": ["app.css", "text/css"],
 };
 
-/** A proxy that has the node under a prefix, and nothing anywhere else. It names the node as the host, as nginx does. */
+/**
+ * Starts a proxy that serves only the node, under a path prefix. Like nginx, it sets the Host header to the node's
+ * address.
+ */
 export async function proxy(node: () => Node, prefix = ""): Promise<string> {
   const server = createServer((request, response) => {
     if (!request.url?.startsWith(`${prefix}/`)) return void response.writeHead(404).end();
@@ -153,12 +156,12 @@ export async function proxy(node: () => Node, prefix = ""): Promise<string> {
     response.on("close", () => onward.destroy());
     request.pipe(onward);
   });
-  // A browser may send on a connection in the moment in which it is closed for idleness.
+  // Never close idle connections, because a browser may send a request just as one is closed.
   server.keepAliveTimeout = 0;
   await once(server.listen(0, "127.0.0.1"), "listening");
   atEnd(() => server.close().closeAllConnections());
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}${prefix}`;
 }
 
-/** Where a browser finds the node's console. */
+/** Returns the base URL at which the browser reaches the node. */
 export const siteOf = async (node: Node): Promise<string> => (FROM_DISK ? proxy(() => node) : node.url);

@@ -1,4 +1,4 @@
-// The console says what it does not know: after restarts, failed refreshes and the loss of nodes.
+// Checks that the console reports missing data after restarts, failed refreshes and the loss of nodes.
 import assert from "node:assert/strict";
 
 import { defineActor, jsonAction } from "@callboard/sdk";
@@ -66,7 +66,7 @@ story("a failure that a restart erased is not denied", async (page) => {
   await node.kill();
   node = await Node.start({}, data);
   await open(page, site, "actor", { type: "Lot", key: "b" });
-  await sees(panel(page, "Newest failures"), /^None is kept.*until they restart/);
+  await sees(panel(page, "Newest failures"), /^No recent failures.*until they restart/);
 });
 
 story("a node that stops answering is not shown as up, and its actors not as idle", async (page) => {

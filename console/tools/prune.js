@@ -1,5 +1,5 @@
-// Cuts a descriptor set down to the methods that the console calls and the messages that they reach. Descriptors are part of
-// the bundle: the rest would only weigh, and change it with every change of the protocol.
+// Reduces a descriptor set to the methods that the console calls and the messages that they use. Descriptors are part
+// of the bundle, so unused ones would add size and make every protocol change alter it.
 import { readFileSync, writeFileSync } from "node:fs";
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -25,12 +25,12 @@ const reached = new Set();
 for (const service of own.flatMap((file) => file.service)) {
   service.method = service.method.filter(({ name }) => METHODS.includes(name));
   for (const method of service.method) {
-    // What a method asks of its callers is the node's business.
+    // Only the node needs the permission options.
     delete method.options;
     reached.add(method.inputType).add(method.outputType);
   }
 }
-// The loop also comes to what it adds.
+// Iterating a Set also visits the entries added during the loop.
 for (const name of reached) {
   const message = messages.get(name);
   for (const part of message ? [message, ...message.nestedType] : []) part.field.forEach(({ typeName }) => reached.add(typeName));

@@ -1,14 +1,14 @@
-// Keeps the bundle under its limit, by taking from libraries what the console does not use and no bundler can know to be unused.
+// Keeps the bundle under its size limit by removing unused library code that a bundler cannot detect.
 
 const CONNECT = "@connectrpc/connect/dist/esm";
 const SVELTE = "svelte/src/internal";
 
 /** @type {[module: string, what: RegExp, instead: string][]} */
 const CUTS = [
-  // The transport speaks binary only, and gRPC-Web has no streams of requests.
+  // The transport uses only the binary format, and gRPC-Web has no client streaming.
   [`${CONNECT}/protocol/serialization.js`, /createJsonSerialization\(method\.\w+, jsonOptions\)/g, "undefined"],
   [`${CONNECT}/promise-client.js`, /return create(Client|BiDi)StreamingFn\(transport, method\)/g, "return null"],
-  // Nothing is rendered on a server, as a custom element, or by anything but the browser.
+  // The console uses no server-side rendering, custom elements or custom renderers.
   [`${SVELTE}/client/dom/hydration.js`, /export let (hydrating\w*) = false/g, "export const $1 = false"],
   [`${SVELTE}/client/dom/hydration.js`, /\thydrating\w* = value;/g, ""],
   [`${SVELTE}/client/dom/elements/custom-element.js`, /typeof HTMLElement === 'function'/g, "false"],
@@ -28,7 +28,7 @@ export function trim() {
         if (code.search(cut[1]) >= 0) unused.delete(cut);
         code = code.replace(cut[1], cut[2]);
       }
-      // Descriptors are mostly names, which gzip recognises, but not in base64.
+      // Store descriptors as raw text, which gzip compresses much better than base64.
       if (id.endsWith("_pb.ts")) {
         code = code.replace(/fileDesc\("([^"]+)"/, (_, encoded) => `fileDesc(btoa(${JSON.stringify(atob(encoded))})`);
       }

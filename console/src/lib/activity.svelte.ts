@@ -1,4 +1,4 @@
-// Rates and percentiles from the node's counters, which only rise: each is the difference of two readings.
+// Computes rates and percentiles from the difference between two readings of the node's cumulative counters.
 import type { ActionActivity, GetActivityResponse, TypeActivity } from "../gen/callboard/control/v1/insight_pb";
 import { api } from "./api";
 import { poll, type Polled } from "./live.svelte";
@@ -9,12 +9,12 @@ export const PHASES = ["wait", "host", "commit"] as const;
 export type Phase = (typeof PHASES)[number];
 
 const EVERY_MS = 2_000;
-/** Five minutes. */
+/** The number of chart points that cover five minutes. */
 const POINTS_MAX = 150;
-/** Readings that are further apart have a gap between them: nobody looked. */
+/** Readings further apart than this are drawn with a gap, because polling was paused in between. */
 const GAP_MS = 30_000;
 
-/** Counters of any number of actions, added up. */
+/** The summed counters of any number of actions. */
 export class Tally {
   turns = 0;
   failures = 0;
@@ -22,7 +22,7 @@ export class Tally {
   readonly sums: Record<Phase, number> = { wait: 0, host: 0, commit: 0 };
   readonly #bounds: bigint[];
 
-  /** What `now` has counted beyond `before`. */
+  /** Sums the counters in `now` and subtracts those in `before`. */
   constructor(bounds: bigint[], now: ActionActivity[], before: ActionActivity[] = []) {
     this.#bounds = bounds;
     for (const action of now) this.#add(action, 1);
@@ -39,7 +39,7 @@ export class Tally {
     }
   }
 
-  /** In microseconds, on a straight line through its bucket. */
+  /** Returns a percentile in microseconds, interpolated linearly within its bucket. */
   percentile(phase: Phase, share: number): number | null {
     const buckets = this.buckets[phase];
     let left = share * buckets.reduce((sum, count) => sum + count, 0);
@@ -54,7 +54,7 @@ export class Tally {
   }
 }
 
-/** What happened between two readings. Null is not known. */
+/** The activity between two readings. Null means unknown. */
 export interface Point {
   seconds: number;
   turns: number | null;
@@ -79,19 +79,19 @@ function pointOf(now: GetActivityResponse, before: GetActivityResponse | undefin
   if (!before) return gauges;
   const tally = new Tally(now.boundsMicros, actions(now), actions(before));
   const seconds = Number(now.atMs - before.atMs) / 1e3;
-  // A node that has restarted counts from nothing.
+  // A negative difference means that a node restarted and reset its counters.
   if (tally.turns < 0 || tally.failures < 0) return gauges;
   const [wait = null, host = null, commit = null] = PHASES.map((phase) => tally.percentile(phase, 0.99));
   const p50 = tally.percentile("host", 0.5);
   return { ...gauges, turns: tally.turns / seconds, failures: tally.failures / seconds, p50, wait, host, commit };
 }
 
-/** The readings of one system, as far as somebody has looked. It outlasts pages, so that charts do not begin anew. */
+/** The recent readings of one system. They persist across pages, so that navigation does not reset the charts. */
 class Readings {
   now = $state.raw<GetActivityResponse>();
-  /** The reading before, if the two can be compared. */
+  /** The previous reading, if it is comparable with the current one. */
   before = $state.raw<GetActivityResponse>();
-  /** By type; the empty name has the whole system. */
+  /** Chart points by type. The empty name holds the points of the whole system. */
   points = $state.raw(new Map<string, Point[]>());
 
   add(now: GetActivityResponse): void {
@@ -116,7 +116,7 @@ class Readings {
 
 let kept = { owner: "", readings: new Readings() };
 
-/** Reads the chosen system's counters for as long as the calling page is there. */
+/** Polls the selected system's counters while the calling page is mounted. */
 export function watchActivity(): { polled: Polled<GetActivityResponse>; pointsOf(type: string): Point[] } {
   const owner = `${route.system} ${session.key}`;
   if (kept.owner !== owner) kept = { owner, readings: new Readings() };
@@ -126,8 +126,8 @@ export function watchActivity(): { polled: Polled<GetActivityResponse>; pointsOf
     readings.add(reading);
     return reading;
   };
-  // The first rate needs a second reading.
+  // Poll faster at first, because the first rate needs two readings.
   const polled = poll(() => ({ system: route.system }), read, () => (readings.before ? EVERY_MS : EVERY_MS / 4));
-  // Without a current reading, the last point of an earlier one would pass for the present.
+  // Without a current reading, return no points, so that stale data is not shown as current.
   return { polled, pointsOf: (type) => (polled.data ? readings.of(type) : []) };
 }

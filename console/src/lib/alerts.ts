@@ -1,4 +1,4 @@
-// What an operator should look at, the worst first, each with the page that says more.
+// Builds the alerts for the overview page, most severe first. Each alert links to a page with details.
 import { type GetClusterStatusResponse, NodeState } from "../gen/callboard/control/v1/control_pb";
 import type { ListDeadLettersResponse } from "../gen/callboard/control/v1/dead_letters_pb";
 import type { EndedTurn, GetActivityResponse, ListFailuresResponse } from "../gen/callboard/control/v1/insight_pb";
@@ -21,7 +21,7 @@ export interface Sources {
   letters: Polled<ListDeadLettersResponse>;
 }
 
-/** The most that a node lists. Declared errors share the list, and would push crashes out of a shorter one. */
+/** The maximum number of failures that a node returns. With a lower limit, declared errors could crowd out crashes. */
 export const FAILURES_MAX = 200;
 /** How long a failure stays an alert. */
 const RECENT_MS = 15 * 60_000;
@@ -30,8 +30,8 @@ const ALERTS_MAX = 50;
 export const UNCONFIRMED = "The leader did not answer, or cannot reach a majority of the voters.";
 
 /**
- * Without a working leader every node is marked unresponsive, which says nothing about any one of them. A leader that has lost
- * its majority still answers, but cannot renew even its own lease.
+ * Returns true if the leader cannot confirm node states. Every node is then marked unresponsive, regardless of its
+ * health. A leader that has lost its majority still responds, but cannot renew even its own lease.
  */
 export const isUnconfirmed = ({ leaderAnswered, leaderId, nodes }: GetClusterStatusResponse): boolean =>
   nodes.some(({ nodeId, unresponsive }) => unresponsive && (!leaderAnswered || nodeId === leaderId));
@@ -42,13 +42,13 @@ function recentFailures({ activity, failures }: Sources): EndedTurn[] {
   return failures.data?.failures.filter((turn) => now - endedAt(turn) < RECENT_MS) ?? [];
 }
 
-/** The checks that could not be made completely. With any of these, an empty list of alerts proves nothing. */
+/** Describes the checks that were incomplete. If there are any, an empty alert list does not mean that all is well. */
 export function gapsOf(sources: Sources): string[] {
   const { cluster, activity, failures, letters } = sources;
   const named = Object.entries({ Nodes: cluster, Types: activity, Failures: failures, "Dead letters": letters });
   return [
     ...named.map(([name, { problem }]) => problem && `${name} were not checked. ${problem.reason}: ${problem.message}`),
-    failures.data?.silentNodes.length && `Failures were checked in part. ${silence(failures.data.silentNodes)}`,
+    failures.data?.silentNodes.length && `Failures were only partly checked. ${silence(failures.data.silentNodes)}`,
     recentFailures(sources).length >= FAILURES_MAX && `Only the newest ${FAILURES_MAX} failures were checked.`,
     letters.data?.nextPageToken && !letters.data.letters.length && "Only the oldest dead letters were checked.",
   ].filter((gap) => typeof gap === "string" && gap) as string[];
@@ -60,7 +60,7 @@ export function alertsOf(sources: Sources): Alert[] {
   const add = (level: Alert["level"], title: string, detail: string, href: string): void => {
     if (!alerts.has(title)) alerts.set(title, { level, title, detail, href });
   };
-  if (cluster && !cluster.leaderId) add("bad", "The cluster has no leader", "Most voters must reach each other.", link("cluster"));
+  if (cluster && !cluster.leaderId) add("bad", "The cluster has no leader", "A majority of the voters must be able to reach each other.", link("cluster"));
   if (cluster && !cluster.leaseHeld) add("bad", `Node ${cluster.nodeId} has no lease`, "It runs no actors.", link("cluster"));
   const unconfirmed = cluster && isUnconfirmed(cluster);
   if (cluster?.leaderId && unconfirmed) add("bad", "Node states are not confirmed", UNCONFIRMED, link("cluster"));
@@ -69,9 +69,9 @@ export function alertsOf(sources: Sources): Alert[] {
     if (state === NodeState.DOWN) add("bad", `Node ${nodeId} is down`, address, link("cluster"));
     if (state === NodeState.DRAINING) add("warn", `Node ${nodeId} is draining`, address, link("cluster"));
   }
-  if (activity?.silentNodes.length) add("warn", "Figures are incomplete", silence(activity.silentNodes), link("cluster"));
+  if (activity?.silentNodes.length) add("warn", "Metrics are incomplete", silence(activity.silentNodes), link("cluster"));
   for (const { actor, action, error } of recentFailures(sources)) {
-    // An error that an action declares, such as a bid that is too low, is a normal answer.
+    // An error that the action declares, such as a bid that is too low, is a normal result.
     if (error?.fromActor && !error.crashed) continue;
     const type = actor?.type ?? "";
     // Any caller can send an invalid argument. It is still shown, because it may come from an incompatible deploy.
@@ -85,10 +85,10 @@ export function alertsOf(sources: Sources): Alert[] {
     const where = activity?.silentNodes.length ? " on the nodes that answered" : "";
     if (!it.sessions) add(backlogOf(it) ? "bad" : "warn", `${type} has no host${where}`, waiting, link("hosts"));
     if (it.stuck) add("bad", `${type} is stuck`, `${counted(it.stuck, "actor")}, ${waiting}`, link("actors", { type, only: "stuck" }));
-    if (it.storedCalls) add("warn", `${type} has more calls than room`, waiting, link("actors", { type, order: "mailbox" }));
+    if (it.storedCalls) add("warn", `${type} has more calls than fit in memory`, waiting, link("actors", { type, order: "mailbox" }));
   }
-  if (sources.letters.data?.letters.length) add("bad", "There are dead letters", "Calls or messages were given up.", link("dead-letters"));
-  // By name within a level, so that they keep their places.
+  if (sources.letters.data?.letters.length) add("bad", "There are dead letters", "Some calls or messages failed permanently.", link("dead-letters"));
+  // Sort by title within a level, so that the order is stable.
   const sorted = [...alerts.values()].sort((a, b) => a.level.localeCompare(b.level) || a.title.localeCompare(b.title));
   const hidden = sorted.splice(ALERTS_MAX).length;
   if (hidden) sorted.push({ level: "warn", title: `${counted(hidden, "more alert")} not shown`, detail: "", href: link("types") });

@@ -1,4 +1,4 @@
-// The node's services over gRPC-Web, and their errors in words.
+// gRPC-Web clients for the node's services, and conversion of their errors for display.
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
@@ -39,9 +39,9 @@ export interface Problem {
   code: Code;
   reason: string;
   message: string;
-  /** No node has said this: the network or a proxy has. */
+  /** True if the error came from the network or a proxy, not from a node. */
   unreachable: boolean;
-  /** The door has said it. */
+  /** True if authentication failed or permission was denied. */
   refused: boolean;
 }
 
@@ -49,7 +49,7 @@ export function problemOf(thrown: unknown): Problem {
   const { code, rawMessage, details } = ConnectError.from(thrown);
   let reason = "";
   for (const detail of details) {
-    // The reason is its first field, which is not worth another descriptor in the bundle.
+    // The reason is the first field of ErrorInfo. Decoding it by hand keeps that descriptor out of the bundle.
     if ("type" in detail && detail.type === "google.rpc.ErrorInfo" && detail.value[0] === 10) {
       reason ||= new BinaryReader(detail.value.subarray(1)).string();
     }
@@ -58,7 +58,7 @@ export function problemOf(thrown: unknown): Problem {
   return {
     code,
     reason: reason || (unreachable ? "NO_ANSWER" : Code[code].replace(/\B[A-Z]/g, "_$&").toUpperCase()),
-    message: unreachable ? `The node does not answer (${rawMessage}).` : rawMessage,
+    message: unreachable ? `The node is not responding (${rawMessage}).` : rawMessage,
     unreachable,
     refused: code === Code.PermissionDenied || code === Code.Unauthenticated,
   };

@@ -1,11 +1,11 @@
-// When schedules fire, for their strips.
+// Computes the firing times of schedules for the calendar view.
 import type { CallOptions } from "@connectrpc/connect";
 
 import type { Schedule, ScheduleSpec } from "../gen/callboard/control/v1/schedules_pb";
 import { api, problemOf } from "./api";
 import { counted, millis, moment } from "./format";
 
-/** More marks than this run together. */
+/** The maximum number of marks per schedule. More would overlap. */
 export const TIMES_MAX = 200;
 
 export function ruleOf({ when }: ScheduleSpec): string {
@@ -15,7 +15,10 @@ export function ruleOf({ when }: ScheduleSpec): string {
   return when.case === "atMs" ? `once, ${moment(when.value)}` : "once";
 }
 
-/** The next times. Only the node reads cron lines and zones; null if it does not do that for this user. */
+/**
+ * Returns a schedule's next firing times. The node evaluates cron expressions and time zones; returns null if it
+ * rejects that request.
+ */
 export async function timesOf({ system, spec, nextMs, createdMs, fired }: Schedule, options: CallOptions): Promise<number[] | null> {
   if (!spec || !nextMs) return [];
   const { when, endsAtMs, maxFirings } = spec;
@@ -51,7 +54,7 @@ export const SPANS: [Span, ...Span[]] = [
   { name: "35 days", hours: 840, step: 168 },
 ];
 
-/** The calendar's lines, at whole hours or midnights of the browser's zone. */
+/** Returns the calendar's grid lines, at whole hours or midnights in the browser's time zone. */
 export function linesOf(from: number, { hours, step }: Span): { at: number; label: string }[] {
   const date = new Date(from);
   date.setHours(step < 24 ? date.getHours() - (date.getHours() % step) : 0, 0, 0, 0);

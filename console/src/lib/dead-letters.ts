@@ -1,4 +1,4 @@
-// The filter of the dead letters page, as a request and in words.
+// Converts the filter of the dead letters page to a request and to a description.
 import { moment } from "./format";
 import type { route } from "./route.svelte";
 
@@ -21,7 +21,7 @@ export function selectionOf(from: typeof route) {
   const [diedSinceMs, diedBeforeMs] = [hours > 0 ? boundary : 0n, hours < 0 ? boundary : 0n];
   const named = { "from type": sourceType, "to type": targetType, action, channel, "error reason": reason };
   const conditions = Object.entries(named).flatMap(([name, value]) => (value ? [`${name} "${value}"`] : []));
-  if (hours) conditions.push(`given up ${hours > 0 ? "since" : "before"} ${moment(boundary)}`);
+  if (hours) conditions.push(`failed ${hours > 0 ? "since" : "before"} ${moment(boundary)}`);
   const filter = { targetType, action, channel, reason, diedSinceMs, diedBeforeMs };
   return { request: { system: from.system, sourceType, filter }, conditions };
 }

@@ -1,14 +1,17 @@
-// Numbers, times and users' text as people read them.
+// Formats numbers, times and user-supplied text for display.
 import type { HostRef } from "../gen/callboard/control/v1/insight_pb";
 
 type Amount = number | bigint;
 
-/** What takes no room, or moves what stands around it: controls, marks of direction, separators. Joiners make emoji. */
+/**
+ * Invisible or reordering characters: controls, direction marks and separators. Joiners are allowed, because emoji use
+ * them.
+ */
 const UNSEEN = /(?!\u200d)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 const escaped = (letter: string): string => letter.replace(/[^]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
-/** Users' text with what cannot be seen written out, as JSON would. */
+/** Escapes invisible characters in user-supplied text, using JSON syntax. */
 export const plain = (text: string, keep = ""): string => text.replace(UNSEEN, (letter) => (keep.includes(letter) ? letter : escaped(letter)));
 
 const whole = new Intl.NumberFormat("en");
@@ -44,7 +47,7 @@ const two = (part: number): string => String(part).padStart(2, "0");
 /** The time of day, in the browser's zone. */
 export const clock = (ms: Amount): string => new Date(Number(ms)).toTimeString().slice(0, 8);
 
-/** The same with its date, unless that is today. */
+/** Formats a time with its date, or only the time of day if the date is today. */
 export function moment(ms: Amount): string {
   const date = new Date(Number(ms));
   if (!ms || Number.isNaN(date.getTime())) return NOTHING;
@@ -54,10 +57,10 @@ export function moment(ms: Amount): string {
 
 export const since = (ms: Amount): string => millis(Math.max(0, Date.now() - Number(ms)));
 
-/** A member of a generated enum in words: NO_HOST is "no host". */
+/** Formats a value of a generated enum: NO_HOST becomes "no host". */
 export const word = (names: Record<number, string>, member: number): string => (names[member] ?? "unknown").toLowerCase().replace("_", " ");
 
-/** Of a UUID, as much as tells hosts apart. */
+/** Shortens a UUID to its first eight digits. */
 export const instance = (id: string): string => id.replace(/^([\da-f]{8})(-[\da-f]{4}){4}[\da-f]{8}$/, "$1");
 
 export const sdkName = (sdk: string): string => sdk.replace(/^callboard-/, "");
@@ -65,7 +68,7 @@ export const sdkName = (sdk: string): string => sdk.replace(/^callboard-/, "");
 export const hostName = (host?: HostRef): string =>
   host ? [instance(host.instanceId), host.version, sdkName(host.sdk), host.remoteAddress].filter(Boolean).join(" · ") : NOTHING;
 
-/** An error for a narrow column: without the words that all of them begin with. */
+/** Returns an error's message without its common prefix, for narrow columns. */
 export const gist = (error?: { message: string }): string => error?.message.replace(/^The action failed: /i, "") ?? "";
 
-export const silence = (nodes: bigint[] = []): string => (nodes.length ? `No answer from node ${nodes.join(", ")}: its share is missing.` : "");
+export const silence = (nodes: bigint[] = []): string => (nodes.length ? `No answer from node ${nodes.join(", ")}: its data is missing.` : "");

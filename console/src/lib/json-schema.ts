@@ -13,7 +13,7 @@ interface Schema {
   properties?: Record<string, Schema>;
 }
 
-/** Schemas may be recursive, and wide as well as deep. */
+/** Limits on the sample's size, because schemas can be recursive or very wide. */
 const DEPTH_MAX = 6;
 const VALUES_MAX = 500;
 

@@ -1,12 +1,12 @@
-// JSON as text. JSON.parse would round the numbers that users have stored.
+// Formats and compares JSON as text, because JSON.parse would round large stored numbers.
 import { diffArrays } from "diff/lib/diff/array.js";
 
-/** A string, which may be cut off; a word or number; an empty list or object; or a mark. */
+/** Matches one token: a string (possibly truncated), a word or number, an empty array or object, or punctuation. */
 export const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"?|[^\s"{}[\],:]+|\{\s*\}|\[\s*\]|\S/g;
 
 const DEPTH_MAX = 40;
 
-/** One member a line. */
+/** Indents JSON with one field or element per line. */
 export function indented(json: string): string {
   let depth = 0;
   const line = (step: number): string => `\n${"  ".repeat(Math.max(0, Math.min((depth += step), DEPTH_MAX)))}`;
@@ -18,7 +18,7 @@ export function indented(json: string): string {
   return (json.match(TOKEN) ?? []).map(spaced).join("");
 }
 
-/** All on one line, with each token as `write` makes it. */
+/** Formats JSON on one line, passing each token through `write`. */
 export const inline = (json: string, write: (token: string) => string = (token) => token): string =>
   (json.match(TOKEN) ?? []).map((token) => (token === "," || token === ":" ? `${token} ` : write(token))).join("");
 
@@ -30,14 +30,14 @@ export interface Line {
 const CONTEXT = 3;
 const LINES_MAX = 400;
 const COLUMNS_MAX = 300;
-/** The work grows with its square. */
+/** The maximum edit distance to search, because the diff's cost is quadratic in it. */
 const EDITS_MAX = 1_000;
 
-/** The lines that differ, with a few around them. Empty if none does. */
+/** Returns the changed lines with some context, or an empty list if the texts are equal. */
 export function differences(before: string, after: string): Line[] {
   if (before === after) return [];
   const [old, fresh] = [before ? before.split("\n") : [], after ? after.split("\n") : []];
-  // A comma that came with the next member is no change.
+  // Ignore a trailing comma, which changes whenever a field is added after the line.
   const comparator = (a: string, b: string): boolean => a === b || a === `${b},` || b === `${a},`;
   const changes = diffArrays(old, fresh, { comparator, maxEditLength: EDITS_MAX }) ?? [
     { added: false, removed: true, value: old },
@@ -64,7 +64,7 @@ function firstDifference(line = "", other?: { added: boolean; removed: boolean; 
   return at;
 }
 
-/** Of a long line, the part around a column. */
+/** Shortens a long line to the part around the given column. */
 function clipped(line: string, around: number): string {
   if (line.length <= COLUMNS_MAX) return line;
   const from = around < line.length + 1 ? Math.max(0, around - COLUMNS_MAX / 4) : 0;

@@ -1,4 +1,5 @@
-// How pages ask the node. All of it ends with its page, rests while the tab is hidden, and goes on after a failure.
+// Polling and streaming helpers. Requests stop when their page unmounts, pause while the tab is hidden, and retry after
+// a failure.
 import type { CallOptions } from "@connectrpc/connect";
 import { createContext, untrack } from "svelte";
 
@@ -10,7 +11,10 @@ const TIMEOUT_MS = 30_000;
 const RETRY_MS = 2_000;
 /** A node that hangs causes no error before the timeout, so a refresh this late counts as failed. */
 const LATE_MS = 10_000;
-/** Rights change seldom, and the node counts each refusal. */
+/**
+ * The retry delay after a denied request. It is long, because permissions rarely change and the node counts each
+ * denial.
+ */
 const REFUSED_RETRY_MS = 15_000;
 
 const fingerprint = (request: unknown): string | undefined =>
@@ -18,10 +22,13 @@ const fingerprint = (request: unknown): string | undefined =>
 
 const retryMs = (problem: Problem): number => (problem.refused ? REFUSED_RETRY_MS : RETRY_MS);
 
-/** Runs `step` again after the pause that it returns, 0 being never, until the returned function is called. */
+/**
+ * Runs `step` repeatedly, waiting for the delay that it returns; 0 stops the loop. Returns a function that cancels the
+ * loop.
+ */
 function repeat(step: (signal: AbortSignal) => Promise<number>): () => void {
   let timer: ReturnType<typeof setTimeout> | undefined;
-  // One for each step: listeners would pile up on a signal that lasts for a day.
+  // Use a new controller for each step, because listeners would accumulate on a long-lived signal.
   let running: AbortController;
   const run = async (): Promise<void> => {
     const { signal } = (running = new AbortController());
@@ -36,15 +43,15 @@ function repeat(step: (signal: AbortSignal) => Promise<number>): () => void {
 }
 
 export interface Polled<T> {
-  /** The newest answer. It stays while another is awaited, so that nothing flickers. */
+  /** The latest response. It is kept while the next one loads, to avoid flicker. */
   readonly data: T | undefined;
   readonly problem: Problem | undefined;
-  /** True until the present request has its first answer. */
+  /** True until the first response to the current request arrives. */
   readonly loading: boolean;
   refresh(): void;
 }
 
-/** Asks whenever `request` changes, and again after each pause. No request asks nothing. */
+/** Sends the request whenever it changes, and again after each pause. Sends nothing while it is undefined. */
 export function poll<R, T>(
   request: () => R | undefined,
   ask: (request: NoInfer<R>, options: CallOptions) => Promise<T>,
@@ -55,7 +62,7 @@ export function poll<R, T>(
   let round = $state(0);
   const id = Symbol();
   const markStale = (at?: number): void => session.markStale(id, at);
-  // The mark lasts until another answer or problem replaces this one, or the page is left.
+  // Clear the stale marker when a new result arrives or the page unmounts.
   $effect(() => {
     void last;
     return () => markStale();
@@ -78,7 +85,7 @@ export function poll<R, T>(
         if (signal.aborted) return 0;
         const problem = problemOf(thrown);
         session.reachable = !problem.unreachable;
-        // Old data is better than none while the node is away, as long as the page says how old it is.
+        // While the node is unreachable, keep the old data and mark it as stale.
         if (problem.unreachable && last.asked === now && last.data) markStale(last.at);
         else last = { asked: now, problem };
         return retryMs(problem);
@@ -141,7 +148,7 @@ export function follow<R, T>(
   return stream;
 }
 
-/** The newest of what a stream brings, the newest first. */
+/** A bounded list of the latest stream items, newest first. */
 export class Newest<T> {
   static readonly MAX = 200;
   items = $state.raw<{ id: number; item: T }[]>([]);
@@ -153,7 +160,7 @@ export class Newest<T> {
     this.#kept.unshift({ id: (this.#count += 1), item });
     this.#kept.splice(Newest.MAX);
     if (this.#drawing) return;
-    // A busy channel says more than a page can draw.
+    // Throttle rendering, because a busy stream delivers items faster than the page can draw them.
     this.#drawing = true;
     setTimeout(() => {
       this.#drawing = false;
@@ -171,7 +178,7 @@ export class Newest<T> {
   }
 }
 
-/** What the user has the node do, and what came of it. */
+/** The progress and result of an operation that the user started. */
 export class Deed {
   busy = $state(false);
   said = $state("");
@@ -182,7 +189,7 @@ export class Deed {
     this.#after = after;
   }
 
-  /** `work` answers with what to tell the user. */
+  /** Runs `work`, which returns the message to show to the user. */
   async run(work: (options: CallOptions) => Promise<string>): Promise<void> {
     if (this.busy) return;
     this.busy = true;
@@ -204,12 +211,12 @@ export class Deed {
   }
 }
 
-/** The way through a list that the node gives a page at a time. */
+/** The navigation state of a paginated list. */
 export class Pages {
   #trail = $state.raw({ list: "", tokens: [""] });
   readonly #list: () => string;
 
-  /** `list` is what the list depends on: when that changes, it begins at its first page. */
+  /** `list` returns the list's parameters. When they change, navigation restarts at the first page. */
   constructor(list: () => unknown = () => 0) {
     this.#list = () => fingerprint(list()) ?? "";
   }
@@ -226,12 +233,12 @@ export class Pages {
     return this.#tokens.length;
   }
 
-  /** To the page of a token; without one, back. */
+  /** Goes to the page of `token`, or back one page if no token is given. */
   turn(token?: string): void {
     this.#trail = { list: this.#list(), tokens: token ? [...this.#tokens, token] : this.#tokens.slice(0, -1) };
   }
 
-  /** This page of a list that is here as a whole. */
+  /** Returns the current page of a list that is fully loaded. */
   of<T>(all: T[], size: number): { rows: T[]; next: string } {
     const from = Number(this.token);
     return { rows: all.slice(from, from + size), next: from + size < all.length ? String(from + size) : "" };

@@ -1,4 +1,4 @@
-// Values as text: JSON as it is, protobuf by the descriptors that hosts registered, anything else in base64.
+// Converts payloads to text: JSON verbatim, protobuf with the registered descriptors, and anything else as base64.
 import { createFileRegistry, type DescField, type DescMessage, type FileRegistry } from "@bufbuild/protobuf";
 import { fromBinary, isMessage, type JsonValue, ScalarType } from "@bufbuild/protobuf";
 import { base64Encode } from "@bufbuild/protobuf/wire";
@@ -9,11 +9,11 @@ import type { Payload } from "../gen/callboard/type/v1/type_pb";
 import { api } from "./api";
 import { indented } from "./json";
 
-/** Each deploy may bring another set. */
+/** The size limit of the cache, because each deployment may add a descriptor set. */
 const REGISTRIES_MAX = 32;
 const registries = new Map<string, Promise<FileRegistry | undefined>>();
 
-/** The protos of a type; nothing if it has none, or they cannot be had. */
+/** Returns a type's protobuf descriptors, or undefined if it has none or they cannot be loaded. */
 export async function protosOf({ system, definition, descriptorHash }: ActorType): Promise<FileRegistry | undefined> {
   if (!descriptorHash) return undefined;
   if (!registries.has(descriptorHash)) {
@@ -29,7 +29,7 @@ export async function protosOf({ system, definition, descriptorHash }: ActorType
 
 type Fields = Record<string, unknown>;
 
-/** A message much as ProtoJSON has it. The library's exact writer would take a twenty-fifth of the bundle. */
+/** Converts a message to an approximation of ProtoJSON. The library's exact writer would add 4% to the bundle. */
 function readable(schema: DescMessage, message: Fields): unknown {
   if (schema.typeName === "google.protobuf.Timestamp") return new Date(Number(message.seconds) * 1e3 + Number(message.nanos) / 1e6);
   const members = schema.fields.map((field) => {
@@ -44,14 +44,14 @@ function readable(schema: DescMessage, message: Fields): unknown {
     const value = choice ? (choice.case === field.localName ? choice.value : undefined) : message[field.localName];
     if (field.fieldKind === "list") return [field.jsonName, (value as unknown[]).map(one)];
     if (field.fieldKind !== "map") return [field.jsonName, one(value)];
-    // Hosts write maps in any order, which would pass for a difference.
+    // Sort the entries, because hosts write maps in any order, which would appear as a change in diffs.
     const entries = Object.entries(value as Fields).sort(([a], [b]) => (a < b ? -1 : 1));
     return [field.jsonName, Object.fromEntries(entries.map(([key, entry]) => [key, one(entry)]))];
   });
   return Object.fromEntries(members);
 }
 
-/** Indented text; empty for no value. */
+/** Returns a payload as indented text, or an empty string if it has no value. */
 export async function textOf(payload: Payload | undefined, types: ActorType[] = []): Promise<string> {
   if (!payload?.contentType) return "";
   const { contentType, typeUrl, data } = payload;
@@ -59,13 +59,13 @@ export async function textOf(payload: Payload | undefined, types: ActorType[] = 
   if (contentType.startsWith("text/")) return new TextDecoder().decode(data);
   const uses = ({ definition: it }: ActorType): boolean =>
     !!it && (it.stateType === typeUrl || it.actions.some(({ inputType, outputType }) => [inputType, outputType].includes(typeUrl)));
-  // A message of a channel may be in any type's protos without being any action's.
+  // A channel message can be defined in any type's protos, even if no action uses it.
   for (const type of typeUrl ? [...types.filter(uses), ...types.filter((it) => it.descriptorHash)].slice(0, 8) : []) {
     const schema = (await protosOf(type))?.getMessage(typeUrl);
     try {
       if (schema) return JSON.stringify(readable(schema, fromBinary(schema, data)), null, 2);
     } catch {
-      // Bytes that contradict their type are shown as bytes.
+      // Show a payload that does not match its type as base64.
     }
   }
   return `${typeUrl || contentType}, in base64:\n${base64Encode(data)}`;

@@ -1,4 +1,4 @@
-// Where the user is: `#/page?name=value`. Names stand in the query, where no key can pass for a path.
+// Hash routing: `#/page?name=value`. Names go in the query, so that an actor key cannot be mistaken for a path.
 import type { ActorId } from "../gen/callboard/type/v1/type_pb";
 
 type Params = Record<string, string>;
@@ -18,7 +18,7 @@ class Route {
     return this.#params[name] ?? "";
   }
 
-  /** Changes this page's address, without a step in the history. */
+  /** Updates the current page's parameters without adding a history entry. */
   amend(params: Params): void {
     this.hash = hashOf(this.page, { ...this.#params, ...params });
     history.replaceState(null, "", this.hash);

@@ -1,6 +1,8 @@
-// What holds for the whole tab: who looks, whether anybody does, and whether the node answers.
+// State shared by the whole tab: the user's key, the tab's visibility, and whether the node is reachable.
 
-/** Browsers that forbid storage throw at the mere mention of it. The console then forgets with each load. */
+/**
+ * Reads or writes a stored value. Browsers that block storage throw on any access; values then last only until reload.
+ */
 function stored(where: () => Storage, name: string, value?: string): string {
   try {
     if (value === "") where().removeItem(name);
@@ -11,10 +13,10 @@ function stored(where: () => Storage, name: string, value?: string): string {
   }
 }
 
-/** Where the node's services are: beside the console, under whatever prefix a proxy adds. */
+/** The base URL of the node's services: the console's parent path, including any proxy prefix. */
 export const base = new URL("..", location.href).href.slice(0, -1);
 
-// One proxy may have several clusters under one origin, and none is to get the key of another.
+// Include the base URL, so that clusters behind one proxy origin never receive each other's keys.
 const KEY = `callboard key ${base}`;
 const THEME = "callboard theme";
 
@@ -23,25 +25,25 @@ class Session {
   theme = $state(stored(() => localStorage, THEME));
   visible = $state(!document.hidden);
   reachable = $state(true);
-  /** True if the node checks access rules. It then leaves out of lists what the user may not view, without saying so. */
+  /** True if the node checks access rules. It then silently omits list items that the user may not view. */
   restricted = $state(false);
   /** When the oldest answer arrived that the page still shows after a failed refresh; 0 if there is none. */
   staleSince = $state(0);
   readonly #stale = new Map<symbol, number>();
 
-  /** Without a time, the request's data is current again or no longer shown. */
+  /** Marks a request's data as stale since `answeredAt`. Without a time, clears the marker. */
   markStale(request: symbol, answeredAt?: number): void {
     if (answeredAt) this.#stale.set(request, answeredAt);
     else this.#stale.delete(request);
     this.staleSince = this.#stale.size && Math.min(...this.#stale.values());
   }
 
-  /** The empty key signs out. */
+  /** Sets the key for requests. An empty key signs out. */
   use(key: string): void {
     this.key = stored(() => sessionStorage, KEY, key);
   }
 
-  /** Goes to the other theme. Coming back to the system's own follows the system again. */
+  /** Toggles the theme. Switching to the system's theme clears the override. */
   switchTheme(): void {
     const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
     const next = (this.theme || system) === "dark" ? "light" : "dark";

@@ -1,4 +1,5 @@
-// One call as five programs would make it. Users' text gets into them through `quoted` and `shell` only.
+// Generates code snippets for a call in five languages and tools. User text is inserted only through `quoted` and
+// `shell`.
 import type { DescMessage, DescService } from "@bufbuild/protobuf";
 
 import { plain } from "./format";
@@ -7,7 +8,7 @@ import { inline } from "./json";
 export interface Call {
   /** The node's address, with the prefix of a proxy. */
   base: string;
-  /** Whether the node asks for a key. The key itself is never written. */
+  /** Whether the node requires a key. Snippets never contain the key itself. */
   secured: boolean;
   system: string;
   type: string;
@@ -21,7 +22,10 @@ export interface Call {
   proto?: { service?: DescService; input: DescMessage; output: DescMessage };
 }
 
-/** A string of JSON, TypeScript, Python and Java alike, without anything that cannot be seen. */
+/**
+ * Quotes text as a string literal that is valid in JSON, TypeScript, Python and Java, with invisible characters
+ * escaped.
+ */
 const quoted = (text: string): string => plain(JSON.stringify(text));
 
 /** Python does not join the halves of a surrogate pair. */
@@ -32,7 +36,7 @@ const pythonQuoted = (text: string): string =>
 
 const shell = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`;
 
-/** The argument on one line. `other` writes what is no string. */
+/** Formats the argument on one line. `other` formats the tokens that are not strings. */
 const literal = (json: string, other = (token: string) => token, string = quoted): string =>
   inline(json, (token) => (token.startsWith('"') ? string(JSON.parse(token) as string) : other(token)));
 
@@ -42,7 +46,7 @@ const continued = (...lines: (string | false)[]): string => lines.filter(Boolean
 
 const bearer = ({ secured }: Call): string | false => secured && '-H "authorization: Bearer $CALLBOARD_TOKEN"';
 
-/** gRPC has no prefix, and no port that goes without saying. */
+/** Returns the gRPC address, which has no path prefix and always has an explicit port. */
 function addressOf({ base }: Call): { address: string; tls: boolean; server: string } {
   const { protocol, hostname, port } = new URL(base);
   const tls = protocol === "https:";
@@ -50,7 +54,7 @@ function addressOf({ base }: Call): { address: string; tls: boolean; server: str
   return { address, tls, server: `${protocol}//${address}` };
 }
 
-/** The name that generated code gives a message, which may lie inside others. */
+/** Returns the generated name of a message, which may be nested in other messages. */
 const nested = (message: DescMessage, joint: string): string => (message.parent ? nested(message.parent, joint) + joint : "") + message.name;
 
 const stem = ({ file }: DescMessage | DescService): string => file.name;
@@ -85,7 +89,7 @@ function typescript(call: Call): string {
   const { proto, streaming } = call;
   const maker = streaming ? "jsonStreamingAction" : "jsonAction";
   const exact = (token: string): string => (!isTooLong(token) ? token : proto ? `"${token}"` : `${token}n`);
-  // Written plainly, this name would set the object's prototype.
+  // As a plain object key, `__proto__` would set the object's prototype.
   const string = (text: string): string => (text === "__proto__" ? '["__proto__"][0]' : quoted(text));
   const argument = literal(call.argument, exact, string).replaceAll('["__proto__"][0]: ', '["__proto__"]: ');
   let imports = `import { connect, ${maker} } from "@callboard/sdk";`;
@@ -150,7 +154,7 @@ function java(call: Call): string {
   const { proto, streaming } = call;
   const json = quoted(literal(call.argument));
   const [input, output] = proto ? [nested(proto.input, "."), nested(proto.output, ".")] : [];
-  // Jackson reads decimals as doubles unless it is told.
+  // By default, Jackson parses decimals as doubles.
   const exact = /\d[.e]/i.test(json)
     ? `
     .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)

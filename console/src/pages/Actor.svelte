@@ -17,7 +17,7 @@
   import Text from "../parts/Text.svelte";
   import Value from "../parts/Value.svelte";
 
-  /** A larger state is read again only when the user asks. */
+  /** A larger state is reloaded only on request. */
   const FOLLOWED_BYTES_MAX = 256_000;
   const [type, key] = [route.get("type"), route.get("key")];
   const actor = { system: route.system, type, key };
@@ -42,12 +42,12 @@
   const deactivate = (): Promise<void> =>
     deed.run(async (options) => {
       await api.actors.deactivateActor({ actor }, options);
-      return "The actor has left memory.";
+      return "The actor was deactivated.";
     });
   const cancel = (requestId: string): Promise<void> =>
     deed.run(async (options) => {
       const { cancelled } = await api.actors.cancelCall({ actor, requestId }, options);
-      return cancelled ? "The call is cancelled." : "Not cancelled: the call has ended or is already being delivered.";
+      return cancelled ? "The call was cancelled." : "Not cancelled: the call has ended or is already being delivered.";
     });
 </script>
 
@@ -58,8 +58,8 @@
   <button onclick={deactivate}>Deactivate</button>
 </div>
 <div class={["pair", stateless && "stacked"]}>
-  <Panel title="State" class="mid" note={stateNote} empty={stateless && "Nothing is committed."}>
-    {#snippet tools()}<button onclick={stored.refresh}>Read again</button>{/snippet}
+  <Panel title="State" class="mid" note={stateNote} empty={stateless && "No committed state."}>
+    {#snippet tools()}<button onclick={stored.refresh}>Reload</button>{/snippet}
     {#if stored.problem}
       <Refusal problem={stored.problem} />
     {:else if stored.data}
@@ -77,7 +77,7 @@
             Running: it.running ? `${it.running.action}, for ${since(it.running.sinceMs)}` : NOTHING,
             Host: hostName(it.running?.host),
             Mailbox: counted(it.mailboxDepth, "call"),
-            Owner: it.shard?.nodeId ? `node ${it.shard.nodeId}, shard ${it.shard.shard}, epoch ${it.shard.epoch}` : "nobody",
+            Owner: it.shard?.nodeId ? `node ${it.shard.nodeId}, shard ${it.shard.shard}, epoch ${it.shard.epoch}` : "none",
             Revision: count(it.revision),
             Committed: moment(it.updatedAtMs),
             Tags: Object.entries(stored.data?.tags ?? {}).map((tag) => tag.join("=")).sort().join(", "),

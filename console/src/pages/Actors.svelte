@@ -31,15 +31,15 @@
   const listed = poll(
     () => (wanted.type ? { ...wanted, pageSize: 50, pageToken: pages.token } : undefined),
     api.actors.listActors,
-    // These read thousands of rows for one page.
+    // Poll size and tag queries less often, because they scan thousands of rows per page.
     () => (bySize || route.get("tag") ? 60_000 : 5_000),
   );
   const next = $derived(listed.data?.nextPageToken);
   const silent = $derived(listed.data?.silentNodes ?? []);
   const empty = $derived.by(() => {
     if (!wanted.type) return "Choose a type.";
-    if (next) return "None among these keys; the next page may have some.";
-    if (silent.length) return "None is known to the nodes that answered.";
+    if (next) return "No matches among these keys; the next page may have some.";
+    if (silent.length) return "No matching actors on the nodes that responded.";
     if (pages.number > 1) return "No more actors.";
     return wanted.only || wanted.order === ActorOrder.MAILBOX ? "No actor in memory matches." : "No such actors.";
   });
@@ -53,10 +53,10 @@
   <Field name="only" label="Show" options={[["", "All"], ["busy", "Busy"], ["stuck", "Stuck"], ["failing", "Failing"]]} />
   <Field name="order" label="Order" options={[["", "By key"], ["mailbox", "Largest mailbox"], ["state", "Largest state"]]} />
 </div>
-<Panel title="Actors" note={silence(silent) || (partial ? "Each page has the largest of the next 20,000 keys." : "")}>
+<Panel title="Actors" note={silence(silent) || (partial ? "Each page shows the largest states among the next 20,000 keys." : "")}>
   {#snippet tools()}<Pager {pages} {next} loading={listed.loading} />{/snippet}
   <Table
-    columns={[["Key"], ["Condition", 9], ["Doing"], ["Mailbox", 5.5, "num"], ["State", 5.5, "num"], ["Revision", 6, "num"], ["Node", 4, "num"], ["Committed", 9.5, "num"]]}
+    columns={[["Key"], ["Condition", 9], ["Activity"], ["Mailbox", 5.5, "num"], ["State", 5.5, "num"], ["Revision", 6, "num"], ["Node", 4, "num"], ["Committed", 9.5, "num"]]}
     rows={listed.data?.actors}
     key={({ actor }) => actor?.key}
     source={listed}

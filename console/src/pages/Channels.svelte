@@ -1,4 +1,4 @@
-<!-- What is said on a channel, for as long as somebody listens here. -->
+<!-- Shows a channel's messages while this page is subscribed to it. -->
 <script lang="ts">
   import { create } from "@bufbuild/protobuf";
 
@@ -19,7 +19,7 @@
 
   type Heard = Omit<ChannelMessage, "body"> & { payload?: Payload };
 
-  /** Two hundred messages are kept, and each may have a megabyte. */
+  /** The maximum size kept per message. The page keeps 200 messages, and each could otherwise take a megabyte. */
   const KEPT_BYTES_MAX = 64_000;
   const { system } = route;
   const catalog = getCatalog();
@@ -37,7 +37,7 @@
     const encoded = (contentType: string, text: string): Payload => create(PayloadSchema, { contentType, data: new TextEncoder().encode(text) });
     const payload = body.case === "jsonText" ? encoded("application/json", body.value) : body.case === "payload" ? body.value : undefined;
     if (!payload || payload.data.length <= KEPT_BYTES_MAX) return payload;
-    return encoded("text/plain", `${bytes(payload.data.length)}, which is more than the console keeps of a message.`);
+    return encoded("text/plain", `${bytes(payload.data.length)}: too large to show in the console.`);
   }
 
   const stream = follow(
@@ -78,18 +78,18 @@
   {/each}
 </div>
 <div class="pair uneven">
-  <Panel title="Messages" class="tall" note={missed ? "Some were missed." : ""}>
+  <Panel title="Messages" class="tall" note={missed ? "Some messages were missed." : ""}>
     {#snippet tools()}
       <span class={["badge", "steady", stream.live && "good"]}>{stream.live ? "live" : paused ? "paused" : "waiting"}</span>
       <button class="steady" onclick={() => (paused = !paused)}>{paused ? "Resume" : "Pause"}</button>
     {/snippet}
     <Table
-      columns={[["Said", 5.5], ["By", 11], ["Message"]]}
+      columns={[["Time", 5.5], ["Source", 11], ["Message"]]}
       rows={heard.items}
       key={({ id }) => id}
       selected={chosen?.id}
       source={stream}
-      empty={channel ? "Messages appear here as they are said." : "Name a channel to listen to it."}
+      empty={channel ? "Messages appear here as they are published." : "Enter a channel name to subscribe."}
     >
       {#snippet cells(row)}
         <td class="dim"><button class="row" onclick={() => (chosen = row)}>{clock(row.item.publishedAtMs)}</button></td>
@@ -106,10 +106,10 @@
     <div class="scrolls">
       {#if chosen}
         {const { id, publishedAtMs, metadata, payload } = $derived(chosen.item)}
-        <Facts facts={{ Id: id, Said: moment(publishedAtMs), Metadata: Object.entries(metadata).map((entry) => entry.join("=")).join(", ") }} />
+        <Facts facts={{ Id: id, Published: moment(publishedAtMs), Metadata: Object.entries(metadata).map((entry) => entry.join("=")).join(", ") }} />
         <Value {payload} />
       {:else}
-        <p class="empty">Choose a message to read it whole.</p>
+        <p class="empty">Select a message to see its details.</p>
       {/if}
     </div>
   </Panel>

@@ -15,7 +15,7 @@
   import Text from "../parts/Text.svelte";
 
   const catalog = getCatalog();
-  // Leases run down without an event.
+  // Poll as well as watch, because remaining lease times change without an event.
   const polled = poll(() => ({}), api.cluster.getClusterStatus, 2_000);
   const status = $derived(polled.data);
   const unconfirmed = $derived(status && isUnconfirmed(status));
@@ -28,11 +28,11 @@
   const deed = new Deed(polled.refresh);
 
   const drain = (nodeId: bigint): Promise<void> =>
-    deed.run(async (options) => `Node ${nodeId} gives away ${counted((await api.cluster.drainNode({ nodeId }, options)).shardsOwned, "shard")}.`);
+    deed.run(async (options) => `Node ${nodeId} is handing off ${counted((await api.cluster.drainNode({ nodeId }, options)).shardsOwned, "shard")}.`);
   const undrain = (nodeId: bigint): Promise<void> =>
     deed.run(async (options) => {
       await api.cluster.undrainNode({ nodeId }, options);
-      return `Node ${nodeId} takes shards again.`;
+      return `Node ${nodeId} can own shards again.`;
     });
 </script>
 
@@ -71,7 +71,7 @@
   </Table>
 </Panel>
 {#if status}
-  <Panel title="Shards" note="Which node owns which, by type">
+  <Panel title="Shards" note="Shard ownership by type">
     {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
     <div class="maps">
       {#each page.rows as type (type)}
@@ -86,7 +86,7 @@
     </div>
   </Panel>
   <Panel title="Events" class="low" note="Received while this page was visible and connected">
-    <Table columns={[["Time", 6], ["What happened"]]} rows={events.items} key={({ id }) => id} source={watched} empty="No events received.">
+    <Table columns={[["Time", 6], ["Event"]]} rows={events.items} key={({ id }) => id} source={watched} empty="No events received.">
       {#snippet cells({ item })}<td class="dim">{clock(item.at)}</td><td><Text text={item.text} /></td>{/snippet}
     </Table>
   </Panel>

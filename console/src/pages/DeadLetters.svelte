@@ -47,14 +47,14 @@
   <Field name="action" label="Action" placeholder="any" whole />
   <Field name="channel" label="Channel" placeholder="any" whole />
   <Field name="reason" label="Error reason" placeholder="any" whole />
-  <Field name="hours" label="Given up" options={PERIODS} />
+  <Field name="hours" label="Failed at" options={PERIODS} />
 </div>
 <BulkDeadLetters {selection} done={listed.refresh} />
 <div class="pair uneven">
-  <Panel title="Dead letters" class="tall" note="The oldest first">
+  <Panel title="Dead letters" class="tall" note="Oldest first">
     {#snippet tools()}<Pager {pages} next={listed.data?.nextPageToken} loading={listed.loading} />{/snippet}
     <Table
-      columns={[["Given up", 9], ["For whom, and why"], ["", 9.5]]}
+      columns={[["Failed at", 9], ["Target and error"], ["", 9.5]]}
       rows={listed.data?.letters}
       key={({ id }) => id}
       selected={wanted}
@@ -68,8 +68,8 @@
           <small class="dim"><Text text="{letter.error?.reason}: {gist(letter.error)}" /></small>
         </td>
         <td class="do">
-          <button onclick={() => settle("retryDeadLetter", letter, "The letter is delivered again.")}>Retry</button>
-          <Confirm label="Drop" run={() => settle("dropDeadLetter", letter, "The letter is dropped.")} />
+          <button onclick={() => settle("retryDeadLetter", letter, "The dead letter was retried.")}>Retry</button>
+          <Confirm label="Drop" run={() => settle("dropDeadLetter", letter, "The dead letter was dropped.")} />
         </td>
       {/snippet}
     </Table>
@@ -81,21 +81,21 @@
           facts={{
             Action: chosen.action,
             Channel: chosen.channel,
-            Made: moment(chosen.createdAtMs),
-            "Given up": `${moment(chosen.diedAtMs)}, after ${counted(chosen.attempts, "attempt")}`,
+            Created: moment(chosen.createdAtMs),
+            "Failed at": `${moment(chosen.diedAtMs)}, after ${counted(chosen.attempts, "attempt")}`,
             "Request id": chosen.requestId,
             Id: chosen.id,
             Error: chosen.error?.reason,
           }}
         >
           <div><dt>From</dt><dd><ActorLink actor={chosen.source} /></dd></div>
-          <div><dt>For</dt><dd><ActorLink actor={chosen.target} /></dd></div>
+          <div><dt>To</dt><dd><ActorLink actor={chosen.target} /></dd></div>
         </Facts>
         <div class="stack"><Code text={chosen.error?.message ?? ""} colours={false} /></div>
         <h3>{chosen.channel ? "Message" : "Argument"}</h3>
         <Value payload={chosen.payload} />
       {:else}
-        <p class="empty">Choose a letter to read it whole.</p>
+        <p class="empty">Select a dead letter to see its details.</p>
       {/if}
     </div>
   </Panel>

@@ -1,4 +1,4 @@
-<!-- Host processes. One in cluster mode has a session at each node, and is one row. -->
+<!-- Lists host processes. A host in cluster mode has a session on each node, and is shown as one row. -->
 <script lang="ts">
   import type { Host } from "../gen/callboard/control/v1/control_pb";
   import { api } from "../lib/api";

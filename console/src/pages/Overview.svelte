@@ -27,7 +27,7 @@
   const complete = $derived(!gaps.length && !session.staleSince && Object.values(sources).every(({ data }) => data));
   const nodes = $derived(cluster.data?.nodes);
   const up = $derived(nodes?.filter(({ state, unresponsive }) => state === NodeState.UP && !unresponsive).length);
-  // By all their turns, which changes the order less often than the rate would.
+  // Sort by total turns, which gives a more stable order than the current rate.
   const busiest = $derived(
     reading?.types
       .map((type) => ({ type, turns: type.actions.reduce((sum, { host }) => sum + Number(host?.count ?? 0), 0) }))
@@ -39,7 +39,7 @@
 
 <Vitals {points} />
 <div class="pair">
-  <Chart title="Turns a second" {points} lines={[["turns", "host"], ["failures", "fail"]]} format={rate} />
+  <Chart title="Turns per second" {points} lines={[["turns", "host"], ["failures", "fail"]]} format={rate} />
   <Chart title="p99" {points} lines={[["wait", "wait"], ["host", "host"], ["commit", "commit"]]} format={micros} />
 </div>
 <div class="pair first">
@@ -53,7 +53,7 @@
       {#each alerts as { level, title, detail, href } (title)}
         <a class={level} {href}><b><Text text={title} /></b><span class="dim"><Text text={detail} /></span></a>
       {:else}
-        {#if complete}<p class="empty">{scoped("No alerts. Failures count for 15 minutes, or until their node restarts.")}</p>{/if}
+        {#if complete}<p class="empty">{scoped("No alerts. Failures raise alerts for 15 minutes, or until their node restarts.")}</p>{/if}
         {#if session.staleSince}<p class="empty">Not known: some checks are out of date.</p>{/if}
       {/each}
       {#each gaps as gap (gap)}<p class="gap dim"><Text text={gap} /></p>{/each}

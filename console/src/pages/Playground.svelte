@@ -21,7 +21,7 @@
   import Refusal from "../parts/Refusal.svelte";
   import TypeField from "../parts/TypeField.svelte";
 
-  /** A stream is left after so many messages, or characters. */
+  /** A stream is cancelled after this many messages or characters. */
   const [MESSAGES_MAX, TEXT_MAX] = [1_000, 4_000_000];
   const { system } = route;
   const catalog = getCatalog();
@@ -39,7 +39,7 @@
   const input = $derived(protos.data?.getMessage(declared?.inputType ?? ""));
   const output = $derived(protos.data?.getMessage(declared?.outputType ?? ""));
   const service = $derived(protos.data?.getService(registered?.definition?.service ?? ""));
-  // Whoever may not list types says by hand that an action streams.
+  // A user who may not list types selects streaming manually.
   const streams = $derived(declared?.streaming || service?.methods.find(({ name }) => name === action)?.methodKind === "server_streaming");
   const streaming = $derived(streams || route.get("reply") === "stream");
 
@@ -51,7 +51,7 @@
 
   $effect(() => {
     const next = input ? JSON.stringify(blankOf(input), null, 2) : sampleOf(schema);
-    // What the user has written stays.
+    // Replace the draft only if the user has not edited it.
     if (untrack(() => draft) === blank) draft = next;
     blank = next;
   });
@@ -96,7 +96,7 @@
       reply = more;
       if ((messages += 1) >= MESSAGES_MAX || more.length > TEXT_MAX) {
         leaving.abort();
-        return `Left after ${counted(messages, "message")}, which cancels a turn that still runs`;
+        return `Stopped after ${counted(messages, "message")}; the turn is cancelled if it is still running`;
       }
     }
     return `${took()}, ${counted(messages, "message")}`;
@@ -111,7 +111,7 @@
   <TypeField clears={{ action: "", key: "", reply: "" }} />
   <Field name="key" label="Key" placeholder={keyless ? "this type has none" : ""} />
   <Field name="action" label="Action" value={action} clears={{ reply: "" }} options={actions?.map(({ name }) => [name, name])} />
-  <Field name="reply" label="Answers" value={streaming ? "stream" : ""} options={[["", "One reply"], ["stream", "A stream"]]} />
+  <Field name="reply" label="Reply mode" value={streaming ? "stream" : ""} options={[["", "One reply"], ["stream", "A stream"]]} />
   <a class="button" href={link("actor", { type, key: key || type })}>Open the actor</a>
 </div>
 {#if internal}<p class="notice">This action is internal: only actors, timers and schedules may call it.</p>{/if}
@@ -134,7 +134,7 @@
     {#if reply}
       <Code text={reply} />
     {:else if !deed.problem}
-      <p class="empty">{deed.said ? "The action answered nothing." : "Run makes a real call, with your rights."}</p>
+      <p class="empty">{deed.said ? "The action returned no value." : "Run makes a real call with your permissions."}</p>
     {/if}
   </Panel>
 </div>

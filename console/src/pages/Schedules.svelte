@@ -56,7 +56,7 @@
     rows={listed.data?.schedules}
     key={({ name }) => name}
     source={listed}
-    empty={scoped(filtered ? "No matching schedules on this page." : "No schedules. callboard schedule create makes one.")}
+    empty={scoped(filtered ? "No matching schedules on this page." : "No schedules. Create one with callboard schedule create.")}
   >
     {#snippet cells({ name, spec, paused, nextMs, fired, missed, failed, lastError })}
       <td><Text text={name} /><small class="bad"><Text text={lastError} /></small></td>

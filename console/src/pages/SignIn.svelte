@@ -7,7 +7,7 @@
   import Icon from "../parts/Icon.svelte";
   import Refusal from "../parts/Refusal.svelte";
 
-  /** `problem` is why the key that was in use no longer is. */
+  /** `problem` is the reason why the previous key was rejected. */
   const { problem, optional, done }: { problem?: Problem; optional: boolean; done: () => void } = $props();
   const deed = new Deed();
   const shown = $derived(deed.problem ?? problem);
@@ -17,7 +17,7 @@
     event.preventDefault();
     void deed.run(async (options) => {
       const key = typed.trim();
-      if (!/^[ -~]+$/.test(key)) throw new ConnectError("A key has only letters, digits and marks of ASCII.", Code.InvalidArgument);
+      if (!/^[ -~]+$/.test(key)) throw new ConnectError("A key can contain only printable ASCII characters.", Code.InvalidArgument);
       await api.access.getIdentity({}, { ...options, headers: { authorization: `Bearer ${key}` } });
       session.use(key);
       done();
@@ -30,14 +30,14 @@
   <form class="panel" onsubmit={submit}>
     <span class="brand"><Icon path="M6 7h12M6 12h7M6 17h10" />Callboard</span>
     <h1>Sign in</h1>
-    <p class="dim">This node asks who you are. The key stays in this tab, until you close it or sign out.</p>
+    <p class="dim">This node requires authentication. The key is kept in this tab until you close it or sign out.</p>
     <label class="field">
       <span>API key or token</span>
       <input type="password" autocomplete="off" required bind:value={typed} {@attach (input) => input.focus()} />
     </label>
     <button class="primary">Sign in</button>
-    {#if optional}<button type="button" onclick={done}>Go on without</button>{/if}
-    <p class="dim">An admin makes one with <code>callboard keys create NAME --role viewer</code></p>
+    {#if optional}<button type="button" onclick={done}>Continue without a key</button>{/if}
+    <p class="dim">An admin can create a key with <code>callboard keys create NAME --role viewer</code></p>
     {#if shown}<Refusal problem={shown} />{/if}
   </form>
 </main>

@@ -1,4 +1,4 @@
-<!-- Turns as they end. The nodes trace only while this page is in sight and not paused. -->
+<!-- Shows turns as they complete. The trace runs only while this page is visible and not paused. -->
 <script lang="ts">
   import type { EndedTurn } from "../gen/callboard/control/v1/insight_pb";
   import { api } from "../lib/api";
@@ -65,17 +65,17 @@
       <button class="steady" onclick={() => (paused = !paused)}>{paused ? "Resume" : "Pause"}</button>
     {/snippet}
     <Table
-      columns={[["Arrived", 5.5], ["Key"], ["Action"], ["Took", 5.5, "num"], ["Where the time went", 10]]}
+      columns={[["Arrived", 5.5], ["Key"], ["Action"], ["Took", 5.5, "num"], ["Time breakdown", 10]]}
       rows={turns.items}
       key={({ id }) => id}
       selected={chosen?.id}
       source={traced}
-      empty="Turns appear here as they end."
+      empty="Turns appear here as they complete."
     >
       {#snippet cells(row)}
         {const turn = $derived(row.item)}
         <td class="dim">
-          <!-- What is being read must not move away. -->
+          <!-- Pause on selection, so that the selected row does not scroll away. -->
           <button class="row" onclick={() => ([chosen, paused] = [row, true])}>{clock(turn.arrivedAtMicros / 1_000n)}</button>
         </td>
         <td><Text text={turn.actor?.key} /></td>
@@ -87,7 +87,7 @@
   </Panel>
   <Panel title="Turn" class="tall">
     <div class="scrolls">
-      {#if chosen}<TurnDetail turn={chosen.item} />{:else}<p class="empty">Choose a turn to see where its time went.</p>{/if}
+      {#if chosen}<TurnDetail turn={chosen.item} />{:else}<p class="empty">Select a turn to see its timings.</p>{/if}
     </div>
   </Panel>
 </div>

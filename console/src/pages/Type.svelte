@@ -1,4 +1,4 @@
-<!-- One type: is it Callboard or the code, and which action? -->
+<!-- One actor type: its timings per action, its failures and its definition. -->
 <script lang="ts">
   import { Durability, Kind } from "../gen/callboard/type/v1/type_pb";
   import { PHASES, Tally, watchActivity } from "../lib/activity.svelte";
@@ -46,7 +46,7 @@
 </div>
 {#if polled.data?.silentNodes.length}<p class="notice">{silence(polled.data.silentNodes)}</p>{/if}
 <Vitals points={pointsOf(type)} />
-<!-- Who comes from an alert wants the error first. -->
+<!-- When the user arrives from an alert, show the failures first. -->
 {#if route.get("action")}<Failures {type} />{/if}
 <Panel title="Actions" class="mid" note={polled.data && `${counted(actions.length, "action")}; each running node counts from its last start`}>
   {#snippet tools()}

@@ -7,7 +7,7 @@
   interface Props {
     title: string;
     points: Point[];
-    /** Each with the name of its colour. */
+    /** The fields to plot, each with the name of its colour. */
     lines: [field: keyof Point, tone: string][];
     format: (value?: number | null) => string;
   }
@@ -25,7 +25,7 @@
   const x = (seconds: number): number => LEFT + ((seconds - from) / (to - from)) * (right - LEFT);
   const y = (value: number): number => BOTTOM - (value / highest) * (BOTTOM - TOP);
 
-  /** The multiples in a range of the first step that gives at most `most` intervals. */
+  /** Returns the axis ticks from `low` to `high`, using the first step that gives at most `most` intervals. */
   function ticks(low: number, high: number, steps: number[], most: number): number[] {
     const step = steps.find((it) => (high - low) / it <= most) ?? high - low;
     const first = Math.ceil(low / step);

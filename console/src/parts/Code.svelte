@@ -1,4 +1,4 @@
-<!-- Text of many lines, a part at a time if it is long. -->
+<!-- Shows multi-line text. Long text is split into parts. -->
 <script lang="ts">
   import { plain } from "../lib/format";
 
@@ -7,10 +7,10 @@
   let wanted = $state(0);
   const parts = $derived(Math.ceil(text.length / PART));
   const part = $derived(Math.max(0, Math.min(wanted, parts - 1)));
-  /** Where a part begins: with a line, if one begins soon. */
+  /** Returns the offset of a part, moved to the next line start if there is one nearby. */
   const start = (at: number): number => at && at * PART + text.slice(at * PART, at * PART + 500).indexOf("\n") + 1;
   const shown = $derived(plain(text.slice(start(part), start(part + 1)), "\n\t"));
-  /** Strings and numbers are the odd ones. */
+  /** The text split for highlighting. Odd indexes hold strings and other literals. */
   const pieces = $derived(colours ? shown.split(/("[^"\\\n]*(?:\\.[^"\\\n]*)*":?|(?<= )(?:-?\d[\d.eE+-]*|true|false|null)\b)/) : [shown]);
 
   function download(): void {

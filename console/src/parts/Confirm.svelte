@@ -1,10 +1,10 @@
-<!-- A button for what cannot be taken back: it has to be pressed twice. -->
+<!-- A button for irreversible actions, which must be pressed twice. -->
 <script lang="ts">
   const { label, run }: { label: string; run: () => void } = $props();
   let armed = $state(false);
 
   function pressed({ detail }: MouseEvent): void {
-    // A double click is one decision.
+    // A double click must not count as confirmation.
     if (detail > 1) return;
     if (armed) run();
     armed = !armed;

@@ -3,7 +3,7 @@
   let copied = $state<string>();
 </script>
 
-<!-- Browsers keep the clipboard from pages without TLS. -->
+<!-- Browsers allow clipboard access only in secure contexts. -->
 {#if isSecureContext}
   <button class="copy" onclick={() => navigator.clipboard.writeText(text).then(() => (copied = text), () => {})} onblur={() => (copied = undefined)}>
     {copied === text ? "Copied" : "Copy"}

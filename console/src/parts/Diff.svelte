@@ -10,5 +10,5 @@
   <!-- svelte-ignore a11y_no_noninteractive_tabindex (it scrolls) -->
   <pre class="diff" tabindex="0">{#each lines as { kind, text }}<span class={kind}>{plain(text)}</span>{/each}</pre>
 {:else}
-  <p class="empty">The state is as it was.</p>
+  <p class="empty">The state is unchanged.</p>
 {/if}

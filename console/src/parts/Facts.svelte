@@ -1,4 +1,4 @@
-<!-- Names with their values; those without a value are left out. -->
+<!-- A list of labelled values. Empty values are omitted. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
 

@@ -1,4 +1,4 @@
-<!-- The newest failures of a type or an actor. One is open, and stays so while newer ones come. -->
+<!-- The newest failures of a type or an actor. The selected failure stays open when newer ones arrive. -->
 <script lang="ts">
   import type { EndedTurn } from "../gen/callboard/control/v1/insight_pb";
   import { api } from "../lib/api";
@@ -16,12 +16,12 @@
   const failures = $derived(listed.data?.failures ?? []);
   const name = (turn: EndedTurn): string => `${turn.arrivedAtMicros} ${turn.attempt} ${turn.requestId} ${turn.actor?.key}`;
   const silent = $derived(silence(listed.data?.silentNodes));
-  const KEPT = "Nodes keep only the newest few of each action and reason, until they restart.";
+  const KEPT = "Nodes keep only the last few failures per action and reason, until they restart.";
   let open = $state.raw<EndedTurn>();
-  const empty = $derived(!listed.problem && !open && (listed.data ? scoped(`None is kept. ${KEPT} ${silent}`) : "Loading"));
+  const empty = $derived(!listed.problem && !open && (listed.data ? scoped(`No recent failures. ${KEPT} ${silent}`) : "Loading"));
 
   $effect(() => {
-    // A link from an alert says which action it was about. Without one, a crash is of more interest than a refusal.
+    // Prefer the action named in the link from an alert, then a crash, then the newest failure.
     open ??= failures.find(({ action }) => action === route.get("action")) ?? failures.find(({ error }) => error?.crashed) ?? failures[0];
   });
 </script>

@@ -1,4 +1,4 @@
-<!-- A field whose value stands in the page's address, so that a link brings it back. -->
+<!-- An input whose value is stored in the URL, so that links restore it. -->
 <script lang="ts">
   import { plain } from "../lib/format";
   import { route } from "../lib/route.svelte";
@@ -6,13 +6,13 @@
   interface Props {
     name: string;
     label: string;
-    /** Values with their names make it a choice. */
+    /** If set, the field is a drop-down with these options. */
     options?: [value: string, label: string][];
     value?: string;
     placeholder?: string;
-    /** Other fields, which lose their meaning when this one changes. */
+    /** Other URL parameters to reset when this field changes. */
     clears?: Record<string, string>;
-    /** Takes a text when it is whole, not while it is typed. */
+    /** If true, the value is applied on Enter or blur instead of while typing. */
     whole?: boolean;
   }
   const { name, label, options, value, placeholder, clears, whole = false }: Props = $props();

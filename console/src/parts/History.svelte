@@ -14,7 +14,7 @@
   const SIZE = 30;
   const catalog = getCatalog();
   const pages = new Pages();
-  // One more than is shown: the last row needs the one before it.
+  // Fetch one extra revision, because the diff of the last row needs its predecessor.
   const listed = poll(
     () => (newest === undefined ? undefined : { below: BigInt(pages.token), newest: pages.token ? 0n : newest }),
     ({ below }, options) => api.actors.listRevisions({ actor, below, pageSize: SIZE + 1 }, options),

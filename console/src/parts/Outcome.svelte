@@ -1,4 +1,4 @@
-<!-- What came of a button. It floats, so that nothing moves under the pointer. -->
+<!-- Shows the result of a user's operation. It floats, so that the layout does not shift. -->
 <script lang="ts">
   import { plain } from "../lib/format";
   import type { Deed } from "../lib/live.svelte";

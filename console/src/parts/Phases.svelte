@@ -1,4 +1,4 @@
-<!-- Wait, host and commit in a row; `of` is the time that fills the whole width. -->
+<!-- A stacked bar of wait, host and commit times. `of` is the time that fills the full width. -->
 <script lang="ts">
   import { type Phase, PHASES } from "../lib/activity.svelte";
   import { micros } from "../lib/format";

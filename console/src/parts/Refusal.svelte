@@ -1,4 +1,4 @@
-<!-- Why something is not there, in its place. -->
+<!-- Shows an error in place of the content that failed to load. -->
 <script lang="ts">
   import { plain } from "../lib/format";
 

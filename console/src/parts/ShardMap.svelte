@@ -1,4 +1,4 @@
-<!-- The shards of one type from left to right, and a row for each node with those that it owns. -->
+<!-- The shards of one type from left to right, with one row per node that marks the shards it owns. -->
 <script lang="ts">
   import { api } from "../lib/api";
   import { counted } from "../lib/format";
@@ -7,7 +7,7 @@
   import Refusal from "./Refusal.svelte";
 
   const { type, nodes, view }: { type: string; nodes: bigint[]; view: bigint } = $props();
-  // Owners change only with the view.
+  // Shard owners change only when the cluster view does.
   const described = poll(() => view, (_, options) => api.types.getActorType({ system: route.system, type }, options));
   const shards = $derived(described.data?.shards ?? []);
   const orphans = $derived(shards.filter(({ nodeId }) => !nodeId).length);

@@ -1,4 +1,4 @@
-<!-- Columns keep their widths whatever is in them. Without rows it says why. -->
+<!-- A table with fixed column widths. Shows an error or a message if there are no rows. -->
 <script lang="ts" generics="Row">
   import type { Snippet } from "svelte";
 

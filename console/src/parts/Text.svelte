@@ -1,4 +1,4 @@
-<!-- Users' text on one line. It cannot turn round, or hide, what stands beside it. -->
+<!-- Shows user-supplied text on one line, isolated so that it cannot reorder or hide adjacent text. -->
 <script lang="ts">
   import { plain } from "../lib/format";
 

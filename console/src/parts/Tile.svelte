@@ -1,4 +1,4 @@
-<!-- A figure, and how it went in the last minute or two. -->
+<!-- A metric with a sparkline of its last 60 values. -->
 <script lang="ts">
   interface Props {
     label: string;

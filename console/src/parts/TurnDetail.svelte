@@ -1,4 +1,4 @@
-<!-- One turn: where its time went, and what it was given and did. -->
+<!-- Shows a turn's timings, argument, reply and state change. -->
 <script lang="ts">
   import type { EndedTurn, TracedValue } from "../gen/callboard/control/v1/insight_pb";
   import { bytes, micros } from "../lib/format";
@@ -19,7 +19,7 @@
   {#if traced}
     <h3>{title}</h3>
     {#if traced.cut}
-      <p class="empty">{bytes(traced.bytes)}, which is more than a trace carries.</p>
+      <p class="empty">{bytes(traced.bytes)}: too large to include in a trace.</p>
     {:else if traced.json}
       <Code text={indented(traced.json)} />
     {:else}

@@ -1,4 +1,4 @@
-<!-- Who ran a turn for whom, and its error as the host saw it. -->
+<!-- Shows a turn's actor, caller and host, and the error that the host reported. -->
 <script lang="ts">
   import type { EndedTurn } from "../gen/callboard/control/v1/insight_pb";
   import { hostName, moment } from "../lib/format";

@@ -1,4 +1,4 @@
-<!-- Chooses a type, the first one unless the address names it. Whoever may not list types writes its name. -->
+<!-- Selects a type, by default the first. A user who may not list types gets a text input instead. -->
 <script lang="ts">
   import { getCatalog } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";

@@ -1,4 +1,4 @@
-<!-- Types with what they do now. -->
+<!-- A table of actor types with their current activity. -->
 <script lang="ts">
   import type { TypeActivity } from "../gen/callboard/control/v1/insight_pb";
   import { backlogOf, type watchActivity } from "../lib/activity.svelte";
@@ -10,7 +10,7 @@
   interface Props {
     activity: ReturnType<typeof watchActivity>;
     rows: TypeActivity[] | undefined;
-    /** With the columns that a whole page has room for. */
+    /** If true, adds the columns that fit on a full-width page. */
     wide?: boolean;
   }
   const { activity, rows, wide = false }: Props = $props();

@@ -15,7 +15,7 @@
 
   $effect(() => {
     let current = true;
-    // The list of types is new with each poll, which is no reason to read megabytes again.
+    // Do not track the type list: every poll replaces it, which would decode a large payload again.
     void textOf(payload, known ? untrack(() => catalog.data?.types) : []).then((read) => current && (text = read));
     return () => (current = false);
   });

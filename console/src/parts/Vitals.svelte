@@ -1,4 +1,4 @@
-<!-- The figures of a system or of one type, now. -->
+<!-- The current metrics of a system or of one type. -->
 <script lang="ts">
   import type { Point } from "../lib/activity.svelte";
   import { count, micros, NOTHING, rate } from "../lib/format";
@@ -10,8 +10,8 @@
 </script>
 
 <div class="tiles">
-  <Tile label="Turns" value={rate(now?.turns)} note="a second" series={series("turns")} />
-  <Tile label="Failures" value={rate(now?.failures)} note="a second" series={series("failures")} tone="fail" />
+  <Tile label="Turns" value={rate(now?.turns)} note="per second" series={series("turns")} />
+  <Tile label="Failures" value={rate(now?.failures)} note="per second" series={series("failures")} tone="fail" />
   <Tile label="In the host, p50" value={micros(now?.p50)} series={series("p50")} />
   <Tile label="In the host, p99" value={micros(now?.host)} series={series("host")} />
   <Tile label="Backlog" value={now ? count(now.backlog ?? 0) : NOTHING} note="calls" series={series("backlog")} tone="wait" />
