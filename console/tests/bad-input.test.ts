@@ -8,7 +8,7 @@ import type { Page } from "playwright-core";
 
 import { Cart, Echo, echoed, Ledger, Note, Wide } from "./actors.js";
 import { button, counts, open, panel, picture, rows, sees, story } from "./browser.js";
-import { folder, Node, run, siteOf, until } from "./stage.js";
+import { folder, Node, run, siteOf, until } from "./harness.js";
 
 const node = await Node.start();
 const site = await siteOf(node);

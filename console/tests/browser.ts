@@ -5,14 +5,14 @@ import { test } from "node:test";
 
 import { type BrowserContextOptions, chromium, type Locator, type Page } from "playwright-core";
 
-import { atEnd, PATIENCE_MS, run, until } from "./stage.js";
+import { atEnd, run, TIMEOUT_MS, until } from "./harness.js";
 
 const PICTURES = process.env.CALLBOARD_CONSOLE_PICTURES ?? "build/pictures";
 
 const browser = await chromium.launch({
   executablePath: (await run("which", "chromium")).trim(),
   args: ["--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
-  timeout: PATIENCE_MS,
+  timeout: TIMEOUT_MS,
 });
 atEnd(() => browser.close());
 
@@ -23,7 +23,7 @@ export function story(name: string, body: (page: Page) => Promise<void>, options
   void test(name, async () => {
     const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, ...options });
     const errors: string[] = [];
-    page.setDefaultTimeout(Number(process.env.CALLBOARD_CONSOLE_PATIENCE_MS ?? PATIENCE_MS));
+    page.setDefaultTimeout(Number(process.env.CALLBOARD_CONSOLE_PATIENCE_MS ?? TIMEOUT_MS));
     page.on("pageerror", (error) => errors.push(error.stack ?? error.message));
     page.on("dialog", (dialog) => void (errors.push(`a dialog: ${dialog.message()}`), dialog.dismiss()));
     page.on("console", (message) => message.text().includes("Content Security Policy") && errors.push(message.text()));

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 
-import { folder, Node, run, siteOf } from "./stage.js";
+import { folder, Node, run, siteOf } from "./harness.js";
 
 const FILES = ["app.css", "app.js", "index.html"];
 const GZIP_BYTES_MAX = 100_000;

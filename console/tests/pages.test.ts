@@ -8,7 +8,7 @@ import type { Page } from "playwright-core";
 
 import { Cart, Mailer, Payment, shop, Stock, world } from "./actors.js";
 import { button, choose, confirm, counts, open, panel, picture, rows, sees, story } from "./browser.js";
-import { cluster, membersOf, siteOf, until } from "./stage.js";
+import { cluster, membersOf, siteOf, until } from "./harness.js";
 
 const [first, , third] = await cluster();
 const site = await siteOf(first);

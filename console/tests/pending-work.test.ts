@@ -5,7 +5,7 @@ import { defineActor } from "@callboard/sdk";
 
 import { Cart, Kiosk, Lot, Mailer, Note, world } from "./actors.js";
 import { button, confirm, counts, open, panel, picture, rows, sees, story } from "./browser.js";
-import { Node, siteOf, until } from "./stage.js";
+import { Node, siteOf, until } from "./harness.js";
 
 const node = await Node.start();
 const site = await siteOf(node);

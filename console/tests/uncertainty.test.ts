@@ -5,7 +5,7 @@ import { defineActor, jsonAction } from "@callboard/sdk";
 
 import { Cart, Lot } from "./actors.js";
 import { open, panel, picture, rows, sees, story } from "./browser.js";
-import { cluster, folder, membersOf, Node, proxy, siteOf, until } from "./stage.js";
+import { cluster, folder, membersOf, Node, proxy, siteOf, until } from "./harness.js";
 
 const data = folder();
 let node = await Node.start({}, data);

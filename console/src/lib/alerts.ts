@@ -3,7 +3,7 @@ import { type GetClusterStatusResponse, NodeState } from "../gen/callboard/contr
 import type { ListDeadLettersResponse } from "../gen/callboard/control/v1/dead_letters_pb";
 import type { EndedTurn, GetActivityResponse, ListFailuresResponse } from "../gen/callboard/control/v1/insight_pb";
 import { backlogOf } from "./activity.svelte";
-import { counted, gist, silence } from "./format";
+import { counted, gist, unresponsiveNote } from "./format";
 import type { Polled } from "./live.svelte";
 import { link } from "./route.svelte";
 
@@ -48,7 +48,7 @@ export function gapsOf(sources: Sources): string[] {
   const named = Object.entries({ Nodes: cluster, Types: activity, Failures: failures, "Dead letters": letters });
   return [
     ...named.map(([name, { problem }]) => problem && `${name} were not checked. ${problem.reason}: ${problem.message}`),
-    failures.data?.silentNodes.length && `Failures were only partly checked. ${silence(failures.data.silentNodes)}`,
+    failures.data?.silentNodes.length && `Failures were only partly checked. ${unresponsiveNote(failures.data.silentNodes)}`,
     recentFailures(sources).length >= FAILURES_MAX && `Only the newest ${FAILURES_MAX} failures were checked.`,
     letters.data?.nextPageToken && !letters.data.letters.length && "Only the oldest dead letters were checked.",
   ].filter((gap) => typeof gap === "string" && gap) as string[];
@@ -69,7 +69,7 @@ export function alertsOf(sources: Sources): Alert[] {
     if (state === NodeState.DOWN) add("bad", `Node ${nodeId} is down`, address, link("cluster"));
     if (state === NodeState.DRAINING) add("warn", `Node ${nodeId} is draining`, address, link("cluster"));
   }
-  if (activity?.silentNodes.length) add("warn", "Metrics are incomplete", silence(activity.silentNodes), link("cluster"));
+  if (activity?.silentNodes.length) add("warn", "Metrics are incomplete", unresponsiveNote(activity.silentNodes), link("cluster"));
   for (const { actor, action, error } of recentFailures(sources)) {
     // An error that the action declares, such as a bid that is too low, is a normal result.
     if (error?.fromActor && !error.crashed) continue;

@@ -71,4 +71,4 @@ export const hostName = (host?: HostRef): string =>
 /** Returns an error's message without its common prefix, for narrow columns. */
 export const gist = (error?: { message: string }): string => error?.message.replace(/^The action failed: /i, "") ?? "";
 
-export const silence = (nodes: bigint[] = []): string => (nodes.length ? `No answer from node ${nodes.join(", ")}: its data is missing.` : "");
+export const unresponsiveNote = (nodes: bigint[] = []): string => (nodes.length ? `No answer from node ${nodes.join(", ")}: its data is missing.` : "");

@@ -179,9 +179,9 @@ export class Newest<T> {
 }
 
 /** The progress and result of an operation that the user started. */
-export class Deed {
+export class Operation {
   busy = $state(false);
-  said = $state("");
+  resultText = $state("");
   problem = $state.raw<Problem>();
   readonly #after: () => void;
 
@@ -195,7 +195,7 @@ export class Deed {
     this.busy = true;
     this.forget();
     try {
-      this.said = await work({ timeoutMs: TIMEOUT_MS });
+      this.resultText = await work({ timeoutMs: TIMEOUT_MS });
     } catch (thrown) {
       const problem = problemOf(thrown);
       if (problem.unreachable) problem.message += " The request may have taken effect.";
@@ -206,7 +206,7 @@ export class Deed {
   }
 
   forget(): void {
-    this.said = "";
+    this.resultText = "";
     this.problem = undefined;
   }
 }

@@ -4,8 +4,8 @@ import type { ActorId } from "../gen/callboard/type/v1/type_pb";
 type Params = Record<string, string>;
 
 function hashOf(page: string, params: Params): string {
-  const said = Object.entries(params).filter(([name, value]) => value && !(name === "system" && value === "default"));
-  return `#/${page}${said.length ? `?${new URLSearchParams(said)}` : ""}`;
+  const entries = Object.entries(params).filter(([name, value]) => value && !(name === "system" && value === "default"));
+  return `#/${page}${entries.length ? `?${new URLSearchParams(entries)}` : ""}`;
 }
 
 class Route {

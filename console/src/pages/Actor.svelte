@@ -2,7 +2,7 @@
 <script lang="ts">
   import { api } from "../lib/api";
   import { bytes, count, counted, hostName, moment, NOTHING, since } from "../lib/format";
-  import { Deed, poll } from "../lib/live.svelte";
+  import { Operation, poll } from "../lib/live.svelte";
   import { link, route } from "../lib/route.svelte";
   import Condition from "../parts/Condition.svelte";
   import Confirm from "../parts/Confirm.svelte";
@@ -37,15 +37,15 @@
     return `Revision ${stored.data.revision}, ${bytes(stored.data.state.data.length)}${newer}`;
   });
   const calls = $derived(it && [...(it.running ? [it.running] : []), ...it.waiting]);
-  const deed = new Deed(described.refresh);
+  const operation = new Operation(described.refresh);
 
   const deactivate = (): Promise<void> =>
-    deed.run(async (options) => {
+    operation.run(async (options) => {
       await api.actors.deactivateActor({ actor }, options);
       return "The actor was deactivated.";
     });
   const cancel = (requestId: string): Promise<void> =>
-    deed.run(async (options) => {
+    operation.run(async (options) => {
       const { cancelled } = await api.actors.cancelCall({ actor, requestId }, options);
       return cancelled ? "The call was cancelled." : "Not cancelled: the call has ended or is already being delivered.";
     });
@@ -114,4 +114,4 @@
 </Panel>
 {#if it}<Pending actor={it} source={described} {cancel} />{/if}
 <History {actor} newest={it?.revision} />
-<Outcome {deed} />
+<Outcome {operation} />

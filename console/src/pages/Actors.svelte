@@ -1,7 +1,7 @@
 <script lang="ts">
   import { ActorFilter, ActorOrder } from "../gen/callboard/control/v1/control_pb";
   import { api } from "../lib/api";
-  import { bytes, count, gist, moment, NOTHING, silence, since } from "../lib/format";
+  import { bytes, count, gist, moment, NOTHING, unresponsiveNote, since } from "../lib/format";
   import { Pages, poll } from "../lib/live.svelte";
   import { actorLink, route } from "../lib/route.svelte";
   import Condition from "../parts/Condition.svelte";
@@ -53,7 +53,7 @@
   <Field name="only" label="Show" options={[["", "All"], ["busy", "Busy"], ["stuck", "Stuck"], ["failing", "Failing"]]} />
   <Field name="order" label="Order" options={[["", "By key"], ["mailbox", "Largest mailbox"], ["state", "Largest state"]]} />
 </div>
-<Panel title="Actors" note={silence(silent) || (partial ? "Each page shows the largest states among the next 20,000 keys." : "")}>
+<Panel title="Actors" note={unresponsiveNote(silent) || (partial ? "Each page shows the largest states among the next 20,000 keys." : "")}>
   {#snippet tools()}<Pager {pages} {next} loading={listed.loading} />{/snippet}
   <Table
     columns={[["Key"], ["Condition", 9], ["Activity"], ["Mailbox", 5.5, "num"], ["State", 5.5, "num"], ["Revision", 6, "num"], ["Node", 4, "num"], ["Committed", 9.5, "num"]]}

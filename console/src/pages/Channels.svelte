@@ -6,7 +6,7 @@
   import { type Payload, PayloadSchema } from "../gen/callboard/type/v1/type_pb";
   import { api } from "../lib/api";
   import { bytes, clock, moment } from "../lib/format";
-  import { Deed, follow, getCatalog, Newest } from "../lib/live.svelte";
+  import { Operation, follow, getCatalog, Newest } from "../lib/live.svelte";
   import { link, route } from "../lib/route.svelte";
   import ActorLink from "../parts/ActorLink.svelte";
   import Facts from "../parts/Facts.svelte";
@@ -17,7 +17,7 @@
   import Text from "../parts/Text.svelte";
   import Value from "../parts/Value.svelte";
 
-  type Heard = Omit<ChannelMessage, "body"> & { payload?: Payload };
+  type ReceivedMessage = Omit<ChannelMessage, "body"> & { payload?: Payload };
 
   /** The maximum size kept per message. The page keeps 200 messages, and each could otherwise take a megabyte. */
   const KEPT_BYTES_MAX = 64_000;
@@ -25,12 +25,12 @@
   const catalog = getCatalog();
   const known = $derived([...new Set(catalog.data?.types.flatMap(({ definition }) => definition?.subscriptions.map((it) => it.channel) ?? []))].sort());
   const channel = $derived(route.get("channel"));
-  const heard = new Newest<Heard>();
-  const deed = new Deed();
+  const received = new Newest<ReceivedMessage>();
+  const operation = new Operation();
   let paused = $state(false);
   let missed = $state(false);
   let draft = $state("");
-  let chosen = $state.raw<{ id: number; item: Heard }>();
+  let chosen = $state.raw<{ id: number; item: ReceivedMessage }>();
   let resume = { channel: "", token: "" };
 
   function payloadOf({ body }: ChannelMessage): Payload | undefined {
@@ -50,21 +50,21 @@
       if (item.case === "missed") missed = true;
       else if (item.case) resume = { channel, token: item.value.resumeToken };
       // After a reconnection, messages may come twice.
-      if (item.case !== "message" || heard.some(({ id }) => id === item.value.id)) return;
+      if (item.case !== "message" || received.some(({ id }) => id === item.value.id)) return;
       const { body: _, ...rest } = item.value;
-      heard.add({ ...rest, payload: payloadOf(item.value) });
+      received.add({ ...rest, payload: payloadOf(item.value) });
     },
   );
 
   $effect(() => {
     void channel;
-    heard.clear();
+    received.clear();
     [paused, missed, chosen] = [false, false, undefined];
   });
 
   function publish(event: Event): void {
     event.preventDefault();
-    void deed.run(async (options) => {
+    void operation.run(async (options) => {
       await api.gateway.publish({ system, channel, message: { case: "jsonText", value: draft } }, options);
       return "Published.";
     });
@@ -85,7 +85,7 @@
     {/snippet}
     <Table
       columns={[["Time", 5.5], ["Source", 11], ["Message"]]}
-      rows={heard.items}
+      rows={received.items}
       key={({ id }) => id}
       selected={chosen?.id}
       source={stream}
@@ -114,4 +114,4 @@
     </div>
   </Panel>
 </div>
-<Outcome {deed} />
+<Outcome {operation} />

@@ -3,7 +3,7 @@
   import { isUnconfirmed, UNCONFIRMED } from "../lib/alerts";
   import { api } from "../lib/api";
   import { clock, count, counted, millis, NOTHING, word } from "../lib/format";
-  import { Deed, follow, getCatalog, Newest, Pages, poll } from "../lib/live.svelte";
+  import { Operation, follow, getCatalog, Newest, Pages, poll } from "../lib/live.svelte";
   import { scoped } from "../lib/session.svelte";
   import Confirm from "../parts/Confirm.svelte";
   import Outcome from "../parts/Outcome.svelte";
@@ -25,12 +25,12 @@
   });
   const pages = new Pages();
   const page = $derived(pages.of(catalog.data?.types.map(({ definition }) => definition?.name ?? "") ?? [], 12));
-  const deed = new Deed(polled.refresh);
+  const operation = new Operation(polled.refresh);
 
   const drain = (nodeId: bigint): Promise<void> =>
-    deed.run(async (options) => `Node ${nodeId} is handing off ${counted((await api.cluster.drainNode({ nodeId }, options)).shardsOwned, "shard")}.`);
+    operation.run(async (options) => `Node ${nodeId} is handing off ${counted((await api.cluster.drainNode({ nodeId }, options)).shardsOwned, "shard")}.`);
   const undrain = (nodeId: bigint): Promise<void> =>
-    deed.run(async (options) => {
+    operation.run(async (options) => {
       await api.cluster.undrainNode({ nodeId }, options);
       return `Node ${nodeId} can own shards again.`;
     });
@@ -91,4 +91,4 @@
     </Table>
   </Panel>
 {/if}
-<Outcome {deed} />
+<Outcome {operation} />

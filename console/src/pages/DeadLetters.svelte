@@ -3,7 +3,7 @@
   import { api } from "../lib/api";
   import { PERIODS, selectionOf } from "../lib/dead-letters";
   import { counted, gist, moment } from "../lib/format";
-  import { Deed, getCatalog, Pages, poll } from "../lib/live.svelte";
+  import { Operation, getCatalog, Pages, poll } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
   import ActorLink from "../parts/ActorLink.svelte";
@@ -30,14 +30,14 @@
     if (pages.number > 1) return "No more dead letters.";
     return scoped(selection.conditions.length ? "No dead letter matches the filter." : "No dead letters are stored.");
   });
-  const deed = new Deed(listed.refresh);
+  const operation = new Operation(listed.refresh);
   let wanted = $state<string>();
   const chosen = $derived(listed.data?.letters.find(({ id }) => id === wanted));
 
-  const settle = (method: "retryDeadLetter" | "dropDeadLetter", { id }: DeadLetter, said: string): Promise<void> =>
-    deed.run(async (options) => {
+  const settle = (method: "retryDeadLetter" | "dropDeadLetter", { id }: DeadLetter, resultText: string): Promise<void> =>
+    operation.run(async (options) => {
       await api.deadLetters[method]({ id }, options);
-      return said;
+      return resultText;
     });
 </script>
 
@@ -100,4 +100,4 @@
     </div>
   </Panel>
 </div>
-<Outcome {deed} />
+<Outcome {operation} />

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Host } from "../gen/callboard/control/v1/control_pb";
   import { api } from "../lib/api";
-  import { count, instance, moment, NOTHING, sdkName, silence } from "../lib/format";
+  import { count, instance, moment, NOTHING, sdkName, unresponsiveNote } from "../lib/format";
   import { Pages, poll } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
@@ -27,7 +27,7 @@
   const page = $derived(pages.of(hosts, 50));
 </script>
 
-<Panel title="Hosts" note={listed.data && (silence(listed.data.silentNodes) || `${count(hosts.length)} listed`)}>
+<Panel title="Hosts" note={listed.data && (unresponsiveNote(listed.data.silentNodes) || `${count(hosts.length)} listed`)}>
   {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
   <Table
     columns={[["Host", 10], ["State", 6], ["SDK", 9], ["Version", 6], ["Types"], ["Nodes", 6], ["Turns / credits", 7.5, "num"], ["Since", 9, "num"]]}

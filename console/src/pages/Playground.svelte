@@ -9,7 +9,7 @@
   import { counted, millis } from "../lib/format";
   import { indented } from "../lib/json";
   import { sampleOf } from "../lib/json-schema";
-  import { Deed, getCatalog, poll } from "../lib/live.svelte";
+  import { Operation, getCatalog, poll } from "../lib/live.svelte";
   import { blankOf, protosOf, textOf } from "../lib/payload";
   import { link, route } from "../lib/route.svelte";
   import { base, session } from "../lib/session.svelte";
@@ -43,7 +43,7 @@
   const streams = $derived(declared?.streaming || service?.methods.find(({ name }) => name === action)?.methodKind === "server_streaming");
   const streaming = $derived(streams || route.get("reply") === "stream");
 
-  const deed = new Deed();
+  const operation = new Operation();
   let draft = $state("");
   let blank = "";
   let reply = $state<string>();
@@ -103,7 +103,7 @@
   }
 
   function run(): void {
-    if (!mistake && !internal) void deed.run(call);
+    if (!mistake && !internal) void operation.run(call);
   }
 </script>
 
@@ -118,7 +118,7 @@
 <div class="pair">
   <Panel title="Argument" class="mid" note={declared?.inputType || "JSON, or nothing"}>
     {#snippet tools()}
-      <button class="primary" aria-disabled={deed.busy || !!mistake || internal} title="Ctrl+Enter" onclick={run}>Run</button>
+      <button class="primary" aria-disabled={operation.busy || !!mistake || internal} title="Ctrl+Enter" onclick={run}>Run</button>
     {/snippet}
     <textarea
       aria-label="Argument"
@@ -129,12 +129,12 @@
       onkeydown={({ key, ctrlKey, metaKey }) => key === "Enter" && (ctrlKey || metaKey) && run()}
     ></textarea>
   </Panel>
-  <Panel title="Reply" class="mid" note={deed.busy ? "Running" : deed.said}>
-    {#if deed.problem}<Refusal problem={deed.problem} />{/if}
+  <Panel title="Reply" class="mid" note={operation.busy ? "Running" : operation.resultText}>
+    {#if operation.problem}<Refusal problem={operation.problem} />{/if}
     {#if reply}
       <Code text={reply} />
-    {:else if !deed.problem}
-      <p class="empty">{deed.said ? "The action returned no value." : "Run makes a real call with your permissions."}</p>
+    {:else if !operation.problem}
+      <p class="empty">{operation.resultText ? "The action returned no value." : "Run makes a real call with your permissions."}</p>
     {/if}
   </Panel>
 </div>

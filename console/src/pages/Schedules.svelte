@@ -3,7 +3,7 @@
   import { api } from "../lib/api";
   import { linesOf, ruleOf, SPANS, TIMES_MAX, timesOf } from "../lib/calendar";
   import { count, moment } from "../lib/format";
-  import { Deed, Pages, poll } from "../lib/live.svelte";
+  import { Operation, Pages, poll } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
   import ActorLink from "../parts/ActorLink.svelte";
@@ -28,7 +28,7 @@
   const lines = $derived(now ? linesOf(now, span).filter(({ at }) => place(at) < 94) : []);
   const unread = $derived(!!times.problem || [...(times.data?.values() ?? [])].includes(null));
   const filtered = $derived(route.get("prefix") || pages.number > 1 || listed.data?.nextPageToken);
-  const deed = new Deed(listed.refresh);
+  const operation = new Operation(listed.refresh);
 
   /** In percent of the strip. */
   const place = (time: number): number => (time - now) / span.hours / 36_000;
@@ -38,10 +38,10 @@
     return { marks: all.filter((at) => at >= 0 && at <= 100), goesOnFrom: Math.min(all[TIMES_MAX - 1] ?? 100, 100) };
   }
 
-  const steer = (method: "pauseSchedule" | "resumeSchedule" | "triggerSchedule", name: string, said: string): Promise<void> =>
-    deed.run(async (options) => {
+  const steer = (method: "pauseSchedule" | "resumeSchedule" | "triggerSchedule", name: string, resultText: string): Promise<void> =>
+    operation.run(async (options) => {
       await api.schedules[method]({ system, name }, options);
-      return `${said}: ${name}`;
+      return `${resultText}: ${name}`;
     });
 </script>
 
@@ -93,4 +93,4 @@
     </div>
   </Panel>
 {/if}
-<Outcome {deed} />
+<Outcome {operation} />

@@ -2,20 +2,20 @@
   import { Code, ConnectError } from "@connectrpc/connect";
 
   import { api, type Problem } from "../lib/api";
-  import { Deed } from "../lib/live.svelte";
+  import { Operation } from "../lib/live.svelte";
   import { session } from "../lib/session.svelte";
   import Icon from "../parts/Icon.svelte";
   import Refusal from "../parts/Refusal.svelte";
 
   /** `problem` is the reason why the previous key was rejected. */
   const { problem, optional, done }: { problem?: Problem; optional: boolean; done: () => void } = $props();
-  const deed = new Deed();
-  const shown = $derived(deed.problem ?? problem);
+  const operation = new Operation();
+  const shown = $derived(operation.problem ?? problem);
   let typed = $state("");
 
   function submit(event: Event): void {
     event.preventDefault();
-    void deed.run(async (options) => {
+    void operation.run(async (options) => {
       const key = typed.trim();
       if (!/^[ -~]+$/.test(key)) throw new ConnectError("A key can contain only printable ASCII characters.", Code.InvalidArgument);
       await api.access.getIdentity({}, { ...options, headers: { authorization: `Bearer ${key}` } });
@@ -26,7 +26,7 @@
   }
 </script>
 
-<main class="door">
+<main class="sign-in">
   <form class="panel" onsubmit={submit}>
     <span class="brand"><Icon path="M6 7h12M6 12h7M6 17h10" />Callboard</span>
     <h1>Sign in</h1>

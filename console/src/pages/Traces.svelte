@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { EndedTurn } from "../gen/callboard/control/v1/insight_pb";
   import { api } from "../lib/api";
-  import { clock, count, micros, silence } from "../lib/format";
+  import { clock, count, micros, unresponsiveNote } from "../lib/format";
   import { follow, Newest } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import Field from "../parts/Field.svelte";
@@ -36,7 +36,7 @@
     (message) => {
       message.turns.forEach((turn) => turns.add(turn));
       dropped += Number(message.dropped);
-      silent = silence(message.silentNodes) || silent;
+      silent = unresponsiveNote(message.silentNodes) || silent;
     },
   );
 

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { Durability, Kind } from "../gen/callboard/type/v1/type_pb";
   import { PHASES, Tally, watchActivity } from "../lib/activity.svelte";
-  import { count, counted, micros, millis, silence, word } from "../lib/format";
+  import { count, counted, micros, millis, unresponsiveNote, word } from "../lib/format";
   import { getCatalog, Pages } from "../lib/live.svelte";
   import { link, route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
@@ -44,7 +44,7 @@
   <a class="button" href={link("traces", { type })}>Trace calls</a>
   <a class="button" href={link("playground", { type })}>Call</a>
 </div>
-{#if polled.data?.silentNodes.length}<p class="notice">{silence(polled.data.silentNodes)}</p>{/if}
+{#if polled.data?.silentNodes.length}<p class="notice">{unresponsiveNote(polled.data.silentNodes)}</p>{/if}
 <Vitals points={pointsOf(type)} />
 <!-- When the user arrives from an alert, show the failures first. -->
 {#if route.get("action")}<Failures {type} />{/if}

@@ -1,6 +1,6 @@
 <script lang="ts">
   import { watchActivity } from "../lib/activity.svelte";
-  import { counted, silence } from "../lib/format";
+  import { counted, unresponsiveNote } from "../lib/format";
   import { Pages } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import Field from "../parts/Field.svelte";
@@ -17,7 +17,7 @@
 </script>
 
 <div class="filters"><Field name="name" label="Name contains" /></div>
-<Panel title="Types" note={reading && (silence(reading.silentNodes) || counted(types.length, "type"))}>
+<Panel title="Types" note={reading && (unresponsiveNote(reading.silentNodes) || counted(types.length, "type"))}>
   {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
   <TypeTable {activity} rows={page.rows} wide />
 </Panel>

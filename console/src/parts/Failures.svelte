@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { EndedTurn } from "../gen/callboard/control/v1/insight_pb";
   import { api } from "../lib/api";
-  import { gist, moment, silence } from "../lib/format";
+  import { gist, moment, unresponsiveNote } from "../lib/format";
   import { poll } from "../lib/live.svelte";
   import { route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
@@ -15,7 +15,7 @@
   const listed = poll(() => ({ system: route.system, type, key, limit: 50 }), api.insight.listFailures, 3_000);
   const failures = $derived(listed.data?.failures ?? []);
   const name = (turn: EndedTurn): string => `${turn.arrivedAtMicros} ${turn.attempt} ${turn.requestId} ${turn.actor?.key}`;
-  const silent = $derived(silence(listed.data?.silentNodes));
+  const silent = $derived(unresponsiveNote(listed.data?.silentNodes));
   const KEPT = "Nodes keep only the last few failures per action and reason, until they restart.";
   let open = $state.raw<EndedTurn>();
   const empty = $derived(!listed.problem && !open && (listed.data ? scoped(`No recent failures. ${KEPT} ${silent}`) : "Loading"));

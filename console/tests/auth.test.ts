@@ -6,7 +6,7 @@ import type { Page } from "playwright-core";
 
 import { Cart, Mailer } from "./actors.js";
 import { button, open, panel, picture, rows, sees, story } from "./browser.js";
-import { folder, Node, proxy, until } from "./stage.js";
+import { folder, Node, proxy, until } from "./harness.js";
 
 const ADMIN = "the-key-of-the-admin-of-the-console-tests";
 const settings = { "access.required": "true", "access.admin_key": ADMIN };

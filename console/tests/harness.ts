@@ -14,7 +14,7 @@ import { promisify } from "node:util";
 
 import { type AnyActor, type Client, connect, serve, silentLogger } from "@callboard/sdk";
 
-export const PATIENCE_MS = 180_000;
+export const TIMEOUT_MS = 180_000;
 
 const endings: (() => unknown)[] = [];
 /** Registers a cleanup to run after the file's tests, in reverse order of registration. */
@@ -34,7 +34,7 @@ export function folder(): string {
 
 /** Polls `ask` until it returns a truthy value. */
 export async function until<T>(what: string, ask: () => T | Promise<T>): Promise<T> {
-  for (const end = Date.now() + PATIENCE_MS; Date.now() < end; await pause(100)) {
+  for (const end = Date.now() + TIMEOUT_MS; Date.now() < end; await pause(100)) {
     const answer = await ask();
     if (answer) return answer;
   }
@@ -69,7 +69,7 @@ export class Node {
   static async start(settings: Record<string, string> = {}, data = folder()): Promise<Node> {
     const any = "127.0.0.1:0";
     // The hosts run in this process, so they cannot reply to pings while it loads the TypeScript compiler.
-    const usual = { "node.workers": "1", "node.host_ping_ms": String(PATIENCE_MS) };
+    const usual = { "node.workers": "1", "node.host_ping_ms": String(TIMEOUT_MS) };
     const sets = Object.entries({ ...usual, ...settings }).flatMap(([name, value]) => ["--set", `${name}=${value}`]);
     const words = ["-o", "jsonl", "serve", "--listen", any, "--admin", any, "--peer-listen", any, "--data", data, ...sets];
     const [line, end] = await started("callboard", words, "SIGKILL");
@@ -87,11 +87,11 @@ export class Node {
 
   cli(...words: string[]): Promise<string> {
     const token = this.token ? ["--token", this.token] : [];
-    return run("callboard", "--server", this.address, "--timeout", `${PATIENCE_MS}ms`, ...token, ...words);
+    return run("callboard", "--server", this.address, "--timeout", `${TIMEOUT_MS}ms`, ...token, ...words);
   }
 
   client(system?: string): Client {
-    const client = connect({ server: this.url, token: this.token, system, timeout: PATIENCE_MS });
+    const client = connect({ server: this.url, token: this.token, system, timeout: TIMEOUT_MS });
     atEnd(() => client.close());
     return client;
   }
