@@ -21,7 +21,7 @@ pub(crate) enum RolloutCommand {
          remaining percentage runs on the versions that are not listed. A host's version is its \
          CALLBOARD_HOST_VERSION.")]
     Set {
-        /// The type's name
+        /// Name of the type
         #[arg(value_name = "TYPE")]
         actor_type: String,
         /// New weights, which replace the current ones
@@ -46,7 +46,7 @@ pub(crate) enum RolloutCommand {
     },
     /// Remove all weights and pins, so that any host can run any actor
     Clear {
-        /// The type's name
+        /// Name of the type
         #[arg(value_name = "TYPE")]
         actor_type: String,
     },

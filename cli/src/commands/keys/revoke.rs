@@ -12,7 +12,7 @@ use crate::{
 /// The arguments of `callboard keys revoke`.
 #[derive(Args)]
 pub(crate) struct RevokeArgs {
-    /// The key's name
+    /// Name of the key
     #[arg(value_name = "NAME")]
     name: String,
 }

@@ -27,7 +27,7 @@ use crate::{
     callboard schedule update poll Feed/news Refresh --every 5m --clear data,until"
 )]
 pub(crate) struct UpdateArgs {
-    /// The schedule's name
+    /// Name of the schedule
     #[arg(value_name = "NAME")]
     name: String,
 

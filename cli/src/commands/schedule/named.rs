@@ -13,7 +13,7 @@ use crate::{args::Global, failure::Failure};
 /// The arguments of `callboard schedule get`, `pause` and `resume`.
 #[derive(Args)]
 pub(crate) struct NamedArgs {
-    /// The schedule's name
+    /// Name of the schedule
     #[arg(value_name = "NAME")]
     name: String,
 }
@@ -21,7 +21,7 @@ pub(crate) struct NamedArgs {
 /// The arguments of `callboard schedule delete`.
 #[derive(Args)]
 pub(crate) struct DeleteArgs {
-    /// The schedule's name
+    /// Name of the schedule
     #[arg(value_name = "NAME")]
     name: String,
 
@@ -34,7 +34,7 @@ pub(crate) struct DeleteArgs {
 /// The arguments of `callboard schedule trigger`.
 #[derive(Args)]
 pub(crate) struct TriggerArgs {
-    /// The schedule's name
+    /// Name of the schedule
     #[arg(value_name = "NAME")]
     name: String,
 

@@ -28,7 +28,7 @@ use crate::{
      jsonl -- node dist/orders.js\n\nThe program must read the node's address from CALLBOARD_SERVER, as the SDKs \
      do by default.")]
 pub(crate) struct CheckArgs {
-    /// The type's name
+    /// Name of the type
     #[arg(value_name = "TYPE")]
     actor_type: String,
 

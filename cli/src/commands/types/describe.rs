@@ -17,7 +17,7 @@ use crate::{
 /// others come from the latest registration.
 #[derive(Args)]
 pub(crate) struct DescribeArgs {
-    /// The type's name
+    /// Name of the type
     #[arg(value_name = "TYPE")]
     actor_type: String,
 }

@@ -46,7 +46,7 @@ pub(super) fn policy(policy: CompatibilityPolicy) -> Policy {
 /// The arguments of `callboard types policy`.
 #[derive(Args)]
 pub(crate) struct PolicyArgs {
-    /// The type's name
+    /// Name of the type
     #[arg(value_name = "TYPE")]
     actor_type: String,
     /// New policy. Omit it to show the current one
@@ -57,7 +57,7 @@ pub(crate) struct PolicyArgs {
 /// The arguments of `callboard types prune`.
 #[derive(Args)]
 pub(crate) struct PruneArgs {
-    /// The type's name
+    /// Name of the type
     #[arg(value_name = "TYPE")]
     actor_type: String,
 }
