@@ -55,7 +55,7 @@ impl FromStr for Bug {
         let found = Self::ALL.iter().find(|bug| bug.name() == text);
         found.copied().ok_or_else(|| {
             let names: Vec<&str> = Self::ALL.iter().map(|bug| bug.name()).collect();
-            format!("no such bug; the valid names are {}", names.join(", "))
+            format!("no such bug; there are {}", names.join(", "))
         })
     }
 }
