@@ -1,6 +1,7 @@
-//! Who may do what: API keys and rules as the cluster agreed on them, and the one place that decides by them.
+//! Authorization: the cluster's replicated API keys and access rules, and the only code that evaluates them.
 //!
-//! Default deny, and a rule that denies wins over all that allow. Nothing here knows how a caller proved who it is.
+//! Requests are denied by default, and a deny rule takes precedence over every allow rule. This module does not depend
+//! on how a caller authenticated.
 
 mod advice;
 mod claims;
@@ -27,95 +28,96 @@ pub use pattern::Pattern;
 pub use rule::{Effect, Permission, Role, Rule};
 pub use target::{OwnedTarget, Part, Target};
 
-/// The name of callers that said nothing about themselves.
+/// The principal name of callers that present no credentials.
 pub const ANONYMOUS: &str = "anonymous";
-/// The metadata entry that names who outside made a call, or the first one of the chain that led to it. Only nodes set it.
+/// The metadata entry that names the external principal that made a call, or that made the first call of its chain.
+/// Only nodes set this entry.
 pub const PRINCIPAL_ENTRY: &str = "callboard-principal";
-/// How names of callers with an API key begin.
+/// The prefix of the principal name of a caller that uses an API key.
 pub const KEY: &str = "key:";
 /// Rules treat a channel as a type whose name starts with this character.
 pub const CHANNEL: char = '#';
 
-/// SHA-256 of an API key. The key itself is nowhere.
+/// The SHA-256 hash of an API key. The key itself is never stored.
 pub type KeyHash = [u8; 32];
 
-/// An API key as it is kept.
+/// A stored API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiKey {
-    /// Its name; callers that show the key are called `key:NAME`.
+    /// The key's name. Callers that present the key have the principal name `key:NAME`.
     pub name: String,
-    /// What shows that a caller has it.
+    /// The hash against which presented keys are checked.
     pub hash: KeyHash,
-    /// When it was made.
+    /// The creation time.
     pub created_at: Millis,
-    /// When it ends; 0 is never.
+    /// The expiry time, or 0 if the key never expires.
     pub expires_at: Millis,
 }
 
-/// Keys and rules. Shared by the replicated machine and every view in which they are the same.
+/// The API keys and access rules. The replicated state machine and the cluster views share one value until it changes.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     keys: BTreeMap<Arc<str>, ApiKey>,
     rules: BTreeSet<Arc<Rule>>,
-    /// Whoever shows a key, ready to be named in every call.
+    /// The principal of each key, built in advance so that calls can share it.
     holders: HashMap<KeyHash, Arc<Principal>>,
-    /// Rules about one caller or group, by its name.
+    /// The rules for one principal or group, indexed by its name.
     exact: HashMap<String, Vec<Arc<Rule>>>,
-    /// Rules about callers whose names begin alike.
+    /// The rules that match principals by a name prefix.
     broad: Vec<Arc<Rule>>,
 }
 
-/// Whoever makes a request.
+/// The originator of a request.
 #[derive(Clone, Debug)]
 pub enum Caller {
-    /// Nobody is asked on this node, or the node itself makes the request: everything is allowed.
+    /// A caller that may do everything: the node has no authentication, or made the request itself.
     Trusted,
-    /// Somebody, who may do what the rules say.
+    /// A principal that may do only what the rules allow.
     Known(Arc<Principal>),
 }
 
-/// Somebody who proved a name, or [`ANONYMOUS`].
+/// An authenticated identity, or [`ANONYMOUS`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Principal {
-    /// The name that rules and actors know: `key:web`, `cert:spiffe://shop/cart`, `jwt:alice`.
+    /// The name that rules match and actors see: `key:web`, `cert:spiffe://shop/cart`, `jwt:alice`.
     pub name: String,
     /// Groups, as `group:NAME`.
     pub groups: Arc<[String]>,
     /// The claims of its token, for placeholders in rules.
     pub claims: Arc<Claims>,
-    /// The API key that it showed, which may be revoked.
+    /// The hash of the API key that the caller presented, for checking whether it was revoked.
     pub key: Option<KeyHash>,
-    /// When what it showed ends; 0 is never.
+    /// The expiry time of the credentials, or 0 if they never expire.
     pub expires_at: Millis,
-    /// True for the key that the node's settings name: it may do everything, or nobody could mend the rules.
+    /// True for the key from the node's settings. It may do everything, so that broken rules can always be fixed.
     pub is_root: bool,
 }
 
-/// What came of looking for rules.
+/// The result of evaluating the rules for a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// True if the request may go on.
+    /// True if the request is allowed.
     pub allowed: bool,
-    /// The rule that decided. None if no rule is about the request, or none was needed.
+    /// The deciding rule. `None` if no rule matches the request, or the caller needs no rule.
     pub by: Option<Arc<Rule>>,
 }
 
 // === impl Caller ===
 
 impl Caller {
-    /// Somebody who said nothing about itself.
+    /// Returns a caller without credentials.
     #[must_use]
     pub fn anonymous() -> Self {
         Self::Known(Arc::new(Principal { name: ANONYMOUS.into(), ..Principal::default() }))
     }
 
-    /// True if rules decide what the caller may do.
+    /// Returns true if the access rules apply to this caller.
     #[must_use]
     pub fn is_subject_to_rules(&self) -> bool {
         matches!(self, Self::Known(principal) if !principal.is_root)
     }
 
-    /// The name that actors see; empty if it has none, or nobody was asked.
+    /// Returns the name that actors see. It is empty for anonymous and trusted callers.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -128,7 +130,7 @@ impl Caller {
 // === impl Access ===
 
 impl Access {
-    /// Keys and rules as they stand in snapshots.
+    /// Builds the value from the lists of keys and rules that a snapshot stores.
     #[must_use]
     pub fn new(keys: Vec<ApiKey>, rules: Vec<Rule>) -> Self {
         let mut access = Self::default();
@@ -140,20 +142,20 @@ impl Access {
         access
     }
 
-    /// The keys by name.
+    /// Returns the keys, sorted by name.
     pub fn keys(&self) -> impl Iterator<Item = &ApiKey> {
         self.keys.values()
     }
 
-    /// The rules in an order of their own.
+    /// Returns the rules in their sort order.
     pub fn rules(&self) -> impl Iterator<Item = &Arc<Rule>> {
         self.rules.iter()
     }
 
-    /// Adds a key. The same key again changes nothing.
+    /// Adds a key. Returns false if the same key already exists.
     ///
     /// # Errors
-    /// Another key has the name, the name breaks a rule, or there are too many.
+    /// The name is invalid, another key or a rule already uses the name, or there are too many keys.
     pub fn add_key(&mut self, key: ApiKey) -> Result<bool, CallError> {
         check_name("key", &key.name)?;
         if let Some(there) = self.keys.get(key.name.as_str()) {
@@ -161,7 +163,7 @@ impl Access {
                 return Ok(false);
             }
             let text = format!(
-                "there is a key {} already; revoke it first, or choose another name",
+                "an API key named {} already exists; revoke it first, or choose another name",
                 key.name
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
@@ -169,8 +171,8 @@ impl Access {
         let who = format!("{KEY}{}", key.name);
         if self.exact.contains_key(&who) {
             let text = format!(
-                "there are rules about {who} already, and the new key would have what they give; remove them first, or \
-                 choose another name"
+                "access rules for {who} already exist, and the new key would inherit them; remove them \
+                     first, or choose another name"
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
         }
@@ -188,7 +190,7 @@ impl Access {
         self.keys.insert(key.name.as_str().into(), key);
     }
 
-    /// Forgets a key, and with it the rules that are about nobody else. False if there is none.
+    /// Removes a key and the rules that name exactly that key. Returns false if the key does not exist.
     pub fn remove_key(&mut self, name: &str) -> bool {
         let Some(key) = self.keys.remove(name) else { return false };
         self.holders.remove(&key.hash);
@@ -198,10 +200,10 @@ impl Access {
         true
     }
 
-    /// Adds a rule. False if it is there already.
+    /// Adds a rule. Returns false if the rule already exists.
     ///
     /// # Errors
-    /// There are too many.
+    /// There are too many rules.
     pub fn add_rule(&mut self, rule: Rule) -> Result<bool, CallError> {
         if self.rules.contains(&rule) {
             return Ok(false);
@@ -214,7 +216,7 @@ impl Access {
         Ok(true)
     }
 
-    /// Forgets a rule. False if there is none.
+    /// Removes a rule. Returns false if the rule does not exist.
     pub fn remove_rule(&mut self, rule: &Rule) -> bool {
         let removed = self.rules.remove(rule);
         self.index();
@@ -235,13 +237,13 @@ impl Access {
         }
     }
 
-    /// Whoever shows the key with this hash.
+    /// Returns the principal of the API key with this hash.
     #[must_use]
     pub fn holder(&self, hash: &KeyHash) -> Option<Arc<Principal>> {
         self.holders.get(hash).cloned()
     }
 
-    /// Checks that what a caller showed when it came still holds.
+    /// Checks that the caller's credentials have not expired or been revoked.
     ///
     /// # Errors
     /// `Unauthenticated`.
@@ -261,7 +263,8 @@ impl Access {
     fn rules_for<'a>(&'a self, caller: &'a Principal) -> impl Iterator<Item = &'a Arc<Rule>> {
         let names = || std::iter::once(&caller.name).chain(caller.groups.iter());
         let exact = names().filter_map(|name| self.exact.get(name)).flatten();
-        // What "*" is given is for callers who said who they are; what is forbidden to it is for nobody.
+        // An allow rule for "*" applies only to authenticated callers. A deny rule for "*" also applies to anonymous
+        // callers.
         let is_meant = |rule: &Rule| caller.name != ANONYMOUS || rule.effect == Effect::Deny;
         let fits = move |rule: &&Arc<Rule>| {
             is_meant(rule) && names().any(|name| rule.who.matches(name, caller))
@@ -269,7 +272,7 @@ impl Access {
         exact.chain(self.broad.iter().filter(fits))
     }
 
-    /// Whether a caller may do something, and by which rule.
+    /// Decides whether a caller has a permission for a target, and returns the deciding rule too.
     #[must_use]
     pub fn decide(&self, caller: &Caller, permission: Permission, target: &Target<'_>) -> Decision {
         let Caller::Known(principal) = caller else { return Decision { allowed: true, by: None } };
@@ -301,10 +304,11 @@ impl Access {
         rules.find_map(|rule| rule.unresolved(principal, target))
     }
 
-    /// Checks that a caller may do something.
+    /// Checks that a caller has a permission for a target.
     ///
     /// # Errors
-    /// `PermissionDenied`, with what is missing and how it is given. It says nothing about what exists.
+    /// `PermissionDenied`, naming the missing role and how to grant it. The error does not reveal whether the target
+    /// exists.
     pub fn check(
         &self,
         caller: &Caller,
@@ -321,10 +325,10 @@ impl Access {
         }
         let (name, role) = (principal.name.escape_debug(), permission.role().name());
         let why = match decision.by {
-            Some(_) => "a rule forbids it".to_owned(),
+            Some(_) => "a deny rule forbids it".to_owned(),
             None => match advice::command(&principal.name, permission.role(), target) {
-                Some(command) => format!("an admin can give the role: {command}"),
-                None => "an admin can give the role with `callboard access allow`".to_owned(),
+                Some(command) => format!("an admin can grant the role: {command}"),
+                None => "an admin can grant the role with `callboard access allow`".to_owned(),
             },
         };
         let text = format!("{name} may not {} {target}; nothing was run: {why}", permission.verb());
@@ -332,14 +336,15 @@ impl Access {
         Err(error.with("principal", name))
     }
 
-    /// True if the caller has any role anywhere.
+    /// Returns true if the caller has any role for any target.
     #[must_use]
     pub fn has_any(&self, caller: &Caller) -> bool {
         Permission::ALL.into_iter().any(|permission| self.has_somewhere(caller, permission))
     }
 
-    /// True if the caller has the permission for anything in a system. For what a request names that may not be there:
-    /// whoever has nothing there learns nothing of it, and leaves nothing behind.
+    /// Returns true if the caller has the permission for anything in a system. Check this before looking up a name from
+    /// a request, so that a caller without access to the system cannot learn what exists in it or create anything
+    /// there.
     #[must_use]
     pub fn has_within(&self, caller: &Caller, permission: Permission, system: &str) -> bool {
         let Caller::Known(principal) = caller else { return true };
@@ -350,7 +355,8 @@ impl Access {
         principal.is_root || (about(Effect::Allow) && !about(Effect::Deny))
     }
 
-    /// True if the caller has the permission for anything at all. What a request is about is checked where it is known.
+    /// Returns true if the caller has the permission for at least one target. The handler checks the request's actual
+    /// target later.
     #[must_use]
     pub fn has_somewhere(&self, caller: &Caller, permission: Permission) -> bool {
         let Caller::Known(principal) = caller else { return true };
@@ -369,15 +375,16 @@ impl PartialEq for Access {
 
 impl Eq for Access {}
 
-/// Refuses somebody who has to say who it is first.
+/// Returns the error for a request that needs credentials and has none.
 #[must_use]
 pub fn unknown() -> CallError {
-    let text = "this node asks who you are, and you did not say; nothing was run. Send an API key or a token as \
-                `authorization: Bearer ...` (CALLBOARD_TOKEN for the command line and the SDKs), or connect with a certificate";
+    let text = "this node requires authentication, and the request has no credentials; nothing was run. Send an API key \
+         or a token as `authorization: Bearer ...` (CALLBOARD_TOKEN for the command line and the SDKs), or \
+         connect with a certificate";
     CallError::new(ErrorKind::Unauthenticated, text)
 }
 
-/// Refuses a request at a node whose API keys and rules may be out of date.
+/// Returns the error for a request to a node whose API keys and rules may be out of date.
 #[must_use]
 pub fn stale_rules() -> CallError {
     let text = "this node cannot reach a majority of the cluster, so its API keys and access rules may be out of date; \
@@ -386,7 +393,7 @@ pub fn stale_rules() -> CallError {
 }
 
 fn too_many(what: &str, max: usize) -> CallError {
-    let text = format!("the cluster has its {max} {what} already; remove some first");
+    let text = format!("the cluster has reached its limit of {max} {what}; remove some first");
     CallError::new(ErrorKind::QuotaExceeded, text).with("limit", max)
 }
 

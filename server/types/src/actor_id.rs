@@ -1,15 +1,15 @@
-//! The name of an actor.
+//! Actor ids and their naming rules.
 
 use std::{fmt, sync::Arc};
 
 use crate::{error::CallError, error::ErrorKind, limits};
 
-/// Names one actor: system, type and key, equal byte for byte or different.
+/// Identifies one actor by system, type and key. Ids are compared byte for byte.
 ///
-/// Cheap to clone. Built by [`ActorId::parse`], so a value of this type has passed the naming rules.
+/// Cheap to clone. Built by [`ActorId::parse`], so a value of this type satisfies the naming rules.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ActorId {
-    /// The group of actors.
+    /// The system that the actor belongs to.
     pub system: Arc<str>,
     /// The actor type.
     pub actor_type: Arc<str>,
@@ -18,10 +18,10 @@ pub struct ActorId {
 }
 
 impl ActorId {
-    /// Checks the parts and puts them together.
+    /// Validates the parts and builds an id.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidActorKey`] names the part that breaks a rule and the rule.
+    /// [`ErrorKind::InvalidActorKey`], naming the invalid part and the rule that it breaks.
     pub fn parse(system: &str, actor_type: &str, key: &str) -> Result<Self, CallError> {
         check_name("system", system)?;
         check_name("type", actor_type)?;
@@ -50,7 +50,7 @@ pub fn check_name(what: &str, name: &str) -> Result<(), CallError> {
     Err(CallError::new(
         ErrorKind::InvalidActorKey,
         format!(
-            "the {what} name \"{}\" is not 1 to {} bytes of ASCII letters, digits, '.', '_' or '-'",
+            "invalid {what} name \"{}\": it must be 1 to {} bytes of ASCII letters, digits, '.', '_' or '-'",
             shown.escape_debug(),
             limits::NAME_BYTES_MAX
         ),
@@ -66,28 +66,29 @@ pub fn check_key(key: &str) -> Result<(), CallError> {
         return Err(CallError::new(
             ErrorKind::InvalidActorKey,
             format!(
-                "an actor key has 1 to {} bytes; this one has {}",
+                "an actor key must be 1 to {} bytes long; this one has {}",
                 limits::KEY_BYTES_MAX,
                 key.len()
             ),
         ));
     }
     if key.bytes().any(|b| b == 0) {
-        return Err(CallError::new(ErrorKind::InvalidActorKey, "an actor key has no NUL bytes"));
+        return Err(CallError::new(ErrorKind::InvalidActorKey, "an actor key must not contain NUL bytes"));
     }
     Ok(())
 }
 
-/// Checks what a request says about names without being one: how keys begin, where a page begins, which id. Empty is none.
+/// Checks the length of an optional text field, such as a key prefix, page cursor or id, and that it has no NUL. An
+/// empty value is valid.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidArgument`] names the field and the rule.
+/// [`ErrorKind::InvalidArgument`], naming the field and the rule.
 pub fn check_field(field: &str, text: &str, bytes_max: usize) -> Result<(), CallError> {
     if text.len() <= bytes_max && !text.contains('\0') {
         return Ok(());
     }
     let message = format!(
-        "{field} has at most {bytes_max} bytes and no NUL; this one has {} bytes{}",
+        "{field} must have at most {bytes_max} bytes and no NUL; this one has {} bytes{}",
         text.len(),
         if text.contains('\0') { " and a NUL" } else { "" }
     );

@@ -1,7 +1,7 @@
-//! What a type declares about its actions beyond their signatures: which are internal, and their JSON schemas.
+//! Annotations of an actor type: its internal actions and its JSON schemas.
 //!
-//! Replicated apart from the [`TypeDefinition`](crate::TypeDefinition), whose encoding is frozen. Changing a field needs a
-//! new command version.
+//! They are replicated separately from the [`TypeDefinition`](crate::TypeDefinition), whose encoding is frozen.
+//! Changing a field requires a new command version.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,13 +36,13 @@ pub struct JsonSchemas {
 }
 
 impl Annotations {
-    /// True if the type declares nothing.
+    /// Returns true if the type has no annotations.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.internal.is_empty() && self.schemas.is_empty() && self.state_schema.is_empty()
     }
 
-    /// The size of all names and schemas, in bytes.
+    /// Returns the total size of all names and schemas, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let schemas = self.schemas.iter();
@@ -51,7 +51,8 @@ impl Annotations {
         schemas.chain(internal).sum::<usize>() + self.state_schema.len()
     }
 
-    /// Keeps actions internal that the new registration does not have: during a deploy, other hosts may still serve them.
+    /// Carries over the internal actions that the new registration lacks, because other hosts may still serve them
+    /// during a deployment.
     pub fn keep_internal(&mut self, before: &Self, has_action: impl Fn(&str) -> bool) {
         let missing = before.internal.iter().filter(|action| !has_action(action));
         self.internal.extend(missing.take(limits::ACTIONS_MAX).cloned());

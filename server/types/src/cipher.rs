@@ -1,31 +1,32 @@
-//! Encryption of what a node writes down, as those see it who write.
+//! The interface through which a node encrypts the data that it stores.
 
 use std::{fmt, io, sync::Arc};
 
-/// Encrypts values, each for one place: it can be read in no other.
+/// Encrypts values. Each value is bound to its storage location (`place`) and cannot be decrypted for another location.
 pub trait Cipher: fmt::Debug + Send + Sync {
-    /// What is to be written.
+    /// Encrypts a value and returns the bytes to store.
     ///
     /// # Errors
-    /// The system has no random bytes.
+    /// The operating system cannot provide random bytes.
     fn seal(&self, place: &str, plain: Vec<u8>) -> io::Result<Vec<u8>>;
 
-    /// What was written. Values from before there was a key come as they are.
+    /// Decrypts a stored value. Values written before encryption was enabled are returned unchanged.
     ///
     /// # Errors
-    /// The key is missing or another one; the value is damaged, or was written elsewhere.
+    /// The key is missing or wrong, or the value is corrupt or was encrypted for another location.
     fn open(&self, place: &str, sealed: Vec<u8>) -> io::Result<Vec<u8>>;
 
-    /// True if a value was encrypted. No value that begins with a small number looks like one.
+    /// Returns true if a value is encrypted. A plaintext value that starts with a small number is never mistaken for an
+    /// encrypted one.
     fn is_sealed(&self, value: &[u8]) -> bool;
 }
 
-/// Writes everything as it is.
+/// A cipher that stores values unencrypted.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoCipher;
 
 impl NoCipher {
-    /// For those who share one.
+    /// Returns this cipher as a shared trait object.
     #[must_use]
     pub fn shared() -> Arc<dyn Cipher> {
         Arc::new(Self)

@@ -1,8 +1,8 @@
-//! Time as plain numbers, so that machines can be handed it.
+//! Time as plain numbers, so that it can be passed to pure state machines.
 //!
-//! [`Tick`] is for measuring: it comes from the monotonic clock and means nothing outside the process. [`Millis`] is
-//! for writing down: Unix time. A machine's own wall clock may be wrong; what actors see, schedules fire by and outcomes
-//! age by goes by the [`ClusterClock`].
+//! [`Tick`] measures durations: it comes from the monotonic clock and is meaningless outside the process. [`Millis`] is
+//! Unix time and can be stored. A machine's wall clock may be wrong, so the time that actors see, the firing of
+//! schedules and the expiry of outcomes all use the [`ClusterClock`].
 
 use std::{
     sync::{
@@ -19,13 +19,13 @@ use serde::{Deserialize, Serialize};
 pub struct Tick(pub u64);
 
 impl Tick {
-    /// Later than any tick that a clock shows.
+    /// A tick later than any real clock reading.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// Reads the monotonic clock. Only shells call this; machines are given the result.
+    /// Reads the monotonic clock. Only async shells call this; they pass the result to state machines.
     ///
-    /// It is `CLOCK_BOOTTIME`, which goes on while the machine is suspended: a lease must not outlive a pause that its
-    /// holder did not notice.
+    /// The clock is `CLOCK_BOOTTIME`, which keeps running while the machine is suspended. Otherwise a lease could
+    /// appear valid after a pause that its holder did not notice.
     #[must_use]
     pub fn now() -> Self {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
@@ -34,31 +34,31 @@ impl Tick {
         Self(3_600_000_000 + micros)
     }
 
-    /// Its microseconds, to be reckoned with beside Unix time.
+    /// Returns the tick as signed microseconds, for arithmetic with Unix time.
     #[must_use]
     pub fn micros(self) -> i64 {
         i64::try_from(self.0).unwrap_or(i64::MAX)
     }
 
-    /// This tick and a number of milliseconds more.
+    /// Returns this tick plus a number of milliseconds.
     #[must_use]
     pub fn plus_millis(self, millis: u64) -> Self {
         Self(self.0.saturating_add(millis.saturating_mul(1_000)))
     }
 
-    /// Microseconds from `earlier` to this tick; 0 if it is not earlier.
+    /// Returns the microseconds from `earlier` to this tick, or 0 if `earlier` is later.
     #[must_use]
     pub fn micros_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// Milliseconds from now (`now`) until this tick, rounded up; 0 if it has passed.
+    /// Returns the milliseconds from `now` until this tick, rounded up, or 0 if it has passed.
     #[must_use]
     pub fn millis_after(self, now: Self) -> u64 {
         self.0.saturating_sub(now.0).div_ceil(1_000)
     }
 
-    /// The time from `now` until this tick, for timers.
+    /// Returns the time from `now` until this tick, for timers.
     #[must_use]
     pub fn duration_after(self, now: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(now.0))
@@ -72,14 +72,14 @@ impl Tick {
 pub struct Millis(pub i64);
 
 impl Millis {
-    /// Reads this machine's wall clock, which may be wrong. What other nodes act on goes by the [`ClusterClock`]. Only
-    /// shells call this; machines are given the result.
+    /// Reads this machine's wall clock, which may be wrong. Use the [`ClusterClock`] for times that other nodes act on.
+    /// Only async shells call this; they pass the result to state machines.
     #[must_use]
     pub fn now() -> Self {
         Self(wall_micros() / 1_000)
     }
 
-    /// The time in a hyphenated UUID of version 7, or `None` for any other text.
+    /// Returns the timestamp of a hyphenated version 7 UUID, or `None` for any other text.
     #[must_use]
     pub fn of_uuid_v7(text: &str) -> Option<Self> {
         let id = uuid::Uuid::try_parse(text).ok()?;
@@ -91,7 +91,7 @@ impl Millis {
         i64::try_from(seconds * 1_000 + u64::from(nanos / 1_000_000)).ok().map(Self)
     }
 
-    /// This time and a number of milliseconds more (or fewer).
+    /// Returns this time plus a number of milliseconds, which may be negative.
     #[must_use]
     pub fn plus(self, millis: i64) -> Self {
         Self(self.0.saturating_add(millis))
@@ -106,45 +106,45 @@ pub fn wall_micros() -> i64 {
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// A time that is not followed back by less than this: it stands still instead, in milliseconds.
+/// A backward correction smaller than this pauses the clock instead of moving it back, in milliseconds.
 const STEP_BACK_MS: i64 = 1_000;
 
-/// The time that the cluster goes by: what most voters' wall clocks say, carried on by this machine's monotonic clock.
+/// The cluster's time: the median of the voters' wall clocks, advanced by this machine's monotonic clock.
 ///
-/// The leader takes the median of the voters' clocks and hands it out with each confirmed renewal. So one clock that is
-/// wrong, the leader's included, moves nothing. Cheap to clone; reading takes no lock.
+/// The leader computes the median and sends it with each confirmed lease renewal. One wrong clock, even the leader's,
+/// therefore has no effect. Cheap to clone; reading takes no lock.
 #[derive(Clone, Debug)]
 pub struct ClusterClock(Source);
 
 #[derive(Clone, Debug)]
 enum Source {
-    /// This machine's wall clock: the node is alone.
+    /// This machine's wall clock, for a standalone node.
     Own,
-    /// As the leader's answers say.
+    /// The offset that the leader's replies provide.
     Told(Arc<Told>),
 }
 
-/// In microseconds.
+/// The offset of the cluster's time from the monotonic clock, in microseconds.
 #[derive(Debug)]
 struct Told {
-    /// By how much Unix time is ahead of the monotonic clock, at least.
+    /// The lower bound of Unix time minus monotonic time.
     offset: AtomicI64,
-    /// By how much more it may be.
+    /// The uncertainty: the true offset may be larger by up to this amount.
     error: AtomicI64,
 }
 
-/// No time was told yet.
+/// The offset before the first synchronization.
 const UNTOLD: i64 = i64::MIN;
 
 impl ClusterClock {
-    /// The clock of a node that is alone: its machine's wall clock.
+    /// Returns the clock of a standalone node, which is its machine's wall clock.
     #[must_use]
     pub fn own() -> Self {
         Self(Source::Own)
     }
 
-    /// The clock of a node of a cluster, which was not told the time yet. It shows 0 until then, so that nothing is due
-    /// and nothing is old.
+    /// Returns a clock for a cluster node that has not received the time yet. It reads 0 until it is set, so that
+    /// nothing is due or expired.
     #[must_use]
     pub fn untold() -> Self {
         Self(Source::Told(Arc::new(Told {
@@ -153,8 +153,8 @@ impl ClusterClock {
         })))
     }
 
-    /// Sets it: Unix time is so many microseconds ahead of the monotonic clock, and maybe `error_us` more. A node that is
-    /// alone goes by its own.
+    /// Sets the clock: Unix time is `offset_us` ahead of the monotonic clock, plus at most `error_us`. Has no effect on
+    /// a standalone node.
     pub fn set(&self, offset_us: i64, error_us: i64) {
         if let Source::Told(told) = &self.0 {
             told.error.store(error_us.max(0), Ordering::Release);
@@ -162,14 +162,14 @@ impl ClusterClock {
         }
     }
 
-    /// True if it shows the time.
+    /// Returns true if the clock has been set.
     #[must_use]
     pub fn is_set(&self) -> bool {
         self.micros_at(Tick(0)).is_some()
     }
 
-    /// The time at a tick that was just read, in microseconds since 1970, if it shows the time. It may be later than that,
-    /// never earlier.
+    /// Returns the time at a recent tick in microseconds since 1970, or `None` if the clock is not set. The true time
+    /// may be later, but never earlier.
     #[must_use]
     pub fn micros_at(&self, tick: Tick) -> Option<i64> {
         match &self.0 {
@@ -181,13 +181,13 @@ impl ClusterClock {
         }
     }
 
-    /// The time at a tick that was just read; 0 if it does not show the time yet.
+    /// Returns the time at a recent tick, or 0 if the clock is not set.
     #[must_use]
     pub fn at(&self, tick: Tick) -> Millis {
         Millis(self.micros_at(tick).unwrap_or_default() / 1_000)
     }
 
-    /// By how many microseconds it may be later than it shows.
+    /// Returns the maximum number of microseconds by which this clock may lag the true time.
     #[must_use]
     pub fn error_us(&self) -> i64 {
         match &self.0 {
@@ -196,21 +196,22 @@ impl ClusterClock {
         }
     }
 
-    /// The latest that the time can be at a tick that was just read; 0 if it does not show the time yet. A delay counts from
-    /// here: whatever node's clock it ends by, it is not early.
+    /// Returns the upper bound of the true time at a recent tick, or 0 if the clock is not set. Delays start from this
+    /// bound, so that they never end early on any node's clock.
     #[must_use]
     pub fn latest_at(&self, tick: Tick) -> Millis {
         let latest = self.micros_at(tick).map(|time| time.saturating_add(self.error_us()));
         Millis(latest.map_or(0, |latest| latest.saturating_add(999) / 1_000))
     }
 
-    /// The time now.
+    /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> Millis {
         self.at(Tick::now())
     }
 
-    /// Like [`at`](Self::at), for whoever reads it again and again: small corrections never let it run backwards.
+    /// Like [`at`](Self::at), but for repeated reads: a small backward correction never yields a time earlier than
+    /// `before`.
     #[must_use]
     pub fn at_after(&self, tick: Tick, before: Millis) -> Millis {
         let time = self.at(tick);

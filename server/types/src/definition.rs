@@ -1,4 +1,4 @@
-//! What an actor type is and does.
+//! The definition of an actor type: its kind, durability, actions and settings.
 
 use std::collections::BTreeMap;
 
@@ -9,25 +9,25 @@ use crate::{
     settings::TypeSettings,
 };
 
-/// What kind of life the actors of a type lead.
+/// How the actors of a type are addressed and created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// Exactly one actor, whose key is the type name.
     Named,
-    /// One actor per key, on demand.
+    /// Keyed: one actor per key, created on demand.
     Unnamed,
-    /// Equal instances without state; their keys are `0` to max - 1.
+    /// Interchangeable stateless instances, with the keys `0` to max - 1.
     Pooled,
 }
 
-/// What happens to the state of an actor, and when.
+/// When the state of an actor is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Durability {
-    /// A reply leaves only after its state and outcome are committed.
+    /// A reply is sent only after its state and outcome are committed.
     Durable,
-    /// Replies leave at once; the state is saved on an interval and at deactivation.
+    /// Replies are sent immediately. The state is saved periodically and at deactivation.
     Snapshot,
-    /// The state lives as long as the activation.
+    /// The state is never stored, and is lost at deactivation.
     Volatile,
 }
 
@@ -44,14 +44,15 @@ pub struct Action {
     pub speculation_off: bool,
 }
 
-/// A behaviour with every setting filled in. Replicated; changing a field's meaning needs a new command version.
+/// The definition of an actor type, with all defaults filled in. It is replicated, so changing a field's meaning
+/// requires a new command version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeDefinition {
     /// The type's name within its system.
     pub name: String,
-    /// The life of its actors.
+    /// How its actors are addressed and created.
     pub kind: Kind,
-    /// What happens to their state.
+    /// When the state of its actors is stored.
     pub durability: Durability,
     /// The actions by name.
     pub actions: BTreeMap<String, Action>,
@@ -59,10 +60,10 @@ pub struct TypeDefinition {
     pub state_type: String,
     /// Full name of the protobuf service; empty if there is none.
     pub service: String,
-    /// How long an actor may stay without a call, in milliseconds.
+    /// How long an actor stays active without a call, in milliseconds.
     pub idle_timeout_ms: u64,
-    /// How often a snapshot actor is saved, in milliseconds. A durable type has no use for that, and the encoding of
-    /// definitions is frozen: there it holds [`outcomes_ms`](Self::outcomes_ms).
+    /// How often a snapshot actor is saved, in milliseconds. For a durable type, this field stores
+    /// [`outcomes_ms`](Self::outcomes_ms) instead, because the frozen encoding cannot gain a field.
     pub snapshot_interval_ms: u64,
     /// How long one turn may take, in milliseconds.
     pub turn_timeout_ms: u64,
@@ -72,22 +73,23 @@ pub struct TypeDefinition {
     pub shards: u32,
     /// True to keep every action from running on state that is not yet committed.
     pub speculation_off: bool,
-    /// What the type asks for beyond the running of calls. Not part of the frozen encoding of a definition: commands and
-    /// snapshots that carry settings carry them apart.
+    /// The type's additional settings. They are not part of the frozen encoding of a definition, so commands and
+    /// snapshots store them separately.
     #[serde(skip)]
     pub settings: TypeSettings,
-    /// Internal actions and JSON schemas. Carried apart, like the settings.
+    /// Internal actions and JSON schemas. Stored separately, like the settings.
     #[serde(skip)]
     pub annotations: Annotations,
 }
 
-/// Names under which an action of a type is its initialisation.
+/// The action names that mark a type's initialisation action.
 pub const INIT_ACTIONS: [&str; 4] = ["init", "Init", "setup", "Setup"];
-/// Names under which a type's state is read from memory, unless the type defines any of them.
+/// The names of the built-in actions that read an actor's state from memory. They are disabled if the type defines any
+/// of them.
 pub const DEFAULT_READS: [&str; 5] = ["get", "Get", "get_state", "getState", "GetState"];
 
 impl TypeDefinition {
-    /// A definition with every default, for the given name.
+    /// Creates a definition with the given name and default settings.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self {
@@ -108,7 +110,7 @@ impl TypeDefinition {
         }
     }
 
-    /// How long outcomes are remembered, in milliseconds.
+    /// Returns how long outcomes are retained, in milliseconds.
     #[must_use]
     pub fn outcomes_ms(&self) -> i64 {
         let asked = match self.durability {
@@ -118,13 +120,13 @@ impl TypeDefinition {
         asked.clamp(limits::OUTCOME_WINDOW_MS, limits::OUTCOME_WINDOW_MAX_MS)
     }
 
-    /// The name of the action that initialises an actor, if the type has one.
+    /// Returns the name of the action that initialises an actor, if the type has one.
     #[must_use]
     pub fn init_action(&self) -> Option<&str> {
         INIT_ACTIONS.into_iter().find(|name| self.actions.contains_key(*name))
     }
 
-    /// True if `action` is answered from memory without a host.
+    /// Returns true if `action` is a built-in read, which the node serves from memory without a host.
     #[must_use]
     pub fn is_default_read(&self, action: &str) -> bool {
         DEFAULT_READS.contains(&action)
@@ -149,7 +151,7 @@ impl TypeDefinition {
             let fits = (1..=limits::ACTION_BYTES_MAX).contains(&action.len());
             if !fits || action.chars().any(char::is_control) {
                 return wrong(format!(
-                    "type {}: an action name has 1 to {} bytes and no control characters",
+                    "type {}: an action name must have 1 to {} bytes and no control characters",
                     self.name,
                     limits::ACTION_BYTES_MAX
                 ));
@@ -157,12 +159,12 @@ impl TypeDefinition {
         }
         if let Some(action) = self.actions.keys().find(|action| action.starts_with('$')) {
             return wrong(format!(
-                "type {}: action {action:?} cannot be registered: names that begin with $ are Callboard's own",
+                "type {}: action {action:?} cannot be registered: names that begin with $ are reserved",
                 self.name
             ));
         }
         if INIT_ACTIONS.iter().filter(|name| self.actions.contains_key(**name)).count() > 1 {
-            return wrong(format!("type {}: only one of {INIT_ACTIONS:?} may exist", self.name));
+            return wrong(format!("type {}: only one of the actions {INIT_ACTIONS:?} may be defined", self.name));
         }
         if self.shards == 0 || self.shards > limits::SHARDS_MAX {
             return wrong(format!(
@@ -191,17 +193,17 @@ impl TypeDefinition {
         })
     }
 
-    /// Says why `next` may not take the place of this definition, if it may not.
+    /// Returns the reason why `next` cannot replace this definition, or `None` if it can.
     ///
-    /// Kind, durability and the encoding of the state are what stored actors depend on; a host that disagrees about
-    /// them would misread their state. Actions and settings may change: the newest registration wins.
+    /// Stored actors depend on the kind, the durability and the state's encoding; a host with different values would
+    /// misread their state. Actions and settings may change, and the latest registration takes precedence.
     #[must_use]
     pub fn conflict_with(&self, next: &Self) -> Option<String> {
         let clash = |what: &str, old: String, new: String| {
             Some(format!(
-                "type {0} is registered with {what} {old}; this registration says {new}, and that is \
-                 fixed. Register it under another name, change the host, or, if no actor of it is \
-                 needed any more, remove the type with `callboard types remove {0}`",
+                "type {0} is registered with {what} {old}; this registration specifies {new}, but that \
+                     cannot be changed. Register it under another name, change the host, or, if none of its \
+                     actors is needed, remove the type with `callboard types remove {0}`",
                 self.name
             ))
         };
@@ -223,9 +225,9 @@ impl TypeDefinition {
                 "" => "JSON".to_owned(),
                 message => format!("the message {message}"),
             };
-            let conflict = clash("a state that is", of(self), of(next));
+            let conflict = clash("its state stored as", of(self), of(next));
             return conflict.map(|text| {
-                format!("{text}. To go on with its actors, give the state a version and a migrate")
+                format!("{text}. To keep its actors, give the state a version and a migrate function")
             });
         }
         None
@@ -254,7 +256,7 @@ mod tests {
         other.state_type = "acme.CounterState".into();
         let conflict = old.conflict_with(&other).expect("conflict");
         assert!(
-            conflict.contains("a state that is JSON; this registration says the message acme."),
+            conflict.contains("its state stored as JSON; this registration specifies the message acme."),
             "{conflict}"
         );
         assert!(conflict.contains("a version and a migrate"), "{conflict}");
@@ -265,7 +267,7 @@ mod tests {
         let mut definition = TypeDefinition::new("Counter");
         definition.actions.insert("$delete".into(), Action::default());
         let error = definition.validate().expect_err("refused");
-        assert!(error.message.contains("are Callboard's own"), "{error}");
+        assert!(error.message.contains("are reserved"), "{error}");
     }
 
     #[test]

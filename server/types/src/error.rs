@@ -1,45 +1,45 @@
-//! Why a call failed, in the words that every surface uses.
+//! Call errors, with the reasons and codes that every API shares.
 
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
-/// Whether the same call may be sent again.
+/// Whether a failed call can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retry {
-    /// It will fail the same way, or its outcome is final.
+    /// Do not retry: the call would fail the same way, or its outcome is final.
     Never,
-    /// It was not run.
+    /// The call was not run, so a retry is safe.
     Safe,
-    /// It may have run: only with the same request id.
+    /// The call may have run. Retry only with the same request id.
     SameId,
 }
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $reason:literal, $code:literal, $retry:ident;)*) => {
-        /// What went wrong, as a closed list. Each kind has a stable reason, a gRPC code and a retry rule.
+        /// The closed list of error kinds. Each kind has a stable reason, a gRPC code and a retry rule.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
         pub enum ErrorKind {
             $($(#[$doc])* $name,)*
         }
 
         impl ErrorKind {
-            /// Every kind, for tables and tests.
+            /// All kinds, for tables and tests.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// The stable name that clients match on.
+            /// Returns the stable name that clients match on.
             #[must_use]
             pub fn reason(self) -> &'static str {
                 match self { $(Self::$name => $reason,)* }
             }
 
-            /// The `google.rpc.Code` number.
+            /// Returns the `google.rpc.Code` number.
             #[must_use]
             pub fn code(self) -> i32 {
                 match self { $(Self::$name => $code,)* }
             }
 
-            /// Whether the same call may be sent again.
+            /// Returns whether the call can be retried.
             #[must_use]
             pub fn retry(self) -> Retry {
                 match self { $(Self::$name => Retry::$retry,)* }
@@ -49,9 +49,9 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// No such system.
+    /// The system does not exist.
     UnknownSystem = "UNKNOWN_SYSTEM", 5, Never;
-    /// No host ever registered the type.
+    /// No host has registered the actor type.
     UnknownType = "UNKNOWN_TYPE", 5, Never;
     /// The actor has no stored state and is not in memory.
     UnknownActor = "UNKNOWN_ACTOR", 5, Never;
@@ -59,131 +59,135 @@ kinds! {
     UnknownAction = "UNKNOWN_ACTION", 5, Never;
     /// A system, type or key breaks the naming rules.
     InvalidActorKey = "INVALID_ACTOR_KEY", 3, Never;
-    /// The call itself is malformed.
+    /// The request is malformed.
     InvalidArgument = "INVALID_ARGUMENT", 3, Never;
-    /// Argument or reply over the limit.
+    /// The argument or reply exceeds the size limit.
     PayloadTooLarge = "PAYLOAD_TOO_LARGE", 3, Never;
-    /// The action produced a state over the limit; its turn was discarded.
+    /// The action produced a state that exceeds the size limit. Its turn was discarded.
     StateTooLarge = "STATE_TOO_LARGE", 9, Never;
-    /// Metadata over the limit.
+    /// The metadata exceeds the size limit.
     MetadataTooLarge = "METADATA_TOO_LARGE", 3, Never;
     /// The deadline passed. The turn may still commit.
     DeadlineExceeded = "DEADLINE_EXCEEDED", 4, SameId;
-    /// The caller gave up. The turn may still commit.
+    /// The caller cancelled the call. The turn may still commit.
     Cancelled = "CANCELLED", 1, SameId;
-    /// The call is older than the outcomes that are kept, or from the future.
+    /// The call's creation time is older than the retention period of outcomes, or too far in the future.
     RequestExpired = "REQUEST_EXPIRED", 9, Never;
-    /// The request id was used with another action or argument.
+    /// The request id was already used with a different action or argument.
     RequestIdReused = "REQUEST_ID_REUSED", 9, Never;
-    /// A mailbox or a queue in front of it is full.
+    /// The actor's mailbox, or a queue that leads to it, is full.
     MailboxFull = "MAILBOX_FULL", 8, Safe;
-    /// No host of the type is connected.
+    /// No host for the actor type is connected.
     NoHost = "NO_HOST", 14, Safe;
-    /// This node does not own the actor's shard, and knows nobody who does.
+    /// This node does not own the actor's shard and could not forward the call to an owner.
     NotOwner = "NOT_OWNER", 14, Safe;
-    /// The node is about to stop.
+    /// The node is shutting down.
     ShuttingDown = "SHUTTING_DOWN", 14, Safe;
-    /// The store cannot be reached or written.
+    /// The state store is unreachable or rejects writes.
     StoreUnavailable = "STORE_UNAVAILABLE", 14, SameId;
-    /// The call may have been applied; nobody can say now.
+    /// The call may or may not have been applied.
     OutcomeUnknown = "OUTCOME_UNKNOWN", 14, SameId;
-    /// The turn ended its host, or timed out there, as often as is allowed.
+    /// The turn crashed its host or timed out on every allowed attempt.
     TurnCrashedHost = "TURN_CRASHED_HOST", 10, Never;
-    /// The call would wait for itself.
+    /// The call would deadlock, because its target is already waiting in the same call chain.
     CallCycle = "CALL_CYCLE", 9, Never;
-    /// The actor's `init` failed; the next call tries again.
+    /// The actor's `init` action failed. The next call runs it again.
     InitFailed = "INIT_FAILED", 9, Safe;
-    /// The action's own code failed without a reason of its own.
+    /// The action's code failed without specifying a reason.
     ActionError = "ACTION_ERROR", 13, Never;
-    /// A host's answer broke the protocol.
+    /// A host's reply violated the protocol.
     InvalidHostAnswer = "INVALID_HOST_ANSWER", 13, Never;
-    /// A registration contradicts what is registered.
+    /// The registration conflicts with the type that is already registered.
     IncompatibleType = "INCOMPATIBLE_TYPE", 9, Never;
-    /// The host speaks another major version of the protocol.
+    /// The host uses a different major version of the protocol.
     ProtocolVersion = "PROTOCOL_VERSION", 9, Never;
-    /// The action read JSON by a descriptor that has changed meanwhile.
+    /// The type's descriptors changed while the call's JSON was being converted.
     DescriptorChanged = "DESCRIPTOR_CHANGED", 14, Safe;
-    /// A defect of Callboard.
+    /// An internal error in Callboard.
     Internal = "INTERNAL", 13, SameId;
-    /// Another node's request that this one must not take: a foreign cluster or secret, or no handshake.
+    /// The node rejected a request from another node, which has a different cluster or secret, or skipped the
+    /// handshake.
     PeerRefused = "PEER_REFUSED", 7, Never;
-    /// The node lost its right to answer, or never had it since it started; others may serve.
+    /// The node's lease has expired or has not been granted yet, so the node cannot serve. Other nodes may be able to.
     LeaseLost = "LEASE_LOST", 14, SameId;
-    /// The call was passed on to an actor that keeps no outcomes, and its reply is gone; it is never run again.
+    /// The call was forwarded to an actor that does not store outcomes, and the reply was lost. The call is never run
+    /// again.
     OutcomeNotKept = "OUTCOME_NOT_KEPT", 9, Never;
-    /// A call would come through more actors by pipes and forwards than it may.
+    /// The call would pass through more actors, by pipes and forwards, than the limit allows.
     ChainTooLong = "CHAIN_TOO_LONG", 9, Never;
-    /// As much of something as its system may have is there already.
+    /// A limit on the number or size of a resource has been reached.
     QuotaExceeded = "QUOTA_EXCEEDED", 8, Never;
-    /// No such schedule.
+    /// The schedule does not exist.
     UnknownSchedule = "UNKNOWN_SCHEDULE", 5, Never;
-    /// Another schedule has the name, or another generation than was expected.
+    /// A different schedule already has this name, or the schedule's generation is not the expected one.
     ScheduleConflict = "SCHEDULE_CONFLICT", 6, Never;
-    /// The revision is not kept, or never was.
+    /// The revision never existed or is not in the retained history.
     UnknownRevision = "UNKNOWN_REVISION", 5, Never;
-    /// No such dead letter.
+    /// The dead letter does not exist.
     UnknownDeadLetter = "UNKNOWN_DEAD_LETTER", 5, Never;
-    /// The host cannot read the argument; the action was not run.
+    /// The host cannot decode the argument. The action was not run.
     InvalidArgumentPayload = "INVALID_ARGUMENT_PAYLOAD", 3, Never;
-    /// The host cannot read the actor's state; the action was not run.
+    /// The host cannot decode the actor's state. The action was not run.
     StateUnreadable = "STATE_UNREADABLE", 13, Never;
-    /// The caller did not say who it is, or what it said does not hold.
+    /// The request has no credentials, or its credentials are invalid.
     Unauthenticated = "UNAUTHENTICATED", 16, Never;
-    /// No rule lets the caller do this, or one forbids it.
+    /// No access rule allows the request, or a rule denies it.
     PermissionDenied = "PERMISSION_DENIED", 7, Never;
-    /// No such API key, or no such rule.
+    /// The API key or access rule does not exist.
     UnknownAccess = "UNKNOWN_ACCESS", 5, Never;
     /// The system has no quota.
     UnknownQuota = "UNKNOWN_QUOTA", 5, Never;
-    /// The system uses as much as its quota allows at the moment.
+    /// The system is currently at the limit of its quota.
     SystemOverQuota = "SYSTEM_OVER_QUOTA", 8, Safe;
-    /// The messages of a streaming action broke off. A retry begins at the first one, unless the turn has committed.
+    /// The stream of a streaming action was interrupted. A retry starts from the first message, unless the turn has
+    /// committed.
     StreamInterrupted = "STREAM_INTERRUPTED", 10, SameId;
-    /// The streaming action was applied for an earlier call with the request id, and only that one got its messages.
+    /// An earlier call with the same request id already ran the streaming action. Messages are not stored, so they
+    /// cannot be sent again.
     MessagesNotKept = "MESSAGES_NOT_KEPT", 9, Never;
-    /// The call must run after an earlier call of its client, which the actor has not accepted. SDKs send both again in
-    /// order.
+    /// The call must run after an earlier call from the same client, which the actor has not accepted. The SDKs resend
+    /// both calls in order.
     OutOfOrder = "OUT_OF_ORDER", 10, Safe;
 }
 
-/// Why a call failed. The one error type of the invocation path.
+/// The reason why a call failed. This is the only error type on the call path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallError {
-    /// What went wrong. For errors that the actor's code returned: [`ErrorKind::ActionError`].
+    /// The kind of error. It is [`ErrorKind::ActionError`] for errors that the actor's code returned.
     pub kind: ErrorKind,
-    /// What happened, whether a retry is safe, what to do.
+    /// A human-readable message: what happened, whether a retry is safe, and what to do.
     pub message: String,
-    /// Facts about it, for example the limit that was exceeded.
+    /// Structured details, for example the limit that was exceeded.
     pub metadata: BTreeMap<String, String>,
-    /// Advice on how long to wait before a retry, in milliseconds; 0 means none.
+    /// The suggested delay before a retry, in milliseconds, or 0 for no suggestion.
     pub retry_after_ms: u32,
     /// Set if the actor's own code returned the error.
     pub from_actor: Option<Box<ActorFailure>>,
 }
 
-/// Among an error's facts: the action's code ended by an error that it does not declare. A fact and no field, because stored
-/// outcomes hold errors, and their encoding is frozen.
+/// The error metadata key that marks an undeclared error thrown by the action's code. It is a metadata key rather than
+/// a field because errors are part of stored outcomes, whose encoding is frozen.
 pub const MARK_CRASHED: &str = "$crashed";
-/// Among an error's facts: the action's code asked to be tried again.
+/// The error metadata key that marks an error for which the action's code requested a retry.
 pub const MARK_TRY_AGAIN: &str = "$try-again";
-/// Among an error's facts: the [`RetryPolicy`](crate::host_settings::RetryPolicy) by which the call is to be tried again.
+/// The error metadata key that carries the [`RetryPolicy`](crate::host_settings::RetryPolicy) for retrying the call.
 pub const MARK_POLICY: &str = "$policy";
-/// Begins the names of those facts of an error that are the reply metadata of its action.
+/// The prefix of the error metadata keys that carry the action's reply metadata.
 pub const MARK_REPLY: &str = "$reply:";
 
-/// What an actor's own code said about its failure.
+/// The details of an error that an actor's code returned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActorFailure {
-    /// The `google.rpc.Code` number that the code chose.
+    /// The `google.rpc.Code` number that the actor's code chose.
     pub code: i32,
-    /// The reason that it chose.
+    /// The reason that the actor's code chose.
     pub reason: String,
     /// Typed details as (type URL, bytes).
     pub details: Vec<(String, Vec<u8>)>,
 }
 
 impl CallError {
-    /// An error of Callboard itself.
+    /// Creates an error that originates in Callboard rather than in an actor's code.
     #[must_use]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
@@ -195,26 +199,26 @@ impl CallError {
         }
     }
 
-    /// A request id was used for another action or argument of the same actor.
+    /// Creates the error for a request id that was already used for a different action or argument of the same actor.
     #[must_use]
     pub fn id_reused(request_id: &str) -> Self {
         let shown: String = request_id.chars().take(64).collect();
         let text = format!(
-            "request id \"{}\" was used for another action or argument of this actor; the call was not run. Use a new id \
-             for a new call",
+            "request id \"{}\" was already used for another action or argument of this actor; the call was \
+                 not run. Use a new id for a new call",
             shown.escape_debug()
         );
         Self::new(ErrorKind::RequestIdReused, text)
     }
 
-    /// Adds a fact.
+    /// Adds a metadata entry.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl fmt::Display) -> Self {
         self.metadata.insert(name.to_owned(), value.to_string());
         self
     }
 
-    /// Adds what the action attached for its caller.
+    /// Adds the reply metadata that the action set for its caller.
     #[must_use]
     pub fn with_reply_metadata(
         mut self,
@@ -226,20 +230,20 @@ impl CallError {
         self
     }
 
-    /// What the action attached for its caller.
+    /// Returns the reply metadata that the action set for its caller.
     pub fn reply_metadata(&self) -> impl Iterator<Item = (&str, &str)> {
         let facts = self.metadata.iter();
         facts.filter_map(|(name, value)| Some((name.strip_prefix(MARK_REPLY)?, value.as_str())))
     }
 
-    /// Adds advice on when to try again.
+    /// Sets the suggested delay before a retry.
     #[must_use]
     pub fn retry_after(mut self, millis: u32) -> Self {
         self.retry_after_ms = millis;
         self
     }
 
-    /// About how many bytes the error takes on the wire.
+    /// Returns the approximate size of the error on the wire, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let details = self.from_actor.iter().flat_map(|failure| &failure.details);
@@ -250,20 +254,20 @@ impl CallError {
             + details.map(|(url, data)| url.len() + data.len()).sum::<usize>()
     }
 
-    /// The `google.rpc.Code` number.
+    /// Returns the `google.rpc.Code` number.
     #[must_use]
     pub fn code(&self) -> i32 {
         self.from_actor.as_ref().map_or_else(|| self.kind.code(), |failure| failure.code)
     }
 
-    /// The stable reason.
+    /// Returns the stable reason.
     #[must_use]
     pub fn reason(&self) -> &str {
         self.from_actor.as_ref().map_or_else(|| self.kind.reason(), |failure| &failure.reason)
     }
 
-    /// Whether the same call may be sent again. What an actor's code returned is a stored outcome, unless it asked to be
-    /// tried again.
+    /// Returns whether the call can be retried. An error from an actor's code is a stored outcome and therefore final,
+    /// unless the code requested a retry.
     #[must_use]
     pub fn retry(&self) -> Retry {
         match &self.from_actor {
@@ -273,7 +277,8 @@ impl CallError {
         }
     }
 
-    /// True if the host could not even begin the action: its version does not have it, or cannot read what it is given.
+    /// Returns true if the host could not start the action, because its version lacks the action or cannot decode the
+    /// argument or state.
     #[must_use]
     pub fn is_not_understood(&self) -> bool {
         let kinds = [
@@ -284,7 +289,7 @@ impl CallError {
         self.from_actor.is_none() && kinds.contains(&self.kind)
     }
 
-    /// True if the action's code ended by an error that it does not declare.
+    /// Returns true if the action's code failed with an undeclared error.
     #[must_use]
     pub fn is_crash(&self) -> bool {
         self.from_actor.is_some() && self.metadata.contains_key(MARK_CRASHED)

@@ -1,4 +1,5 @@
-//! How a type changes over its deploys. All of it is part of commands: changing a field needs a new one.
+//! Schema history, compatibility policy and rollout of an actor type. These types are part of Raft commands, so
+//! changing a field requires a new command.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,48 +10,48 @@ use serde::{Deserialize, Serialize};
 
 use crate::{definition::TypeDefinition, rollout::Rollout};
 
-/// By type id. A type that is not in it has the default.
+/// The evolution of each actor type, by type id. A missing entry means the default.
 pub type Evolutions = BTreeMap<u32, Arc<Evolution>>;
 
-/// What the cluster knows of a type beside its definition.
+/// The versioning data that the cluster stores for a type in addition to its definition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evolution {
-    /// What registration refuses.
+    /// The breaking changes that registration rejects.
     pub policy: Policy,
-    /// Which version of the hosts runs which actors.
+    /// The assignment of actors to host versions.
     pub rollout: Rollout,
-    /// What hosts registered so far.
+    /// The schemas that hosts have registered.
     pub history: SchemaHistory,
 }
 
-/// Which breaking changes are refused. Each refuses what the one before it does.
+/// Which breaking changes are rejected. Each level also rejects everything that the previous level rejects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Policy {
-    /// None.
+    /// Rejects nothing.
     None,
-    /// Those after which encoded messages are misread.
+    /// Rejects changes that would cause encoded messages to be misread.
     #[default]
     Wire,
-    /// Those that change names or the JSON form.
+    /// Also rejects changes to names or to the JSON form.
     Json,
-    /// Removals.
+    /// Also rejects removals.
     Strict,
 }
 
-/// The schemas of a type: what its hosts' protos say, each known by a fingerprint.
+/// The schemas that a type's hosts have registered, each identified by a fingerprint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaHistory {
-    /// Rises by one with each change, so that two nodes cannot overwrite each other's.
+    /// Incremented with each change, so that concurrent updates from two nodes cannot overwrite each other.
     pub revision: u64,
-    /// Those that were admitted, oldest first.
+    /// The fingerprints of the accepted schemas, oldest first.
     pub schemas: Vec<u64>,
-    /// The one that counts where they contradict each other.
+    /// The fingerprint of the schema that takes precedence when schemas conflict.
     pub current: u64,
-    /// That of the current one, with the actions that only others have.
+    /// The interface of the current schema, plus the actions that only other schemas have.
     pub interface: Interface,
 }
 
-/// Where a type meets its descriptors.
+/// The mapping from a type's state and actions to the messages in its descriptors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Interface {
     /// Full name of the service; empty if there is none.
@@ -61,32 +62,33 @@ pub struct Interface {
     pub state_version: u32,
     /// The actions by name.
     pub actions: BTreeMap<String, Signature>,
-    /// Actions, and full names of fields and enum values, that are described only for the sake of other schemas.
+    /// The actions, and the full names of fields and enum values, that the current schema has removed but other schemas
+    /// still use.
     pub removed: BTreeSet<String>,
 }
 
-/// What an action takes and returns.
+/// The request and reply types of an action.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
     /// Full name of the request message; empty for JSON.
     pub input_type: String,
     /// Full name of the reply message; empty for JSON.
     pub output_type: String,
-    /// True if it answers with a stream.
+    /// True if the action replies with a stream.
     pub streaming: bool,
 }
 
 /// The types of one registration that share a descriptor set.
 #[derive(Clone, Debug, Default)]
 pub struct TypeGroup {
-    /// Each with its history as it is to be.
+    /// Each type with its updated schema history.
     pub types: Vec<(TypeDefinition, SchemaHistory)>,
-    /// Empty if what is registered stays.
+    /// The descriptor set, or empty to keep the registered one.
     pub descriptor_set: Vec<u8>,
 }
 
 impl Policy {
-    /// As the command line writes it.
+    /// Returns the name that the command line uses.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -99,7 +101,8 @@ impl Policy {
 }
 
 impl SchemaHistory {
-    /// Higher for newer schemas; `None` for one that was not admitted, or is forgotten.
+    /// Returns the schema's position, which is higher for newer schemas. Returns `None` if the schema is not in the
+    /// history.
     #[must_use]
     pub fn rank(&self, schema: u64) -> Option<usize> {
         self.schemas.iter().position(|known| *known == schema)
@@ -107,7 +110,8 @@ impl SchemaHistory {
 }
 
 impl Interface {
-    /// What a definition says, which knows neither the state's version nor which actions stream.
+    /// Builds the interface of a definition. Definitions do not record the state's version or which actions stream, so
+    /// those fields get defaults.
     #[must_use]
     pub fn of(definition: &TypeDefinition) -> Self {
         let actions = definition.actions.iter().map(|(name, action)| {
@@ -122,7 +126,7 @@ impl Interface {
         }
     }
 
-    /// Gives a definition this service, and these messages for the actions that both have.
+    /// Copies the service name, and the message types of the actions that both have, into a definition.
     pub fn apply_to(&self, definition: &mut TypeDefinition) {
         definition.service.clone_from(&self.service);
         for (name, action) in &mut definition.actions {

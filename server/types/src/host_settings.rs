@@ -1,56 +1,57 @@
-//! What a host says about how its version of a type is run: retries, time limits, the version of the state.
+//! Settings that a host declares for its version of a type: retries, timeouts and the state version.
 //!
-//! Goes by the hosts that are connected where an actor lives, and so is neither replicated nor stored.
+//! The settings come from the hosts that are connected to an actor's node, so they are neither replicated nor stored.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use crate::limits;
 
-/// The settings of one type at a host, or of all its hosts together.
+/// The settings of one type on one host, or merged from all of the type's hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostSettings {
-    /// The newest version of the state that it can read; 0 if states have none.
+    /// The newest state version that the host can read, or 0 if the state is unversioned.
     pub state_version: u32,
-    /// Settings of actions that have any, by name.
+    /// The settings of the actions that have any, by action name.
     pub actions: BTreeMap<String, ActionSettings>,
 }
 
 /// The settings of one action.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ActionSettings {
-    /// How calls that nobody waits for are tried again.
+    /// The retry policy for calls that no caller waits for.
     pub retry: RetryPolicy,
-    /// Reasons of errors that the action declares and that are tried again all the same.
+    /// The reasons of declared errors that are retried, although declared errors are normally final.
     pub reasons: Vec<String>,
     /// How long one turn may take, in milliseconds; 0 for the type's limit.
     pub turn_timeout_ms: u64,
-    /// True if it answers with messages in place of one reply.
+    /// True if the action replies with a stream of messages.
     pub streaming: bool,
 }
 
 impl HostSettings {
-    /// Those of a host that says nothing.
+    /// The settings of a host that declares none.
     pub const NONE: &Self = &Self { state_version: 0, actions: BTreeMap::new() };
 
-    /// Adds what an older or newer host says of actions that this one does not know.
+    /// Merges another host's settings into these. For an action that both have, these settings take precedence.
     pub fn join(&mut self, other: &Self) {
         self.state_version = self.state_version.max(other.state_version);
         for (name, action) in &other.actions {
             let known = self.actions.entry(name.clone()).or_insert_with(|| action.clone());
-            // Whichever host gets the turn, its messages must not be lost.
+            // Treat the action as streaming if any host does, so that its messages are not lost whichever host runs the
+            // turn.
             known.streaming |= action.streaming;
         }
     }
 }
 
-/// How often something is tried, and with which pauses. Each pause is twice as long as the one before.
+/// A retry policy with exponential backoff: each pause is twice as long as the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// How often in all.
+    /// The maximum number of attempts, including the first.
     pub attempts_max: u32,
     /// The first pause, in milliseconds.
     pub pause_ms: u64,
-    /// The longest one.
+    /// The longest pause, in milliseconds.
     pub pause_max_ms: u64,
 }
 
@@ -65,7 +66,7 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// How long to wait after so many attempts; `None` if there is to be no other.
+    /// Returns the pause after this number of attempts, or `None` if no attempts remain.
     #[must_use]
     pub fn pause_after(self, attempts: u32) -> Option<u64> {
         let doubled = self.pause_ms.saturating_mul(1 << attempts.saturating_sub(1).min(32));
@@ -73,7 +74,7 @@ impl RetryPolicy {
     }
 }
 
-/// As it travels among the facts of an error.
+/// Formats the policy for an error's metadata.
 impl fmt::Display for RetryPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.attempts_max, self.pause_ms, self.pause_max_ms)

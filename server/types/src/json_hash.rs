@@ -1,40 +1,41 @@
-//! A hash of JSON text that is the same for equal values, whatever their spacing, field order, escapes and number notation.
+//! Hashes JSON text so that equal values have equal hashes, regardless of spacing, field order, escapes and number
+//! notation.
 //!
-//! Stored outcomes hold these hashes, so the function is frozen. It reads numbers as text: a JSON library would round them
-//! to 64 bits, and two different amounts would count as equal.
+//! Stored outcomes contain these hashes, so the function is frozen. It reads numbers as text, because a JSON library
+//! would round them to 64 bits and treat two different amounts as equal.
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-/// The deepest nesting that is read.
+/// The maximum nesting depth.
 const DEPTH_MAX: usize = 128;
 
-/// Seeds that keep the kinds of values apart.
+/// Hash seeds that distinguish the kinds of values.
 const STRING: u64 = 1;
 const NUMBER: u64 = 2;
 const KEYWORD: u64 = 3;
 const ARRAY: u64 = 4;
 const OBJECT: u64 = 5;
 
-/// The hash of a JSON value, or `None` if the text cannot be read as one.
+/// Returns the hash of a JSON value, or `None` if the text is not JSON.
 fn of(text: &[u8]) -> Option<u64> {
     let mut reader = Reader(text);
     let hash = reader.value(DEPTH_MAX)?;
     reader.0.trim_ascii_start().is_empty().then_some(hash)
 }
 
-/// The hash of a payload's value, or `None` if its content type is not JSON or its bytes cannot be read as JSON.
+/// Returns the hash of a JSON payload, or `None` if its content type or its bytes are not JSON.
 #[must_use]
 pub fn of_payload(content_type: &str, data: &[u8]) -> Option<u64> {
     is_json(content_type).then(|| of(data)).flatten()
 }
 
-/// True if the content type is JSON, with or without parameters.
+/// Returns true if the content type is JSON, with or without parameters.
 fn is_json(content_type: &str) -> bool {
     let media_type = content_type.split(';').next().unwrap_or_default();
     media_type.trim().eq_ignore_ascii_case("application/json")
 }
 
-/// True if two values of this content type have the same bytes, or are equal JSON.
+/// Returns true if two values of this content type have the same bytes, or are equal JSON.
 #[must_use]
 pub fn same(content_type: &str, one: &[u8], other: &[u8]) -> bool {
     one == other || of_payload(content_type, one).is_some_and(|hash| of(other) == Some(hash))
@@ -51,7 +52,7 @@ impl Reader<'_> {
         } else if self.skip(b'[') {
             self.items(b']', ARRAY, |reader, hash| Some(pair(hash, reader.value(depth)?)))
         } else if self.skip(b'{') {
-            // A sum does not depend on the order.
+            // Summing makes the hash independent of the field order.
             let sum = self.items(b'}', 0, |reader, sum| {
                 let name = reader.skip(b'"').then(|| reader.string())??;
                 let value = reader.skip(b':').then(|| reader.value(depth))??;
@@ -176,7 +177,7 @@ mod tests {
 
     use super::*;
 
-    /// The texts of one line are equal, and those of different lines are not.
+    /// Groups of texts. Texts are equal within a group and differ between groups.
     const VALUES: &[&[&str]] = &[
         &[r#"{"item":"tea","count":2}"#, "{ \"count\": 2,\r\n\t\"item\": \"tea\" }\n"],
         &[r#"{"item":2,"count":"tea"}"#],

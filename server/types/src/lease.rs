@@ -1,7 +1,7 @@
-//! The right of a node to answer for the shards that it owns.
+//! A node's lease: its time-limited right to serve the shards that it owns.
 //!
-//! The control plane extends it with every renewal that a quorum confirmed; the data plane looks at it immediately before
-//! it sends replies that no commit covers. Both ends live in one process, so time is the process's own [`Tick`].
+//! The control plane extends the lease with every renewal that a quorum confirms. The data plane checks it immediately
+//! before sending replies that no commit covers. Both run in one process, so times are the process's own [`Tick`]s.
 
 use std::sync::{
     Arc,
@@ -13,32 +13,32 @@ use crate::{
     planted::{self, Bug},
 };
 
-/// A lease that its owner extends and everybody else reads. Cheap to clone; reading takes no lock.
+/// A lease that the control plane extends and other components read. Cheap to clone; reading takes no lock.
 ///
-/// While a lease has lapsed, the node's shards may go to others and come back. So each grant that ends a gap names the
-/// version of the view that was known to the control plane then, and whoever has not taken up that version must not
-/// serve on it: see [`holds_for`](Self::holds_for).
+/// While a lease is expired, the node's shards may move to other nodes and back. A grant after an expiry therefore
+/// records the control plane's current view version. A reader that has not applied that version must not serve: see
+/// [`is_valid_for`](Self::is_valid_for).
 #[derive(Clone, Debug)]
 pub struct Lease(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// Until when it holds.
+    /// The tick at which the lease expires.
     end: AtomicU64,
-    /// The version of the view at the last grant that ended a gap.
+    /// The view version at the latest grant that followed an expiry.
     version: AtomicU64,
-    /// The time comes with the same renewals.
+    /// The cluster clock, which the same renewals set.
     clock: ClusterClock,
 }
 
 impl Lease {
-    /// A lease that was never granted: it does not hold until it is extended.
+    /// Returns a lease that was never granted. It is invalid until it is extended.
     #[must_use]
     pub fn lapsed() -> Self {
         Self::until(0)
     }
 
-    /// A lease that always holds, for a node that nobody can replace: it is alone by construction.
+    /// Returns a lease that never expires, for a standalone node, which no other node can replace.
     #[must_use]
     pub fn unlimited() -> Self {
         Self::until(u64::MAX)
@@ -52,57 +52,58 @@ impl Lease {
         Self(Arc::new(Inner { end: AtomicU64::new(end), version: AtomicU64::new(0), clock }))
     }
 
-    /// A lease like this one that comes with another clock. For who makes it: copies of this one do not follow.
+    /// Returns a new lease with the same expiry and a different clock. Use it only during construction: existing clones
+    /// are not updated.
     #[must_use]
     pub fn with_clock(self, clock: ClusterClock) -> Self {
         Self::new(self.ends_at().0, clock)
     }
 
-    /// Lets it hold until a tick. Never shortens it.
+    /// Extends the lease until a tick. Never shortens it.
     pub fn extend_to(&self, end: Tick) {
         self.0.end.fetch_max(end.0, Ordering::AcqRel);
     }
 
-    /// Like [`extend_to`](Self::extend_to); if it has lapsed by `now`, it holds from here on only for those who have taken
-    /// up this version of the view. As long as it does not lapse, nobody else got the node's shards behind its back, so
-    /// unbroken extensions leave the version as it is. Not to be called by two at a time.
+    /// Like [`extend_to`](Self::extend_to), but if the lease has expired by `now`, it becomes valid only for readers
+    /// that have applied this view version. An extension without a gap leaves the version unchanged, because no other
+    /// node can have taken the shards. Must not be called concurrently.
     pub fn grant(&self, end: Tick, now: Tick, version: u64) {
         if now.0 >= self.0.end.load(Ordering::Acquire) {
-            // Before the end: whoever sees the new end sees this too.
+            // Store the version first, so that a reader that sees the new expiry also sees the version.
             self.0.version.store(version, Ordering::Release);
         }
         self.extend_to(end);
     }
 
-    /// Ends it now, for example because another life of the node has started.
+    /// Ends the lease immediately, for example because a newer incarnation of the node has started.
     pub fn revoke(&self) {
         self.0.end.store(0, Ordering::Release);
     }
 
-    /// True if it holds at a tick. Read the clock immediately before what depends on it. What is served from memory needs
-    /// [`holds_for`](Self::holds_for).
+    /// Returns true if the lease is valid at `now`. Read the clock immediately before the operation that needs the
+    /// lease. To serve from memory, use [`is_valid_for`](Self::is_valid_for).
     #[must_use]
     pub fn holds_at(&self, now: Tick) -> bool {
         now.0 < self.0.end.load(Ordering::Acquire) || planted::is(Bug::LeaseNotChecked)
     }
 
-    /// True if it holds at a tick for somebody who has taken up this version of the view: with an older one, shards that
-    /// were lost and regained in a gap would be served as they were before it.
+    /// Returns true if the lease is valid at `now` for a reader that has applied this view version. A reader with an
+    /// older view could serve stale state from shards that were lost and regained while the lease was expired.
     #[must_use]
     pub fn holds_for(&self, now: Tick, version: u64) -> bool {
-        // The end first: the version that belongs to it was stored before it.
+        // Load the expiry first, because `grant` stores the matching version before it.
         let lasts = now.0 < self.0.end.load(Ordering::Acquire);
         lasts && version >= self.0.version.load(Ordering::Acquire)
             || planted::is(Bug::LeaseNotChecked)
     }
 
-    /// The time of the cluster, which is set by the renewals that extend the lease.
+    /// Returns the cluster clock, which lease renewals set.
     #[must_use]
     pub fn clock(&self) -> &ClusterClock {
         &self.0.clock
     }
 
-    /// When it ends, as far as is known now.
+    /// Returns the current expiry of the lease.
     #[must_use]
     pub fn ends_at(&self) -> Tick {
         Tick(self.0.end.load(Ordering::Acquire))
@@ -131,7 +132,7 @@ mod tests {
         lease.grant(Tick(100), Tick(10), 5);
         assert!(lease.holds_for(Tick(50), 5) && !lease.holds_for(Tick(50), 4));
         lease.grant(Tick(200), Tick(99), 8);
-        assert!(lease.holds_for(Tick(150), 5), "nothing was lost while it held");
+        assert!(lease.holds_for(Tick(150), 5), "an extension without a gap keeps the version");
         lease.grant(Tick(300), Tick(200), 9);
         assert!(!lease.holds_for(Tick(250), 8) && lease.holds_for(Tick(250), 9));
         assert!(lease.holds_at(Tick(250)));

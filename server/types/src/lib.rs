@@ -1,7 +1,7 @@
-//! Callboard's vocabulary: names, numbers, limits, errors and the view that both planes share.
+//! Callboard's shared types: names, numbers, limits, errors and the cluster view that both planes use.
 //!
-//! No runtime, no transport, no database. Everything in `server/` may depend on this crate; it depends on nothing of
-//! ours. Words are used as `server/ARCHITECTURE.md` defines them.
+//! This crate has no runtime, transport or database. Every crate in `server/` may depend on it, and it depends on no
+//! other Callboard crate. `server/ARCHITECTURE.md` defines the terms.
 
 pub mod access;
 pub mod actor_id;

@@ -1,4 +1,4 @@
-//! Numbers that must not be mixed up.
+//! Newtypes for ids and counters, so that they cannot be mixed up.
 
 use std::fmt;
 
@@ -11,10 +11,10 @@ macro_rules! number {
         pub struct $name(pub u64);
 
         impl $name {
-            /// The number before the first real one.
+            /// The value before the first valid one.
             pub const ZERO: Self = Self(0);
 
-            /// The number after this one.
+            /// Returns the next number.
             #[must_use]
             pub fn next(self) -> Self {
                 Self(self.0 + 1)
@@ -30,18 +30,20 @@ macro_rules! number {
 }
 
 number! {
-    /// A node of the cluster. Never used twice in the life of a cluster; 0 is nobody.
+    /// The id of a node. A cluster never reuses an id; 0 means no node.
     NodeId
 }
 number! {
-    /// A host session on the node that accepted it. 0 is nobody.
+    /// The id of a host session on the node that accepted it. 0 means no session.
     SessionId
 }
 number! {
-    /// Raised by the control plane each time a shard changes owner; the fencing token of the shard. 0 is "never owned".
+    /// The fencing token of a shard. The control plane increments it each time the shard changes owner. 0 means that
+    /// the shard has never been owned.
     Epoch
 }
 number! {
-    /// Counts the turns of an actor that were committed or wait to be. 0 is "no turn yet". Never goes down.
+    /// The number of an actor's turns that are committed or waiting to be committed. It starts at 0 and never
+    /// decreases.
     Revision
 }

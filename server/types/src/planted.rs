@@ -1,36 +1,36 @@
-//! Bugs that are put in on purpose, so that the tests that should find them can be tested.
+//! Deliberately planted bugs, used to verify that the tests detect them.
 //!
-//! They exist only with the feature `planted`, which no normal build turns on; without it every question here is answered
-//! by a constant, and nothing of a bug is compiled. `CALLBOARD_PLANTED` names the one that a node is to have. Bugs that only
-//! an unlikely order of events brings to light, such as leases by the wall clock, are planted in the simulation alone.
+//! They exist only with the `planted` feature, which no normal build enables. Without it, [`is`] is constantly false
+//! and the bugs are compiled out. `CALLBOARD_PLANTED` selects the bug for a node. Bugs that show only under an unlikely
+//! order of events, such as leases that use the wall clock, are planted only in the simulation.
 
-/// A bug that a node can be made to have.
+/// A bug that can be enabled in a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// Callers are told before the commit is durable.
+    /// Replies are sent before the commit is durable.
     ReplyBeforeCommit,
     /// Outcomes are not stored with the state.
     NoStoredOutcome,
     /// Reads see state that is not committed.
     ReadUncommitted,
-    /// A node answers whether its lease holds or not.
+    /// A node replies without checking its lease.
     LeaseNotChecked,
-    /// The leader gives shards away before their owner's lease has ended.
+    /// The leader reassigns shards before their owner's lease has expired.
     NoTakeoverWait,
-    /// A row goes as soon as an attempt at it has ended, whether or not the target has it.
+    /// An outbox row is deleted after any delivery attempt, even if the target did not receive the call.
     RowGoneEarly,
-    /// What a delivery came to is not stored with the target's state, so that it runs at each attempt.
+    /// The outcome of a delivery is not stored with the target's state, so every attempt runs the action again.
     DeliveryNotKept,
-    /// The outcome of a turn that another actor answers for does not say so.
+    /// The outcome of a turn that passed its call to another actor does not store the link to that actor.
     LinkNotStored,
-    /// A shard writes that a message is done before its actors have it.
+    /// A shard marks a channel message as done before its actors have received it.
     WalkDoneEarly,
-    /// The cluster is told that an occurrence has ended when its call is made.
+    /// A schedule's occurrence is reported as complete as soon as its call is sent.
     FiringEndedEarly,
 }
 
 impl Bug {
-    /// Every bug.
+    /// All bugs.
     pub const ALL: &[Self] = &[
         Self::ReplyBeforeCommit,
         Self::NoStoredOutcome,
@@ -44,7 +44,7 @@ impl Bug {
         Self::FiringEndedEarly,
     ];
 
-    /// Its name in `CALLBOARD_PLANTED`.
+    /// Returns the bug's name in `CALLBOARD_PLANTED`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -62,10 +62,10 @@ impl Bug {
     }
 }
 
-/// True if this process is to have the bug.
+/// Returns true if the bug is enabled in this process.
 ///
 /// # Panics
-/// If the environment names a bug that there is not: a test of a test must not pass by a misspelt name.
+/// If the environment names an unknown bug, so that a misspelt name cannot make a test pass.
 #[cfg(feature = "planted")]
 #[must_use]
 pub fn is(bug: Bug) -> bool {
@@ -77,7 +77,7 @@ pub fn is(bug: Bug) -> bool {
     *SELECTED == Some(bug)
 }
 
-/// False: this build has no planted bugs.
+/// Returns false: this build has no planted bugs.
 #[cfg(not(feature = "planted"))]
 #[must_use]
 pub const fn is(_: Bug) -> bool {

@@ -1,4 +1,4 @@
-//! How much of a cluster a system may use.
+//! Quotas: limits on the resources that a system may use.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,30 +9,30 @@ use crate::{
     limits,
 };
 
-/// The limits of each system that has any.
+/// The limits of each system that has a quota.
 pub type Quotas = BTreeMap<Arc<str>, Amounts>;
 
-/// Amounts of what a system may use, or uses. None is any amount, or one that nobody measures.
+/// Resource amounts, used both for limits and for usage. `None` means unlimited, or not measured.
 ///
-/// Part of commands: changing a field needs a new one.
+/// This type is part of Raft commands, so changing a field requires a new command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amounts {
-    /// Calls that come in a second.
+    /// Incoming calls per second.
     pub calls_per_second: Option<u64>,
-    /// Calls that run or wait at a time.
+    /// Calls that are running or waiting.
     pub concurrent_calls: Option<u64>,
     /// Actors with a stored state.
     pub actors: Option<u64>,
     /// Bytes of the stored states.
     pub stored_bytes: Option<u64>,
-    /// Schedules, with delayed calls among them.
+    /// Schedules, including delayed calls.
     pub schedules: Option<u64>,
-    /// Streams of calls and subscriptions that are open at a time.
+    /// Open call streams and subscriptions.
     pub streams: Option<u64>,
 }
 
 impl Amounts {
-    /// Each amount with the name that it has in the protocol.
+    /// Returns each amount with its name in the protocol.
     #[must_use]
     pub fn named(&self) -> [(&'static str, Option<u64>); 6] {
         [
@@ -45,26 +45,26 @@ impl Amounts {
         ]
     }
 
-    /// Checks that they can be the limits of a system.
+    /// Checks that the amounts are valid as the limits of a system.
     ///
     /// # Errors
-    /// `InvalidArgument` if there is no limit, one that nobody could count up to, or one that no call can keep.
+    /// `InvalidArgument` if no limit is set, a limit is too large, or a limit on calls is 0.
     pub fn check_limits(&self) -> Result<(), CallError> {
         let wrong = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
         if *self == Self::default() {
             return wrong(
-                "the quota has no limit; delete it to let the system use any amount".into(),
+                "the quota sets no limit; to remove all limits from a system, delete its quota".into(),
             );
         }
         for (name, limit) in self.named() {
             if limit.is_some_and(|limit| limit > limits::QUOTA_MAX) {
-                return wrong(format!("{name} can be limited to at most {}", limits::QUOTA_MAX));
+                return wrong(format!("the limit for {name} must be at most {}", limits::QUOTA_MAX));
             }
         }
-        // What was accepted before would wait for ever.
+        // With a limit of 0, calls that were already accepted would wait forever.
         if self.calls_per_second == Some(0) || self.concurrent_calls == Some(0) {
             return wrong(
-                "a quota lets at least one call in; `callboard access deny` forbids all".into(),
+                "a quota must allow at least one call; use `callboard access deny` to block all calls".into(),
             );
         }
         Ok(())
@@ -87,6 +87,6 @@ mod tests {
             let error = wrong.check_limits().expect_err("wrong");
             assert_eq!(error.kind, ErrorKind::InvalidArgument, "{wrong:?}");
         }
-        Amounts { schedules: Some(0), ..none }.check_limits().expect("none of them");
+        Amounts { schedules: Some(0), ..none }.check_limits().expect("a limit of 0 schedules is valid");
     }
 }

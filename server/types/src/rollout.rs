@@ -1,7 +1,7 @@
-//! Which version of a type's hosts runs which of its actors.
+//! Rollouts: the assignment of a type's actors to host versions.
 //!
-//! Keys fall into a hundred buckets, and a version holds one for each percent of its weight. The replicated machine runs
-//! the changes here, so what they do is frozen like their encoding.
+//! Keys are hashed into 100 buckets, and a version has one bucket per percent of its weight. The replicated state
+//! machine runs the mutating methods, so their behaviour is frozen, like the encoding.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -19,51 +19,52 @@ const BUCKETS: u8 = 100;
 /// The weights and pins of a type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// By version, in the order in which it got them: it gives the last ones back first.
+    /// The buckets of each version, in the order of assignment. A version whose weight falls loses its newest buckets
+    /// first.
     buckets: BTreeMap<String, Vec<u8>>,
-    /// With their versions. Whole keys first, then prefixes from the longest.
+    /// The pins and their versions: exact keys first, then prefixes from longest to shortest.
     pins: Vec<(Keys, String)>,
 }
 
-/// The actors of a pin.
+/// The actor keys that a pin applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keys {
-    /// The key, or how the keys begin.
+    /// The exact key, or a key prefix.
     pub key: String,
-    /// True if it is a prefix.
+    /// True if `key` is a prefix.
     pub prefix: bool,
 }
 
-/// Where an actor is to run.
+/// The host version that should run an actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignment<'a> {
-    /// On this version, by a pin.
+    /// This version, selected by a pin.
     Pinned(&'a str),
-    /// On this version, by its weight.
+    /// This version, selected by the weights.
     Weighted(&'a str),
-    /// On any version that has no weight.
+    /// Any version that has no weight.
     Rest,
 }
 
 impl Rollout {
-    /// True if any host may run any actor.
+    /// Returns true if there are no weights or pins, so that any host may run any actor.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.buckets.is_empty() && self.pins.is_empty()
     }
 
-    /// Percent by version.
+    /// Returns the weight of each version, in percent.
     pub fn weights(&self) -> impl Iterator<Item = (&str, u32)> {
         self.buckets.iter().map(|(version, held)| (version.as_str(), held.len() as u32))
     }
 
-    /// The pins with their versions, in the order in which they are tried.
+    /// Returns the pins with their versions, in the order in which they are checked.
     #[must_use]
     pub fn pins(&self) -> &[(Keys, String)] {
         &self.pins
     }
 
-    /// Where the actor with this key is to run.
+    /// Returns the assignment of the actor with this key.
     #[must_use]
     pub fn assignment(&self, key: &str) -> Assignment<'_> {
         let covers =
@@ -71,13 +72,13 @@ impl Rollout {
         if let Some((_, version)) = self.pins.iter().find(|(keys, _)| covers(keys)) {
             return Assignment::Pinned(version);
         }
-        // The low bits choose the shard, and each shard is to have its part of each version.
+        // Use the high bits: the low bits select the shard, and every shard should get its share of each version.
         let bucket = ((key_hash(key) >> 32) % u64::from(BUCKETS)) as u8;
         let holder = self.buckets.iter().find(|(_, held)| held.contains(&bucket));
         holder.map_or(Assignment::Rest, |(version, _)| Assignment::Weighted(version))
     }
 
-    /// True if a host of this version is what the assignment asks for.
+    /// Returns true if a host of this version satisfies the assignment.
     #[must_use]
     pub fn fits(&self, assignment: Assignment<'_>, version: &str) -> bool {
         match assignment {
@@ -86,10 +87,10 @@ impl Rollout {
         }
     }
 
-    /// Replaces the weights. Actors leave a version only if its weight falls.
+    /// Replaces the weights. Actors move away from a version only if its weight falls.
     ///
     /// # Errors
-    /// `InvalidArgument` for more than 100 percent, too many versions or a bad one.
+    /// `InvalidArgument` if the weights exceed 100 percent, there are too many versions, or a version is invalid.
     pub fn set_weights(&mut self, percents: &BTreeMap<String, u32>) -> Result<(), CallError> {
         if percents.len() > limits::ROLLOUT_VERSIONS_MAX {
             return Err(too_many("versions", limits::ROLLOUT_VERSIONS_MAX));
@@ -97,7 +98,7 @@ impl Rollout {
         percents.keys().try_for_each(|version| check_version(version))?;
         let sum: u64 = percents.values().copied().map(u64::from).sum();
         if sum > u64::from(BUCKETS) {
-            let text = format!("the weights are {sum} percent together; give at most 100");
+            let text = format!("the weights add up to {sum} percent; the total must be at most 100");
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         self.buckets.retain(|version, _| percents.contains_key(version));
@@ -114,10 +115,10 @@ impl Rollout {
         Ok(())
     }
 
-    /// Adds a pin, or gives it another version.
+    /// Adds a pin, or changes its version.
     ///
     /// # Errors
-    /// A bad key or version, or too many pins.
+    /// The key or version is invalid, or there are too many pins.
     pub fn pin(&mut self, keys: Keys, version: String) -> Result<(), CallError> {
         check_key(&keys.key)?;
         check_version(&version)?;
@@ -133,7 +134,7 @@ impl Rollout {
         Ok(())
     }
 
-    /// Takes a pin away, if it is there.
+    /// Removes a pin if it exists.
     pub fn unpin(&mut self, keys: &Keys) {
         self.pins.retain(|(known, _)| known != keys);
     }
@@ -144,12 +145,12 @@ fn check_version(version: &str) -> Result<(), CallError> {
     if (1..=most).contains(&version.len()) && !version.chars().any(char::is_control) {
         return Ok(());
     }
-    let text = format!("a host version has 1 to {most} bytes and no control characters");
+    let text = format!("a host version must have 1 to {most} bytes and no control characters");
     Err(CallError::new(ErrorKind::InvalidArgument, text))
 }
 
 fn too_many(what: &str, most: usize) -> CallError {
-    let text = format!("a rollout has at most {most} {what}; take some away first");
+    let text = format!("a rollout can have at most {most} {what}; remove some first");
     CallError::new(ErrorKind::InvalidArgument, text).with("limit", most)
 }
 

@@ -1,4 +1,4 @@
-//! What passes between the plane that keeps schedules and the plane that fires them.
+//! Types shared by the control plane, which stores schedules, and the data plane, which fires them.
 
 use std::sync::Arc;
 
@@ -6,46 +6,46 @@ use bytes::Bytes;
 
 use crate::{actor_id::ActorId, clock::Millis, error::CallError};
 
-/// The metadata entry of a call for later that holds the request id of its caller.
+/// The metadata entry of a delayed call that carries the caller's request id.
 pub const LATER_ENTRY: &str = "callboard-request-id";
 
-/// Where a walk over due occurrences stands: the due time and the schedule's number.
+/// A position in a scan of due occurrences, ordered by due time and schedule number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DueCursor {
-    /// When it is due.
+    /// The due time.
     pub due: Millis,
-    /// The schedule's number, never used for another one in the life of the cluster.
+    /// The schedule's number. A cluster never reuses a number.
     pub schedule: u64,
 }
 
 /// One firing of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Occurrence {
-    /// Where it stands among all.
+    /// The position of this occurrence among all due occurrences.
     pub at: DueCursor,
-    /// Raised with each update of the schedule.
+    /// Incremented with each update of the schedule.
     pub generation: u64,
-    /// Counts the occurrences of a schedule from 1. Triggers count among them.
+    /// The sequence number of the occurrence within its schedule, from 1. Manual triggers are numbered too.
     pub number: u64,
     /// The schedule's name, for the metadata entry `callboard-schedule`.
     pub name: Arc<str>,
-    /// Whom it calls.
+    /// The actor to call.
     pub target: ActorId,
-    /// With which action.
+    /// The action to call.
     pub action: Arc<str>,
     /// The argument's media type, its message's full name, and its bytes.
     pub argument: (String, String, Bytes),
-    /// Further metadata.
+    /// Additional call metadata.
     pub metadata: Vec<(String, String)>,
-    /// True if the firing ends when its call is durably accepted, not when it was answered.
+    /// True if the firing completes when its call is durably accepted, without waiting for the reply.
     pub accept_only: bool,
-    /// True if nothing is left of the schedule when this has ended. A failure then shows as a dead letter only.
+    /// True if the schedule is deleted after this occurrence. A failure is then visible only as a dead letter.
     pub last: bool,
 }
 
 impl Occurrence {
-    /// The request id of its call: the same at each attempt, on whichever node. A call for later keeps that of its
-    /// caller, so that it and the same call made at once are applied once.
+    /// Returns the request id of the call, which is the same for every attempt on every node. A delayed call uses its
+    /// caller's request id, so that it is deduplicated against an immediate call with that id.
     #[must_use]
     pub fn request_id(&self) -> String {
         if let Some((_, own)) = self.metadata.iter().find(|(name, _)| name == LATER_ENTRY) {
@@ -55,7 +55,7 @@ impl Occurrence {
     }
 }
 
-/// True if a request id has the form that firings of schedules use.
+/// Returns true if a request id has the form that schedule firings use.
 #[must_use]
 pub fn is_firing_id(request_id: &str) -> bool {
     let is_number = |part: &str| part.parse::<u64>().is_ok_and(|number| number.to_string() == part);
@@ -63,24 +63,24 @@ pub fn is_firing_id(request_id: &str) -> bool {
     numbers.is_some_and(|it| it.split('-').count() == 3 && it.split('-').all(is_number))
 }
 
-/// The request id for a key that a caller chose. Ids of firings are predictable, and a caller who took one would make that
-/// firing fail as a reused id. Such a key gets a suffix.
+/// Returns the request id for a caller's idempotency key. A key that looks like the id of a firing gets a suffix. Those
+/// ids are predictable, and a caller that used one would make the firing fail with a reused id.
 #[must_use]
 pub fn outside_request_id(key: String) -> String {
     if is_firing_id(&key) { key + "+" } else { key }
 }
 
-/// How a firing ended.
+/// The result of a firing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OccurrenceEnd {
     /// The schedule's number.
     pub schedule: u64,
     /// The generation that fired.
     pub generation: u64,
-    /// The occurrence.
+    /// The occurrence's sequence number.
     pub number: u64,
-    /// When it was handed to its actor.
+    /// The time at which the call was sent to its actor.
     pub fired_at: Millis,
-    /// Why its call failed, if it did.
+    /// The call's error, if it failed.
     pub error: Option<CallError>,
 }

@@ -1,7 +1,7 @@
-//! What an actor type may ask for beyond the running of calls: timers, channels, a pool, history.
+//! Optional features of an actor type: timers, channel subscriptions, pool size and history.
 //!
-//! Part of a [`TypeDefinition`](crate::TypeDefinition). Replicated apart from it, because the definition's encoding is
-//! frozen: changing a field's meaning needs a new command version.
+//! The settings are part of a [`TypeDefinition`](crate::TypeDefinition), but are replicated separately because the
+//! definition's encoding is frozen. Changing a field's meaning requires a new command version.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,23 +11,23 @@ use crate::{
     limits,
 };
 
-/// The action that hears of a channel, unless a subscription says otherwise.
+/// The action that receives channel messages, unless a subscription specifies another.
 pub const RECEIVE_ACTION: &str = "receive";
 
-/// Settings that most types leave alone.
+/// The optional settings of a type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeSettings {
     /// Actions that an actor runs at a fixed interval while it is in memory.
     pub timers: Vec<Timer>,
-    /// Channels whose messages the actors get.
+    /// The channels that the actors subscribe to.
     pub subscriptions: Vec<Subscription>,
-    /// The bounds of a POOLED type; `None` for others.
+    /// The size bounds of a POOLED type; `None` for other kinds.
     pub pool: Option<Pool>,
     /// Which past states are kept.
     pub history: History,
 }
 
-/// An action at a fixed interval.
+/// An action that runs at a fixed interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timer {
     /// The action.
@@ -36,21 +36,21 @@ pub struct Timer {
     pub interval_ms: u64,
 }
 
-/// What the actors of a type hear of a channel.
+/// A type's subscription to a channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     /// The channel's name within the system.
     pub channel: String,
-    /// The action that gets the message.
+    /// The action that receives the messages.
     pub action: String,
-    /// Which actors get it.
+    /// Which actors receive the messages.
     pub deliver: Deliver,
 }
 
-/// Which actors of a type get what is said on a channel.
+/// Which actors of a type receive the messages that are published to a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deliver {
-    /// Those that are in memory, at most once.
+    /// The actors that are in memory, at most once each.
     Active,
     /// Every actor with a stored state, exactly once.
     Every,
@@ -59,23 +59,23 @@ pub enum Deliver {
 /// The bounds of a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
-    /// Instances that are always in memory.
+    /// The number of instances that are always in memory.
     pub min: u32,
-    /// Instances that run at a time in the whole cluster.
+    /// The maximum number of instances in the whole cluster.
     pub max: u32,
 }
 
 /// Which past states of an actor are kept. The default keeps none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// How many revisions; 0 sets no limit if there is an age, and keeps none otherwise.
+    /// The number of revisions to keep. 0 means unlimited if `age_ms` is set, and none otherwise.
     pub revisions: u32,
-    /// For how long, in milliseconds; 0 sets no limit.
+    /// How long revisions are kept, in milliseconds. 0 means no age limit.
     pub age_ms: u64,
 }
 
 impl History {
-    /// True if past states are kept.
+    /// Returns true if past states are kept.
     #[must_use]
     pub fn is_kept(self) -> bool {
         self.revisions > 0 || self.age_ms > 0
@@ -83,7 +83,7 @@ impl History {
 }
 
 impl TypeSettings {
-    /// Checks the settings of a type of this kind and durability, which has these actions.
+    /// Validates the settings for a type with this kind, durability and set of actions.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidArgument`] with the rule that is broken.
@@ -98,56 +98,56 @@ impl TypeSettings {
             Err(CallError::new(ErrorKind::InvalidArgument, format!("type {name}: {what}")))
         };
         if self.timers.len() > limits::TIMERS_MAX {
-            return wrong(format!("more than {} timers", limits::TIMERS_MAX));
+            return wrong(format!("at most {} timers are allowed", limits::TIMERS_MAX));
         }
         for timer in &self.timers {
             if timer.interval_ms < limits::TIMER_INTERVAL_MIN_MS {
                 let least = limits::TIMER_INTERVAL_MIN_MS;
                 return wrong(format!(
-                    "timer {}: the interval is at least {least} ms",
+                    "timer {}: the interval must be at least {least} ms",
                     timer.action
                 ));
             }
             if !has_action(&timer.action) {
                 return wrong(format!(
-                    "a timer names the action {}, which it has not",
+                    "a timer uses the action {}, which the type does not have",
                     timer.action
                 ));
             }
         }
         if self.subscriptions.len() > limits::SUBSCRIPTIONS_MAX {
-            return wrong(format!("more than {} subscriptions", limits::SUBSCRIPTIONS_MAX));
+            return wrong(format!("at most {} subscriptions are allowed", limits::SUBSCRIPTIONS_MAX));
         }
         for subscription in &self.subscriptions {
             check_channel(&subscription.channel)?;
             let action = &subscription.action;
             if !has_action(action) {
                 return wrong(format!(
-                    "a subscription names the action {action}, which it has not"
+                    "a subscription uses the action {action}, which the type does not have"
                 ));
             }
             if subscription.deliver == Deliver::Every && durability != Durability::Durable {
                 return wrong(
-                    "deliver EVERY is for durable types; others keep no actor for good".into(),
+                    "deliver EVERY requires a durable type".into(),
                 );
             }
         }
         match self.pool {
-            Some(_) if kind != Kind::Pooled => wrong("pool bounds are for kind POOLED".into()),
+            Some(_) if kind != Kind::Pooled => wrong("pool bounds require kind POOLED".into()),
             Some(pool) if pool.max == 0 || pool.max > limits::POOL_MAX || pool.min > pool.max => {
-                wrong(format!("a pool has 1 to {} instances, min at most max", limits::POOL_MAX))
+                wrong(format!("a pool's max must be 1 to {}, and its min must not exceed its max", limits::POOL_MAX))
             }
             None if kind == Kind::Pooled => {
-                wrong("kind POOLED needs the bounds of its pool".into())
+                wrong("kind POOLED requires pool bounds".into())
             }
             _ if kind == Kind::Pooled && durability != Durability::Volatile => {
-                wrong("kind POOLED has no state and so no durability; leave it out".into())
+                wrong("kind POOLED is stateless; do not set a durability".into())
             }
             _ if self.history.is_kept() && durability != Durability::Durable => {
-                wrong("history is kept of durable types only".into())
+                wrong("history requires a durable type".into())
             }
             _ if self.history.revisions > limits::HISTORY_REVISIONS_MAX => {
-                wrong(format!("history of at most {} revisions", limits::HISTORY_REVISIONS_MAX))
+                wrong(format!("history can keep at most {} revisions", limits::HISTORY_REVISIONS_MAX))
             }
             _ => Ok(()),
         }
@@ -166,7 +166,7 @@ pub fn check_channel(channel: &str) -> Result<(), CallError> {
     Err(CallError::new(
         ErrorKind::InvalidArgument,
         format!(
-            "a channel's name has 1 to {} bytes and no control characters; nothing was done",
+            "a channel name must have 1 to {} bytes and no control characters; nothing was done",
             limits::NAME_BYTES_MAX
         ),
     ))

@@ -1,4 +1,4 @@
-//! Which shard a key belongs to. Frozen: stored data depends on it.
+//! Maps actor keys to shards. The mapping is frozen, because stored data depends on it.
 
 use std::{fmt, sync::Arc};
 
@@ -21,7 +21,7 @@ impl fmt::Display for ShardId {
     }
 }
 
-/// The shard of a key among `count` shards: XXH3-64 of the key's bytes with seed 0, modulo the count.
+/// Returns the shard of a key among `count` shards: XXH3-64 of the key's bytes with seed 0, modulo the count.
 ///
 /// # Panics
 /// If `count` is 0; a type has at least one shard.
@@ -30,7 +30,7 @@ pub fn shard_of(key: &str, count: u32) -> u32 {
     u32::try_from(key_hash(key) % u64::from(count)).expect("a remainder of a u32 fits a u32")
 }
 
-/// The hash behind [`shard_of`]. Also good for tables, so that a key is hashed once per call.
+/// Returns the hash that [`shard_of`] uses. Hash tables can reuse it, so that a key is hashed only once per call.
 #[must_use]
 pub fn key_hash(key: &str) -> u64 {
     xxh3_64(key.as_bytes())
@@ -40,7 +40,7 @@ pub fn key_hash(key: &str) -> u64 {
 mod tests {
     use super::*;
 
-    /// Changing any of these moves stored actors to other shards: never do that.
+    /// Never change these values: that would move stored actors to other shards.
     #[test]
     fn the_shard_hash_is_frozen() {
         let vectors =

@@ -1,9 +1,10 @@
-//! Users' text: files as people save them, and characters that are unsafe to print.
+//! Helpers for user-supplied text: decoding files, and detecting characters that are unsafe to print.
 
-/// The text of a file. A byte-order mark is no part of it.
+/// Decodes a file as UTF-8 and strips a byte-order mark.
 ///
 /// # Errors
-/// Names the encoding that the file seems to have, for a sentence like "FILE is no UTF-8 text: it looks like UTF-16".
+/// Describes the encoding that the file seems to have. The text completes a message such as "FILE is not UTF-8 text: it
+/// looks like UTF-16".
 pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] = bytes.as_slice() {
         return Err("it looks like UTF-16; save it as UTF-8".into());
@@ -12,7 +13,8 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
         let good = error.utf8_error().valid_up_to();
         let line = 1 + error.as_bytes()[..good].iter().filter(|byte| **byte == b'\n').count();
         let byte = error.as_bytes()[good];
-        format!("line {line} has the byte {byte:#04x}, as Latin-1 and Windows code pages do; save it as UTF-8")
+        format!("line {line} contains the byte {byte:#04x}, which suggests Latin-1 or a Windows code page; save it \
+             as UTF-8")
     })?;
     if text.starts_with('\u{feff}') {
         text.drain(..'\u{feff}'.len_utf8());
@@ -20,7 +22,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     Ok(text)
 }
 
-/// True for a character that a terminal would act on instead of showing it.
+/// Returns true for a character that a terminal would interpret instead of displaying.
 #[must_use]
 pub fn is_hidden(letter: char) -> bool {
     let is_bidi_control = matches!(

@@ -1,7 +1,7 @@
-//! The node's local copy of what the cluster agreed on. The one thing that both planes look at.
+//! The cluster view: a node's local copy of the committed cluster metadata. Both planes read it.
 //!
-//! The control plane publishes a new `Arc<ClusterView>` on a watch after each change it applied; the data plane reads
-//! the newest one and never waits for consensus to route a call.
+//! The control plane publishes a new `Arc<ClusterView>` on a watch channel after each change that it applies. The data
+//! plane reads the latest view, and never waits for consensus to route a call.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,12 +15,12 @@ use crate::{
     shard::{ShardId, shard_of},
 };
 
-/// One version of what the cluster agreed on.
+/// One version of the cluster metadata.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
-    /// Rises with each change.
+    /// Increases with each change.
     pub version: u64,
-    /// The cluster's name; a UUID drawn at bootstrap. Empty before the first membership is known.
+    /// The cluster's id, a UUID generated at bootstrap. Empty until the first membership is known.
     pub cluster_id: String,
     /// The node that holds this copy.
     pub node: NodeId,
@@ -28,74 +28,75 @@ pub struct ClusterView {
     pub leader: Option<NodeId>,
     /// The control plane's term.
     pub term: u64,
-    /// The nodes by id.
+    /// The nodes, sorted by id.
     pub nodes: Vec<NodeView>,
-    /// The systems' names in order.
+    /// The names of the systems, sorted.
     pub systems: Vec<Arc<str>>,
     /// The types, sorted by system and name.
     pub types: Vec<Arc<TypeView>>,
-    /// Where in `types` a (system, type) stands.
+    /// The position in `types` of each (system, type).
     pub index: TypeIndex,
-    /// The API keys, and who may do what.
+    /// The API keys and access rules.
     pub access: Arc<Access>,
-    /// How much systems may use.
+    /// The quotas of the systems.
     pub quotas: Arc<Quotas>,
     /// Schemas, compatibility policies and rollouts of the types.
     pub evolutions: Arc<Evolutions>,
-    /// False while a node is a member that knows no histories of schemas.
+    /// False while any member is too old to support schema histories.
     pub keeps_schemas: bool,
-    /// True while a node is a member that knows a turn's calls again by their whole arguments only, as that of 26fb2f1 does.
+    /// True while any member is so old (release 26fb2f1) that it fingerprints the outgoing calls of a turn by their
+    /// whole arguments.
     pub prints_whole: bool,
     /// True while a member is older than command version 12. Such a node compares JSON arguments byte by byte, and would
     /// drop named timers from an actor's row.
     pub before_version_12: bool,
 }
 
-/// Finds a type by its names without building a key.
+/// An index that finds a type by system and name without allocating a key.
 #[derive(Clone, Debug, Default)]
 pub struct TypeIndex(HashMap<Arc<str>, HashMap<Arc<str>, usize>>);
 
 /// One node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
-    /// Its number.
+    /// The node's id.
     pub id: NodeId,
     /// host:port of its gateway.
     pub address: String,
-    /// host:port at which other nodes reach it; empty on a node that is alone.
+    /// host:port at which other nodes reach it; empty on a standalone node.
     pub peer_address: String,
-    /// True if it votes.
+    /// True if the node is a Raft voter.
     pub voter: bool,
-    /// What the cluster thinks of it.
+    /// The node's committed state.
     pub state: NodeState,
 }
 
-/// What the cluster thinks of a node.
+/// The state of a node in the cluster metadata.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize,
 )]
 pub enum NodeState {
-    /// It serves.
+    /// The node is serving.
     #[default]
     Up,
-    /// It gives its shards away and gets none.
+    /// The node is moving its shards to other nodes and receives no new ones.
     Draining,
-    /// It missed its lease: it owns nothing.
+    /// The node's lease has expired, and the node owns no shards.
     Down,
 }
 
 /// One registered type.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TypeView {
-    /// A number for the type, never used for another one in the life of the cluster.
+    /// The type's id. A cluster never reuses an id.
     pub id: u32,
     /// Its system.
     pub system: Arc<str>,
     /// Its name.
     pub name: Arc<str>,
-    /// What it is and does.
+    /// The type's definition.
     pub definition: TypeDefinition,
-    /// Names its descriptor set; empty if it has none.
+    /// The hash of its descriptor set; empty if it has none.
     pub descriptor_hash: Arc<str>,
     /// The descriptor set; empty if it has none.
     pub descriptor_set: Arc<[u8]>,
@@ -103,29 +104,29 @@ pub struct TypeView {
     pub shards: Arc<[ShardOwner]>,
 }
 
-/// Who owns a shard, and since which epoch.
+/// The owner of a shard and its epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ShardOwner {
-    /// The owner; [`NodeId::ZERO`] if nobody is.
+    /// The owner, or [`NodeId::ZERO`] if the shard is unassigned.
     pub node: NodeId,
-    /// Raised each time the shard changes owner.
+    /// Incremented each time the shard changes owner.
     pub epoch: Epoch,
-    /// Who gets the shard once the owner released it; [`NodeId::ZERO`] if it stays. The owner starts no new turn of
-    /// such a shard and releases it as soon as it can.
+    /// The node that receives the shard once the owner releases it, or [`NodeId::ZERO`] if no move is planned. The
+    /// owner starts no new turns in a moving shard and releases it as soon as possible.
     ///
-    /// Not part of the stored form of an owner: snapshots list moves apart.
+    /// This field is not serialized: snapshots store moves separately.
     #[serde(skip)]
     pub moving_to: NodeId,
 }
 
 impl ShardOwner {
-    /// A shard that stays where it is.
+    /// Creates an owner entry with no planned move.
     #[must_use]
     pub fn new(node: NodeId, epoch: Epoch) -> Self {
         Self { node, epoch, moving_to: NodeId::ZERO }
     }
 
-    /// True if the owner is to release the shard.
+    /// Returns true if the owner must release the shard.
     #[must_use]
     pub fn is_moving(&self) -> bool {
         self.moving_to != NodeId::ZERO
@@ -145,26 +146,26 @@ impl ClusterView {
         self.position_of(system, actor_type).map(|at| &self.types[at])
     }
 
-    /// True if the type is registered and marks this action as internal.
+    /// Returns true if the type is registered and marks this action as internal.
     #[must_use]
     pub fn is_internal(&self, system: &str, actor_type: &str, action: &str) -> bool {
         let known = self.type_of(system, actor_type);
         known.is_some_and(|it| it.definition.annotations.internal.contains(action))
     }
 
-    /// Where in `types` a type stands.
+    /// Returns the position of a type in `types`.
     #[must_use]
     pub fn position_of(&self, system: &str, actor_type: &str) -> Option<usize> {
         self.index.0.get(system)?.get(actor_type).copied()
     }
 
-    /// True if the system exists.
+    /// Returns true if the system exists.
     #[must_use]
     pub fn has_system(&self, system: &str) -> bool {
         self.systems.binary_search_by(|name| name.as_ref().cmp(system)).is_ok()
     }
 
-    /// Puts types in order and rebuilds the index. The publisher calls it once per version.
+    /// Sorts the types and rebuilds the index. The publisher calls this at most once per version.
     pub fn set_types(&mut self, mut types: Vec<Arc<TypeView>>) {
         types.sort_by(|a, b| (&a.system, &a.name).cmp(&(&b.system, &b.name)));
         self.index = TypeIndex::default();
@@ -177,7 +178,7 @@ impl ClusterView {
 }
 
 impl TypeView {
-    /// The shard of a key. An instance of a pool has the shard of its number.
+    /// Returns the shard of a key. A pool instance belongs to the shard with the instance's number.
     ///
     /// # Panics
     /// If the type has no shards, which registration rules out.
@@ -187,7 +188,8 @@ impl TypeView {
         self.instance_of(key).unwrap_or_else(|| shard_of(key, count))
     }
 
-    /// The number of a pool's instance, if the type is a pool and the key names one of its instances as Callboard writes it.
+    /// Returns the instance number if the type is a pool and the key is the canonical decimal number of one of its
+    /// instances.
     #[must_use]
     pub fn instance_of(&self, key: &str) -> Option<u32> {
         if self.definition.kind != Kind::Pooled || (key.len() > 1 && key.starts_with('0')) {
@@ -198,7 +200,7 @@ impl TypeView {
         ((number as usize) < self.shards.len()).then_some(number)
     }
 
-    /// The shard of a key whose [`key_hash`](crate::shard::key_hash) is known; not for pools.
+    /// Returns the shard for a precomputed [`key_hash`](crate::shard::key_hash). Not valid for pools.
     ///
     /// # Panics
     /// As [`shard_of`](Self::shard_of).
@@ -208,7 +210,7 @@ impl TypeView {
         u32::try_from(shard).expect("at most SHARDS_MAX shards")
     }
 
-    /// Names an actor of this type.
+    /// Returns the id of an actor of this type.
     #[must_use]
     pub fn actor_id(&self, key: &str) -> ActorId {
         ActorId {
@@ -218,7 +220,7 @@ impl TypeView {
         }
     }
 
-    /// Names a shard of this type.
+    /// Returns the id of a shard of this type.
     #[must_use]
     pub fn shard_id(&self, number: u32) -> ShardId {
         ShardId { system: Arc::clone(&self.system), actor_type: Arc::clone(&self.name), number }

@@ -1,9 +1,9 @@
-//! How somebody gets a role that is missing: the command for whoever reads the refusal.
+//! Builds the command that grants a missing role, for use in permission errors.
 
 use super::{Part, Role, Target};
 
-/// The command that gives the role for the target's actors, or for all of its system. None if a name in it could mean
-/// something else to a shell or on a screen: names come from callers.
+/// Returns the command that grants the role for the target's actors, or for its whole system. Names come from callers,
+/// so this returns `None` if a shell could misinterpret a name or a terminal could display it misleadingly.
 pub(super) fn command(who: &str, role: Role, target: &Target<'_>) -> Option<String> {
     let who = quoted(&pattern(Part::One(who))?)?;
     let command = format!("callboard access allow {who} {}", role.name());
@@ -16,7 +16,7 @@ pub(super) fn command(who: &str, role: Role, target: &Target<'_>) -> Option<Stri
     Some(format!("{command} {actors} --system {system}"))
 }
 
-/// A pattern for the part and nothing else; None for a name that is itself one for more.
+/// Returns a pattern that matches exactly this part, or `None` if the name contains pattern syntax.
 fn pattern(part: Part<'_>) -> Option<String> {
     match part {
         Part::One(text) => (!text.contains(['*', '{'])).then(|| text.to_owned()),
@@ -24,9 +24,9 @@ fn pattern(part: Part<'_>) -> Option<String> {
     }
 }
 
-/// One word for a shell.
+/// Quotes the text as one shell word. Returns `None` if that is not safe.
 fn quoted(text: &str) -> Option<String> {
-    // What has to be escaped to be seen is not what it looks like.
+    // Reject single quotes and characters that are invisible unless escaped.
     let is_plain = |letter: char| letter.escape_debug().len() == 1 || "\"\\".contains(letter);
     text.chars().all(is_plain).then(|| format!("'{text}'"))
 }

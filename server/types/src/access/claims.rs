@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// The members of a JSON object in a token.
+/// The fields of a JSON object in a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims(pub BTreeMap<String, Claim>);
 
@@ -22,9 +22,10 @@ pub enum Claim {
 }
 
 impl Claims {
-    /// Finds a claim by name. A dot leads into an object, unless a claim has the dot in its own name.
+    /// Finds a claim by name. A dot selects a field of a nested object, unless a claim has the dot in its own name.
     ///
-    /// A path through a value that is not an object gives [`Claim::Other`], because the claim is unreadable and not absent.
+    /// A path through a value that is not an object returns [`Claim::Other`], because the claim is unreadable rather
+    /// than absent.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Claim> {
         self.0.get(name).or_else(|| {
@@ -37,7 +38,7 @@ impl Claims {
 }
 
 impl Claim {
-    /// The values that a placeholder can stand for, or `None` if the claim has none.
+    /// Returns the values that a placeholder can match, or `None` if the claim has none.
     pub(super) fn values(&self) -> Option<&[String]> {
         match self {
             Self::Text(text) => Some(std::slice::from_ref(text)),

@@ -1,4 +1,5 @@
-//! Patterns in access rules: a text, a prefix with `*` at its end, or either with placeholders for the caller's claims.
+//! Patterns in access rules: exact text or a prefix that ends in `*`, optionally with placeholders for the caller's
+//! claims.
 
 use std::fmt;
 
@@ -10,9 +11,10 @@ use crate::{
     error::{CallError, ErrorKind},
 };
 
-/// Encloses a placeholder in the stored form. No release accepts it in a pattern, so braces in older rules stay text.
+/// The delimiter around a placeholder in the stored form. No release accepts this character in a pattern, so braces in
+/// rules from older releases remain literal text.
 const MARK: char = '\0';
-/// The placeholder for the caller's name without its kind.
+/// The placeholder for the caller's name without its prefix, such as `jwt:`.
 const SUBJECT: &str = "subject";
 /// The start of a placeholder for a claim.
 const CLAIM: &str = "claim:";
@@ -40,7 +42,7 @@ pub(super) enum Unresolved<'a> {
 }
 
 impl Pattern {
-    /// Parses a pattern in which braces are text. An empty text is `*`.
+    /// Parses a pattern in which braces are literal text. An empty string means `*`.
     ///
     /// # Errors
     /// The text is too long, or has a `*` before its end.
@@ -48,16 +50,16 @@ impl Pattern {
         check_field(field, text, bytes_max + 1)?;
         let stem = text.strip_suffix('*').unwrap_or(text);
         if stem.contains('*') {
-            let text = format!("{field} may have a * at its end only, which stands for any rest");
+            let text = format!("{field} may contain a * only at its end, where it matches any suffix");
             return Err(invalid(field, text));
         }
         Ok(if text.is_empty() { Self::any() } else { Self(text.to_owned()) })
     }
 
-    /// Reads `{subject}` and `{claim:NAME}` in a literal pattern as placeholders.
+    /// Converts `{subject}` and `{claim:NAME}` in a literal pattern into placeholders.
     ///
     /// # Errors
-    /// A placeholder names no claim, or nothing marks the end of its value.
+    /// A placeholder has no claim name, or lacks the separator that ends its value.
     pub fn with_placeholders(&self, field: &str) -> Result<Self, CallError> {
         let (mut stored, mut rest) = (String::new(), self.0.as_str());
         while let Some((before, name, after)) = next_placeholder(rest) {
@@ -77,36 +79,36 @@ impl Pattern {
         Ok(Self(stored + rest))
     }
 
-    /// The pattern that matches everything.
+    /// Returns the pattern that matches everything.
     #[must_use]
     pub fn any() -> Self {
         Self("*".to_owned())
     }
 
-    /// The stored form, which is the text itself unless it has placeholders.
+    /// Returns the stored form, which is the text itself unless it has placeholders.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The text before a final `*`.
+    /// Returns the text before a final `*`, if there is one.
     #[must_use]
     pub fn stem(&self) -> Option<&str> {
         self.0.strip_suffix('*')
     }
 
-    /// True if what the pattern matches depends on the caller.
+    /// Returns true if the pattern has placeholders, so that its matches depend on the caller.
     #[must_use]
     pub fn has_placeholders(&self) -> bool {
         self.0.contains(MARK)
     }
 
-    /// True if the pattern has text that looks like a placeholder.
+    /// Returns true if the pattern has literal text that looks like a placeholder.
     pub(super) fn looks_like_placeholder(&self) -> bool {
         next_placeholder(&self.0).is_some()
     }
 
-    /// True if the pattern matches this text for this caller.
+    /// Returns true if the pattern matches this text for this caller.
     #[must_use]
     pub fn matches(&self, text: &str, caller: &Principal) -> bool {
         if self.has_placeholders() {
@@ -115,7 +117,7 @@ impl Pattern {
         self.stem().map_or(self.0 == text, |stem| text.starts_with(stem))
     }
 
-    /// True if the pattern matches all of the part. Rules that allow need this.
+    /// Returns true if the pattern matches every name in `part`. Used for allow rules.
     pub(super) fn covers(&self, part: Part<'_>, caller: &Principal) -> bool {
         match part {
             Part::One(text) => self.matches(text, caller),
@@ -123,8 +125,8 @@ impl Pattern {
         }
     }
 
-    /// True if the pattern may match any of the part. Rules that deny need this, so a placeholder without a usable value
-    /// matches everything from its position on.
+    /// Returns true if the pattern may match any name in `part`. Used for deny rules, so a placeholder without a usable
+    /// value matches everything from its position on.
     pub(super) fn touches(&self, part: Part<'_>, caller: &Principal) -> bool {
         let prefix = self.0.split_once(MARK).map(|(prefix, _)| prefix).or(self.stem());
         match (part, prefix) {
@@ -139,7 +141,7 @@ impl Pattern {
         }
     }
 
-    /// The text before the first placeholder, and the placeholders.
+    /// Returns the text before the first placeholder, and the placeholders.
     fn placeholders(&self) -> (&str, impl Iterator<Item = Placeholder<'_>>) {
         let is_prefix = self.stem().is_some();
         let mut parts = self.stem().unwrap_or(&self.0).split(MARK).peekable();
@@ -153,7 +155,8 @@ impl Pattern {
         (prefix, placeholders)
     }
 
-    /// A value ends at the first separator, so one text never matches the values of two callers.
+    /// Matches a text against a pattern with placeholders. A value ends at the first separator, so one text never
+    /// matches the values of two callers.
     fn match_placeholders(&self, text: &str, caller: &Principal) -> Option<()> {
         let (prefix, placeholders) = self.placeholders();
         let mut rest = text.strip_prefix(prefix)?;
@@ -171,7 +174,7 @@ impl Pattern {
         Some(())
     }
 
-    /// The first placeholder for which the caller has no value, or a value that cannot match.
+    /// Returns the first placeholder for which the caller has no value, or has a value that cannot match.
     pub(super) fn unresolved(&self, caller: &Principal) -> Option<Unresolved<'_>> {
         self.placeholders().1.find_map(|Placeholder { name, separator, .. }| {
             let Some(mut values) = values(name, caller) else {
@@ -186,7 +189,7 @@ impl Pattern {
     }
 }
 
-/// The pattern as users write it.
+/// Formats the pattern as users write it.
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.split(MARK).enumerate().try_for_each(|(position, part)| match position % 2 {
@@ -196,7 +199,7 @@ impl fmt::Display for Pattern {
     }
 }
 
-/// The caller's values for a placeholder, or `None` if the caller lacks the claim.
+/// Returns the caller's values for a placeholder, or `None` if the caller lacks the claim.
 fn values<'a>(name: &str, caller: &'a Principal) -> Option<impl Iterator<Item = &'a str>> {
     let (subject, claimed) = match name.strip_prefix(CLAIM) {
         Some(claim) => (None, caller.claims.get(claim).and_then(Claim::values)?),

@@ -1,4 +1,4 @@
-//! Rules: one says that somebody has a role somewhere, or does not.
+//! Access rules. Each rule grants or denies a role to some principals for some targets.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,13 +8,13 @@ use crate::{
     limits,
 };
 
-/// How the names of callers begin.
+/// The valid prefixes of principal names.
 const KINDS: [&str; 4] = [KEY, "jwt:", "group:", "cert:"];
 
-/// What a request needs. Each RPC names its own in the protocol.
+/// The permission that a request requires. Each RPC declares its permission in the proto files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Permission {
-    /// Run actions now.
+    /// Call actions.
     Call,
     /// Publish to channels.
     Publish,
@@ -24,11 +24,11 @@ pub enum Permission {
     Schedule,
     /// Register types and run their actors.
     Host,
-    /// Look at states, types, schedules, hosts and the cluster.
+    /// Inspect states, types, schedules, hosts and the cluster.
     View,
     /// Save, delete and restore actors, retry dead letters, drain nodes.
     Operate,
-    /// Say who may do what, take backups, remove nodes.
+    /// Manage access, take backups, remove nodes.
     Admin,
 }
 
@@ -39,9 +39,9 @@ pub enum Role {
     Caller,
     /// Runs actors.
     Host,
-    /// Looks at everything.
+    /// Has read-only access to everything.
     Viewer,
-    /// Looks at everything, calls, and keeps things going.
+    /// Has every permission except host and admin.
     Operator,
     /// May do everything.
     Admin,
@@ -53,27 +53,27 @@ pub enum Role {
     Scheduler,
 }
 
-/// Whether a rule gives or takes.
+/// Whether a rule grants or denies its role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Effect {
-    /// The role is given.
+    /// The role is granted.
     Allow,
-    /// What the role allows is forbidden, whatever other rules say.
+    /// The role's permissions are denied, regardless of other rules.
     Deny,
 }
 
-/// Somebody has a role, or does not, for what the patterns name.
+/// A rule that grants or denies a role to principals, for the targets that its patterns match.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Rule {
     /// Allow or deny.
     pub effect: Effect,
-    /// Callers by name: `key:web`, `cert:*`, `anonymous`, or groups: `group:ops`.
+    /// The principals, by name (`key:web`, `cert:*`, `anonymous`) or by group (`group:ops`).
     pub who: Pattern,
-    /// Which permissions.
+    /// The role that is granted or denied.
     pub role: Role,
     /// The system.
     pub system: Pattern,
-    /// The type; a channel counts as the type `#channel`.
+    /// The actor type. A channel is matched as the type `#channel`.
     pub actor_type: Pattern,
     /// The actor's key.
     pub key: Pattern,
@@ -82,7 +82,7 @@ pub struct Rule {
 }
 
 impl Permission {
-    /// Every one, for tables and tests.
+    /// All permissions, for tables and tests.
     pub const ALL: [Self; 8] = [
         Self::Call,
         Self::Publish,
@@ -93,10 +93,10 @@ impl Permission {
         Self::Operate,
         Self::Admin,
     ];
-    /// The permissions of the role caller.
+    /// The permissions of the `caller` role.
     pub const OF_CALLERS: [Self; 4] = [Self::Call, Self::Publish, Self::Subscribe, Self::Schedule];
 
-    /// The smallest role that has it.
+    /// Returns the smallest role that has this permission.
     #[must_use]
     pub fn role(self) -> Role {
         match self {
@@ -111,7 +111,7 @@ impl Permission {
         }
     }
 
-    /// The verb for refusals: "NAME may not VERB TARGET".
+    /// Returns the verb for permission errors: "NAME may not VERB TARGET".
     pub(super) fn verb(self) -> &'static str {
         match self {
             Self::Call => "call",
@@ -127,7 +127,7 @@ impl Permission {
 }
 
 impl Role {
-    /// Every one, the smaller ones first.
+    /// All roles, with the less powerful ones first.
     pub const ALL: [Self; 8] = [
         Self::Publisher,
         Self::Subscriber,
@@ -139,7 +139,7 @@ impl Role {
         Self::Admin,
     ];
 
-    /// True if whoever has the role may do that.
+    /// Returns true if the role includes the permission.
     #[must_use]
     pub fn has(self, permission: Permission) -> bool {
         match self {
@@ -150,7 +150,7 @@ impl Role {
         }
     }
 
-    /// Its name.
+    /// Returns the role's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -165,7 +165,7 @@ impl Role {
         }
     }
 
-    /// The role of a name.
+    /// Returns the role with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|role| role.name() == name)
@@ -173,18 +173,19 @@ impl Role {
 }
 
 impl Rule {
-    /// Parses a rule with placeholders in its system, type and key. Empty patterns are `*`.
+    /// Parses a rule whose system, type and key may contain placeholders. Empty patterns mean `*`.
     ///
-    /// Allowing a caller only the action `publish` or `subscribe` of a channel gives the role publisher or subscriber.
+    /// A rule that allows the `caller` role only the action `publish` or `subscribe` of a channel is converted to the
+    /// `publisher` or `subscriber` role.
     ///
     /// # Errors
-    /// As [`literal`](Self::literal), and for a placeholder that is invalid or in another pattern.
+    /// The errors of [`literal`](Self::literal), or a placeholder is invalid or appears in the principal or action.
     pub fn parse(effect: Effect, who: &str, role: Role, on: [&str; 4]) -> Result<Self, CallError> {
         let mut rule = Self::literal(effect, who, role, on)?;
         for (field, pattern) in [("who", &rule.who), ("action", &rule.action)] {
             if pattern.looks_like_placeholder() {
                 let text = format!(
-                    "{field} cannot have a placeholder; the system, type, key and channel can"
+                    "{field} cannot have a placeholder; only the system, type, key and channel can"
                 );
                 return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", field));
             }
@@ -198,10 +199,10 @@ impl Rule {
         Ok(rule)
     }
 
-    /// Parses a rule whose braces are text. Empty patterns are `*`.
+    /// Parses a rule whose braces are literal text. Empty patterns mean `*`.
     ///
     /// # Errors
-    /// A pattern is invalid, no principal is named, or a pattern does not fit the role.
+    /// A pattern is invalid, no principal is named, or a pattern cannot be used with the role.
     pub fn literal(
         effect: Effect,
         who: &str,
@@ -210,7 +211,7 @@ impl Rule {
     ) -> Result<Self, CallError> {
         let [system, actor_type, key, action] = on;
         if who.is_empty() {
-            let text = "the rule names nobody; write who it is about, or * for everybody";
+            let text = "the rule has no principal; specify one, or * for all principals";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
         let stem = who.strip_suffix('*');
@@ -219,7 +220,8 @@ impl Rule {
             .any(|kind| who.starts_with(kind) || stem.is_some_and(|stem| kind.starts_with(stem)));
         if who != ANONYMOUS && !is_name {
             let text = format!(
-                "\"{}\" is nobody's name: callers are called key:NAME, jwt:SUBJECT, group:GROUP, cert:NAME or {ANONYMOUS}",
+                "\"{}\" is not a valid principal; use key:NAME, jwt:SUBJECT, group:GROUP, cert:NAME or \
+                     {ANONYMOUS}",
                 who.escape_debug()
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
@@ -235,7 +237,7 @@ impl Rule {
         };
         if ![Role::Caller, Role::Scheduler].contains(&role) && rule.action != Pattern::any() {
             let text =
-                format!("the role {} takes no action; only caller and scheduler do", role.name());
+                format!("the role {} cannot be limited to an action; only caller and scheduler can", role.name());
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "action"));
         }
         let names_channels = rule.actor_type == Pattern::any() || actor_type.starts_with(CHANNEL);
@@ -243,13 +245,13 @@ impl Rule {
             && !(names_channels && rule.key == Pattern::any())
         {
             let text =
-                format!("the role {} is for channels; write '#NAME' or '#PREFIX*'", role.name());
+                format!("the role {} applies only to channels; specify '#NAME' or '#PREFIX*'", role.name());
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "type"));
         }
         Ok(rule)
     }
 
-    /// The role that a rule means if it allows one action of a channel.
+    /// Returns the equivalent channel role if the rule allows only `publish` or `subscribe` on a channel.
     fn channel_role(&self) -> Option<Role> {
         let is_channel =
             self.actor_type.as_str().starts_with(CHANNEL) && self.key == Pattern::any();
@@ -258,14 +260,14 @@ impl Rule {
         is("publish").then_some(Role::Publisher).or(is("subscribe").then_some(Role::Subscriber))
     }
 
-    /// True if [`parse`](Self::parse) would read the rule's text as another rule.
+    /// Returns true if [`parse`](Self::parse) would turn this rule's text into a different rule.
     #[must_use]
     pub fn is_literal(&self) -> bool {
         let patterns = [&self.who, &self.system, &self.actor_type, &self.key, &self.action];
         patterns.into_iter().any(Pattern::looks_like_placeholder) || self.channel_role().is_some()
     }
 
-    /// True if nodes before command version 12 cannot apply the rule.
+    /// Returns true if nodes before command version 12 cannot apply the rule.
     #[must_use]
     pub fn is_extended(&self) -> bool {
         let patterns = [&self.system, &self.actor_type, &self.key];
@@ -273,7 +275,7 @@ impl Rule {
             || patterns.into_iter().any(Pattern::has_placeholders)
     }
 
-    /// The rule in one line, for people.
+    /// Formats the rule as one human-readable line.
     #[must_use]
     pub fn line(&self) -> String {
         let effect = match self.effect {
@@ -295,7 +297,8 @@ impl Rule {
         line
     }
 
-    /// True if a rule that allows is about anything in a system, or one that denies about all of it.
+    /// Returns true if this is an allow rule that matches anything in the system, or a deny rule that matches the whole
+    /// system.
     pub(super) fn reaches(&self, caller: &Principal, permission: Permission, system: &str) -> bool {
         let rest = [&self.actor_type, &self.key, &self.action];
         let fits =
@@ -303,8 +306,8 @@ impl Rule {
         fits && self.role.has(permission) && self.fits(&self.system, Part::One(system), caller)
     }
 
-    /// True if the rule says something about this request. One that allows must be about all of it, one that denies
-    /// about any of it.
+    /// Returns true if the rule applies to this request. An allow rule must match the whole target; a deny rule may
+    /// match any part of it.
     pub(super) fn decides(
         &self,
         caller: &Principal,

@@ -1,15 +1,15 @@
 //! The systems, types, keys and actions that a request concerns.
 
-/// One part of what a request is about.
+/// One component of a target: its system, type, key or action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part<'a> {
-    /// This one.
+    /// Exactly this name.
     One(&'a str),
-    /// All that begin like this.
+    /// All names with this prefix.
     All(&'a str),
 }
 
-/// What a request is about.
+/// The resources that a request accesses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target<'a> {
     pub(super) system: Part<'a>,
@@ -27,32 +27,33 @@ impl<'a> Target<'a> {
         action: Part::All(""),
     };
 
-    /// All of a system.
+    /// Returns the target for a whole system.
     #[must_use]
     pub fn system(system: &'a str) -> Self {
         Self { system: Part::One(system), ..Self::CLUSTER }
     }
 
-    /// All of a type.
+    /// Returns the target for all actors of a type.
     #[must_use]
     pub fn of_type(system: &'a str, actor_type: &'a str) -> Self {
         Self { actor_type: Part::One(actor_type), ..Self::system(system) }
     }
 
-    /// One actor. An empty key is that of a type with one actor only, which has the type's name.
+    /// Returns the target for one actor. An empty key means the only actor of a named type, whose key is the type's
+    /// name.
     #[must_use]
     pub fn actor(system: &'a str, actor_type: &'a str, key: &'a str) -> Self {
         let key = if key.is_empty() { actor_type } else { key };
         Self { key: Part::One(key), ..Self::of_type(system, actor_type) }
     }
 
-    /// Every actor of a type whose key begins so.
+    /// Returns the target for all actors of a type whose keys have this prefix.
     #[must_use]
     pub fn keys(system: &'a str, actor_type: &'a str, start: &'a str) -> Self {
         Self { key: Part::All(start), ..Self::of_type(system, actor_type) }
     }
 
-    /// The same, for one action.
+    /// Narrows the target to one action.
     #[must_use]
     pub fn action(self, action: &'a str) -> Self {
         Self { action: Part::One(action), ..self }

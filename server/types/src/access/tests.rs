@@ -137,7 +137,7 @@ fn a_revoked_key_takes_its_rules_with_it_and_a_new_one_of_that_name_is_somebody_
     assert!(!access.add_key(key("web", 1, 0)).unwrap(), "a repetition");
     access.add_key(key("web", 2, 0)).expect_err("the name is taken");
     access.add_rule(rule(Effect::Allow, "key:web", Role::Caller, ["", "", "", ""])).unwrap();
-    let holder = Caller::Known(access.holder(&[1; 32]).expect("it has the key"));
+    let holder = Caller::Known(access.holder(&[1; 32]).expect("the key exists"));
     assert!(access.check_known(&holder, Millis(5)).is_ok());
     assert!(access.holder(&[2; 32]).is_none());
 
@@ -152,7 +152,7 @@ fn a_revoked_key_takes_its_rules_with_it_and_a_new_one_of_that_name_is_somebody_
 fn a_key_ends_at_its_time() {
     let mut access = Access::default();
     access.add_key(key("web", 1, 100)).unwrap();
-    let holder = Caller::Known(access.holder(&[1; 32]).expect("it has the key"));
+    let holder = Caller::Known(access.holder(&[1; 32]).expect("the key exists"));
     assert!(access.check_known(&holder, Millis(99)).is_ok());
     access.check_known(&holder, Millis(100)).expect_err("expired");
 }
@@ -160,12 +160,12 @@ fn a_key_ends_at_its_time() {
 #[test]
 fn what_cannot_be_a_rule_is_refused() {
     for on in [["a*b", "", "", ""], ["", "x\0", "", ""], ["", "", "**", ""]] {
-        Rule::parse(Effect::Allow, "key:a", Role::Caller, on).expect_err("no pattern");
+        Rule::parse(Effect::Allow, "key:a", Role::Caller, on).expect_err("invalid pattern");
     }
     for who in ["web", "KEY:web", "user:web", "admin-key", "anonymouse"] {
         Rule::parse(Effect::Allow, who, Role::Caller, ["", "", "", ""]).expect_err(who);
     }
-    Rule::parse(Effect::Allow, "", Role::Caller, ["", "", "", ""]).expect_err("about nobody");
+    Rule::parse(Effect::Allow, "", Role::Caller, ["", "", "", ""]).expect_err("no principal");
     Rule::parse(Effect::Allow, "key:a", Role::Viewer, ["", "", "", "add"]).expect_err("no action");
 }
 
