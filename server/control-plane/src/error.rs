@@ -1,85 +1,87 @@
-//! Why a control plane does not start, or cannot go on.
+//! Errors that prevent the control plane from starting or continuing.
 
 use std::{io, path::PathBuf};
 
-/// Why a control plane did not start.
+/// The reason why the control plane failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The data folder cannot be used.
-    #[error("the data folder {} cannot be used: {source}", path.display())]
+    /// The data directory cannot be used.
+    #[error("the data directory {} cannot be used: {source}", path.display())]
     DataFolder {
-        /// The folder or the file in it.
+        /// The directory, or the file in it.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Another process uses the data folder.
-    #[error("the data folder {} is in use by another process; stop it first", path.display())]
+    /// Another process is using the data directory.
+    #[error("the data directory {} is in use by another process; stop it first", path.display())]
     InUse {
-        /// The file that is held.
+        /// The locked file.
         path: PathBuf,
     },
-    /// A newer version of Callboard wrote the data folder.
+    /// A newer version of Callboard wrote the data directory.
     #[error(
-        "the data folder {} has format {found}, and this version knows formats up to {known}: a newer callboard \
-         wrote it. Start that version, or a newer one; nothing was changed",
+        "the data directory {} has format {found}, but this version supports formats up to {known}: a newer \
+             callboard wrote it. Start that version or a newer one; nothing was changed",
         path.display()
     )]
     NewerFormat {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// What it has.
+        /// The directory's format.
         found: u32,
-        /// What this version knows.
+        /// The newest format that this version supports.
         known: u32,
     },
-    /// The node's name is there, and what it agreed to is not.
+    /// The node's identity exists, but its Raft log is missing.
     #[error(
-        "{} is missing, although the node has been a member of its cluster: without it the node could break promises \
-         that it made. Restore the whole data folder, or start with an empty one as a new node",
+        "{} is missing, although the node has been a member of its cluster; without it, the node could \
+             contradict its earlier Raft votes and acknowledgements. Restore the whole data directory, or start \
+             as a new node with an empty one",
         path.display()
     )]
     LogMissing {
         /// The file.
         path: PathBuf,
     },
-    /// What the node wrote down cannot be read. It was left as it is.
+    /// The node's Raft log or snapshot cannot be read. It was left unchanged.
     #[error(
-        "what this node agreed to cannot be read from {}: {what}. Nothing was changed. If a newer \
-         version of callboard wrote it, start that one. If other nodes of the cluster \
-         are there, remove this one (`callboard cluster remove`), empty its data folder, and let it join again: it \
-         gets everything from them. Otherwise restore the folder, or use `callboard cluster recover`",
+        "this node's cluster metadata cannot be read from {}: {what}. Nothing was changed. If a newer \
+             version of callboard wrote it, start that version. If other nodes of the cluster are running, remove \
+             this node (`callboard cluster remove`), empty its data directory, and let it join again. Otherwise \
+             restore the directory, or use `callboard cluster recover`",
         path.display()
     )]
     Damaged {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the damage.
         what: String,
     },
-    /// The cluster does not take the node.
-    #[error("the cluster at {address} does not let this node in: {reason}")]
+    /// The cluster rejected the node's request to join.
+    #[error("the cluster at {address} rejected this node: {reason}")]
     NotAdmitted {
-        /// Who said so.
+        /// The address of the member that rejected the request.
         address: String,
-        /// Why, and what to do.
+        /// The reason for the rejection, with advice.
         reason: String,
     },
     /// A backup cannot be used.
     #[error("the backup of the control plane cannot be used: {0}")]
     Backup(String),
     /// A setting contradicts another one.
-    #[error("the control plane's settings do not fit together: {0}")]
+    #[error("the control plane's settings conflict: {0}")]
     Options(String),
-    /// It ended while it started.
+    /// The control plane failed during startup.
     #[error(transparent)]
     Fatal(#[from] Fatal),
     /// The node did not become ready in time.
-    #[error("the control plane did not become ready within {0} s; the log says what it waits for")]
+    #[error("the control plane did not become ready within {0} s; see the log for the cause")]
     NotReady(u64),
 }
 
-/// The control plane cannot go on, and the node must exit: what is on disk decides how it comes back.
+/// An error after which the control plane cannot continue. The node must exit, and recovers from its data directory at
+/// the next start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the control plane stopped: {0}")]
 pub struct Fatal(pub String);

@@ -1,17 +1,20 @@
-//! Leases: who may answer for its shards, and who is taken to be gone. Two pure machines and the times between them.
+//! Leases decide which nodes may serve their shards and which are considered down. This module has two pure state
+//! machines and their timings.
 //!
-//! * [`Holder`]: the node's side. It sends renewals and learns how long it may serve.
-//! * [`Keeper`]: the leader's side. It hears renewals and learns who was silent for too long.
+//! * [`Holder`]: the node's side. It sends renewals and computes how long the node may serve.
+//! * [`Keeper`]: the leader's lease tracker. It receives renewals and detects expired leases.
 //!
-//! The same messages carry the [`time`].
+//! The same messages carry the cluster [`time`].
 //!
-//! Why two nodes never serve the same shard: a renewal is sent at `s` and received later, at `r`. The holder serves
-//! until `s + lease − margin` by its own clock; the keeper waits until `r + lease + margin` by its own. `s` is before
-//! `r`, so the clocks' origins do not matter, and their rates may differ as long as twice the margin makes up for it:
-//! with `lease` 2 s and `margin` 200 ms, by 10 % each. A new leader knows nothing of what its predecessor confirmed, but
-//! every renewal confirmed by that was sent before a majority voted for the new one; so it waits as if it had heard
-//! everybody at its election. And a node is never confirmed by a log that is behind what took its shards away: it serves
-//! only once it applied as much as the leader had agreed on when it confirmed.
+//! Two nodes never serve the same shard, for this reason. A renewal is sent at `s` and received later, at `r`. The
+//! holder serves until `s + lease − margin` by its own clock, and the leader waits until `r + lease + margin` by its
+//! own. Because `s` is before `r`, the clocks' origins do not matter. Their rates may differ as long as twice the
+//! margin covers the drift: 10 % each with a `lease` of 2 s and a `margin` of 200 ms.
+//!
+//! A new leader has no record of the renewals that its predecessor confirmed, but all of them were sent before a
+//! majority voted for the new leader. It therefore waits as if every node had renewed at the election. Finally, a node
+//! serves only after it has applied everything that was committed when the leader confirmed the renewal, so it cannot
+//! miss the loss of its shards.
 
 pub mod holder;
 pub mod keeper;
@@ -22,16 +25,16 @@ use std::time::Duration;
 pub use holder::{Grant, Holder, Standing};
 pub use keeper::{Heard, Keeper};
 
-/// The times that leases are made of. The same on every node of a cluster.
+/// The lease timings. They must be the same on every node of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
-    /// From one renewal to the next.
+    /// The interval between renewals.
     pub renewal: Duration,
-    /// How long a lease lasts from the moment at which the renewal was sent, before the margin is taken off.
+    /// How long a lease lasts after the renewal was sent, before the margin is subtracted.
     pub lease: Duration,
-    /// What the holder ends earlier and the keeper waits longer.
+    /// The safety margin: the holder stops this much earlier, and the leader waits this much longer.
     pub margin: Duration,
-    /// The longest time that a node waits for a leader before it stands for election.
+    /// The longest time that a node waits for a leader before it starts an election.
     pub election_max: Duration,
 }
 
@@ -46,12 +49,12 @@ impl Default for Timings {
     }
 }
 
-/// Times that would let leases end whenever the leader changes.
+/// The error for timings under which leases would expire at every change of leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the lease ({lease:?}) without margin ({margin:?}) and renewal ({renewal:?}) must be more than twice the longest \
-     election timeout ({election_max:?}): otherwise every change of leader stops all nodes. Lengthen the lease, or \
-     shorten the others"
+    "the lease ({lease:?}) minus the margin ({margin:?}) and the renewal interval ({renewal:?}) must be more \
+         than twice the longest election timeout ({election_max:?}): otherwise every change of leader stops all \
+         nodes. Lengthen the lease, or shorten the others"
 )]
 pub struct TimingsError {
     lease: Duration,
@@ -61,10 +64,10 @@ pub struct TimingsError {
 }
 
 impl Timings {
-    /// Checks that a lease outlasts an election that fails once.
+    /// Checks that a lease outlasts one failed election and its retry.
     ///
     /// # Errors
-    /// It does not, or there is no margin.
+    /// The lease is too short, or the margin or renewal interval is zero.
     pub fn check(&self) -> Result<(), TimingsError> {
         let rest = self.lease.saturating_sub(self.margin).saturating_sub(self.renewal);
         if rest > 2 * self.election_max && !self.margin.is_zero() && !self.renewal.is_zero() {
@@ -74,12 +77,12 @@ impl Timings {
         Err(TimingsError { lease, margin, renewal, election_max })
     }
 
-    /// How long a holder serves after it sent a renewal, in microseconds.
+    /// Returns how long a holder serves after sending a renewal, in microseconds.
     fn served(&self) -> u64 {
         micros(self.lease.saturating_sub(self.margin))
     }
 
-    /// How long a keeper waits after it received one, in microseconds.
+    /// Returns how long the leader waits after receiving a renewal, in microseconds.
     fn awaited(&self) -> u64 {
         micros(self.lease.saturating_add(self.margin))
     }

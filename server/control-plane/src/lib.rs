@@ -1,17 +1,18 @@
-//! The control plane: what the cluster agrees on, by Raft, and the view of it that every node holds.
+//! The control plane: cluster metadata replicated with Raft, and each node's view of it.
 //!
-//! * [`machine`]: the agreed state as a pure machine. Start reading here.
-//! * `raft`: the shell around it: durable log, snapshots, network. The only place that knows openraft.
-//! * `view`: the machine's state as the [`callboard_types::ClusterView`] on a watch.
-//! * [`lease`]: who may answer for its shards, and who is taken to be gone, as pure machines. `renew` and
-//!   `confirm` are the shells around them.
-//! * `entrance`, `first_start`, `life`: how a node becomes a member, and how its process begins.
-//! * `steward`: what the leader does without being asked. [`tolerance`]: what it cannot mend without an operator.
-//! * [`schedules`]: computes when schedules are due, and proposes what becomes of them.
-//! * [`service`]: starts and stops all of it. [`handle`]: what the rest of the node sees.
+//! * [`machine`]: the replicated state, as a pure state machine. Start reading here.
+//! * `raft`: the durable log, snapshots and network around the state machine.
+//! * `view`: publishes the state as a [`callboard_types::ClusterView`] on a watch channel.
+//! * [`lease`]: pure state machines that decide which nodes may serve and which are down. `renew` and `confirm` are
+//!   their async shells.
+//! * `entrance`, `first_start`, `life`: joining a cluster, and starting a new incarnation of a node.
+//! * `steward`: the leader reconciler. [`tolerance`]: fault tolerance, and advice for operators.
+//! * [`schedules`]: computes due times, and proposes changes to schedules.
+//! * [`service`]: starts and stops the control plane. [`handle`]: its API for the rest of the node.
 //! * [`grpc`]: `callboard.control.v1` for operators, and `callboard.peer.v1` between nodes.
 //!
-//! It decides who owns what; it never runs an actor, and it never imports the data plane. They meet in the view.
+//! The control plane decides which node owns each shard. It never runs an actor and never imports the data plane; the
+//! two planes share only the cluster view.
 
 mod confirm;
 mod entrance;

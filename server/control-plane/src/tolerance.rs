@@ -1,39 +1,40 @@
-//! How many voters a cluster may lose before it stops, and what an operator should do if that is none. Pure.
+//! Computes how many voters a cluster can lose before it stops, and the advice for an operator if it can lose none.
+//! Pure.
 
 use callboard_types::{NodeState, NodeView};
 
-/// The effect that the loss of nodes would have on a cluster.
+/// The fault tolerance of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tolerance {
-    /// The number of voters that may be lost, whichever they are, while a majority remains.
+    /// The number of voters that the cluster can lose, in any combination, and still have a majority.
     pub losses: usize,
-    /// What to do. Empty if a loss is tolerated, or if the node is alone.
+    /// Advice for the operator. Empty if the cluster tolerates a loss or has only one node.
     pub advice: String,
-    /// Whether the number of losses changes without an operator.
+    /// Whether the tolerance will change without operator action.
     pub outlook: Outlook,
 }
 
-/// The direction in which a cluster's tolerance is going.
+/// The expected change in a cluster's fault tolerance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Outlook {
-    /// It stays as it is.
+    /// The tolerance will not change by itself.
     #[default]
     Steady,
-    /// A loss will be tolerated once the new nodes vote.
+    /// The cluster will tolerate a loss once its new nodes become voters.
     Recovering,
-    /// No leader with a majority answers, so the cluster has stopped or is holding an election.
+    /// No leader with a majority responds, so the cluster has stopped or is holding an election.
     NoMajority,
 }
 
 impl Tolerance {
-    /// The tolerance of a cluster with these nodes. Pass nodes that do not respond as down. `is_led` is true if a leader
-    /// answers and a majority follows it.
+    /// Computes the tolerance of a cluster with these nodes. Pass unresponsive nodes as down. `has_leader` is true if a
+    /// leader responds and a majority follows it.
     #[must_use]
     pub fn of(nodes: &[NodeView], is_led: bool) -> Self {
         if nodes.len() < 2 {
             return Self::default();
         }
-        // A later node at the same address shows that the earlier one is gone, before its lease ends.
+        // A newer node at the same address proves that the older one has stopped, even before its lease expires.
         let is_replaced = |node: &NodeView| {
             nodes.iter().any(|later| later.id > node.id && later.peer_address == node.peer_address)
         };
@@ -44,8 +45,8 @@ impl Tolerance {
         if !is_led || up.len() < majority {
             return Self::none(
                 Outlook::NoMajority,
-                "start the nodes that do not run. If the data folders of most voters are lost, stop every node, empty all \
-                 folders, and run `callboard cluster recover` on one",
+                "start the nodes that are not running. If most voters have lost their data directories, stop \
+                     every node, empty all data directories, and run `callboard cluster recover` on one node",
             );
         }
         if up.len() > majority {
@@ -65,7 +66,7 @@ impl Tolerance {
             &match down.as_slice() {
                 [] => format!("start one more node: {join}"),
                 down => format!(
-                    "start {} again, or a new node with an empty data folder, which takes its place: {join}",
+                    "start {} again, or replace it with a new node that has an empty data directory: {join}",
                     names(down)
                 ),
             },
@@ -92,7 +93,7 @@ mod tests {
     const DOWN: (bool, bool) = (true, false);
     const LEARNER: (bool, bool) = (false, true);
 
-    /// Nodes by whether they vote and run.
+    /// Builds nodes from pairs of (is a voter, is running).
     fn nodes(nodes: &[(bool, bool)]) -> Vec<NodeView> {
         let node = |(id, (voter, up)): (u64, &(bool, bool))| NodeView {
             id: NodeId(id),
@@ -113,7 +114,7 @@ mod tests {
         assert_eq!(tolerance(&[UP; 3]), Tolerance { losses: 1, ..Tolerance::default() });
         assert_eq!(tolerance(&[UP; 5]).losses, 2);
         assert_eq!(tolerance(&[UP, UP, DOWN, UP, UP]).losses, 1);
-        assert_eq!(tolerance(&[UP]), Tolerance::default(), "it has nobody to lose");
+        assert_eq!(tolerance(&[UP]), Tolerance::default(), "a single node needs no advice");
         let one_left = tolerance(&[UP, DOWN, UP]);
         assert_eq!(one_left.losses, 0);
         for part in ["start node 2 (n2:7070) again", "callboard serve --join n1:7072"] {

@@ -1,7 +1,7 @@
-//! What was agreed, as the view that both planes look at.
+//! Publishes committed cluster metadata as the cluster view, which both planes read.
 //!
-//! Two sources change it: the state machine, in log order, and elections, which are not in the log. Both go through one
-//! [`Publisher`], which replaces the view on its watch. Types that did not change are the same objects as before.
+//! The view has two sources: the state machine, in log order, and elections, which are not in the log. Both use one
+//! [`Publisher`], which replaces the view in a watch channel. Unchanged types are shared with the previous view.
 
 use std::sync::{
     Arc,
@@ -22,9 +22,9 @@ use crate::{
 pub(crate) struct Publisher {
     node: NodeId,
     view: watch::Sender<Arc<ClusterView>>,
-    /// Which version of the schedules this node has.
+    /// The version of the schedules on this node.
     schedules: watch::Sender<u64>,
-    /// How many views there were.
+    /// The number of views published so far.
     count: Arc<AtomicU64>,
 }
 
@@ -39,23 +39,23 @@ impl Publisher {
         self.view.subscribe()
     }
 
-    /// The version of the schedules, and each that follows. Views do not show schedules.
+    /// Subscribes to the version of the schedules. Views do not contain schedules.
     pub(crate) fn schedules(&self) -> watch::Receiver<u64> {
         self.schedules.subscribe()
     }
 
-    /// The newest view.
+    /// Returns the latest view.
     pub(crate) fn current(&self) -> Arc<ClusterView> {
         Arc::clone(&self.view.borrow())
     }
 
-    /// The newest view, and how many there were up to it.
+    /// Returns the latest view and the number of views published so far.
     pub(crate) fn counted(&self) -> (Arc<ClusterView>, u64) {
         let view = self.view.borrow();
         (Arc::clone(&view), self.count.load(Ordering::Acquire))
     }
 
-    /// Publishes what the machine holds, unless it is what the view shows already.
+    /// Publishes the state machine's state, unless the view already has that version.
     pub(crate) fn publish(&self, state: &State) {
         self.schedules.send_if_modified(|version| {
             let changed = *version != state.schedules_version;
@@ -77,7 +77,7 @@ impl Publisher {
         });
     }
 
-    /// Publishes who leads.
+    /// Publishes the current leader and term.
     pub(crate) fn publish_leader(&self, leader: Option<NodeId>, term: u64) {
         self.view.send_if_modified(|view| {
             if view.leader == leader && view.term == term {
@@ -97,10 +97,10 @@ impl Publisher {
     }
 }
 
-/// The command version of the first release that knows a turn's calls again by their actions alone.
+/// The first command version whose nodes fingerprint the outgoing calls of a turn by their action names only.
 const PRINTS_ACTIONS: u32 = 6;
 
-/// The view of a state, with what only elections know taken from the view before.
+/// Builds the view of a state. The leader and term are copied from the previous view.
 fn build(state: &State, before: &ClusterView) -> ClusterView {
     let voters: Vec<u64> = state.membership.membership().voter_ids().collect();
     let nodes = state.machine.members().map(|(id, member)| NodeView {
@@ -128,7 +128,7 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
     };
     let types: Vec<_> = state.machine.types().cloned().collect();
     if same(&types, &before.types) {
-        // Nothing to index anew: most versions change nodes, systems or a few types.
+        // Reuse the index: most versions change only nodes, systems or a few types.
         view.index = before.index.clone();
         view.types = types;
     } else {
@@ -137,11 +137,11 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
     view
 }
 
-/// Counts the shards that changed their owner: by plan, or because it was gone.
+/// Counts the shards that changed owner, either by a planned move or by a takeover from a failed node.
 fn count_moves(before: &ClusterView, after: &ClusterView) {
     let (mut planned, mut taken_over) = (0, 0);
     for now in &after.types {
-        // Types that are the same object, as nearly all are, cost one comparison.
+        // Nearly all types are shared between the views, and cost only a pointer comparison.
         let Some(was) = before.type_of(&now.system, &now.name).filter(|was| !Arc::ptr_eq(was, now))
         else {
             continue;
@@ -156,7 +156,7 @@ fn count_moves(before: &ClusterView, after: &ClusterView) {
     metrics::shards_moved(false, taken_over);
 }
 
-/// True if the lists name the same types in the same places, so that an index of one fits the other.
+/// Returns true if both lists have the same types in the same order, so that they can share an index.
 fn same(
     types: &[Arc<callboard_types::TypeView>],
     before: &[Arc<callboard_types::TypeView>],
@@ -225,7 +225,7 @@ mod tests {
         apply(&mut state, register(vec![TypeDefinition::new("Alpha")]));
         publisher.publish(&state);
         for name in ["Alpha", "Clock", "Counter"] {
-            assert_eq!(&*find(&publisher.current(), name).name, name, "found under its own name");
+            assert_eq!(&*find(&publisher.current(), name).name, name, "the index finds each type by name");
         }
     }
 
@@ -238,16 +238,16 @@ mod tests {
         let seen = view.borrow_and_update().clone();
         assert_eq!((seen.leader, seen.term, seen.version), (Some(NodeId(2)), 7, 0));
         publisher.publish_leader(Some(NodeId(2)), 7);
-        assert!(!view.has_changed().expect("alive"), "nobody is woken for nothing");
+        assert!(!view.has_changed().expect("alive"), "an unchanged view wakes no subscriber");
     }
 
-    /// Work of this thread so far: a busy machine takes time from it, and makes it work no more.
+    /// Returns the CPU time of this thread, which does not depend on the load of the machine.
     fn worked_micros() -> i64 {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
         time.tv_sec * 1_000_000 + time.tv_nsec / 1_000
     }
 
-    /// Fails only if publishing came to copy types: that would take a hundred times as long.
+    /// Fails only if publishing copies the types, which would take a hundred times as long.
     #[test]
     fn a_change_among_ten_thousand_types_costs_little_and_shares_all_others() {
         let (publisher, mut state) = (Publisher::new(NodeId(1)), State::default());

@@ -4,34 +4,34 @@ use callboard_types::Tick;
 
 use super::Timings;
 
-/// Renewals that wait for an answer, at most. At four a second this is longer than a lease.
+/// The maximum number of renewals awaiting a reply. At four per second, they span more than a lease.
 const IN_FLIGHT_MAX: usize = 64;
-/// Confirmations that wait for the state machine, at most.
+/// The maximum number of confirmations that wait for the state machine to catch up.
 const PENDING_MAX: usize = 16;
 
-/// What the node's own state machine says about the node.
+/// The node's status in its own copy of the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It is up or draining, in this life.
+    /// The node is up or draining, in this incarnation.
     Member,
-    /// It is down, or has not started as far as was applied: it owns nothing that it may serve.
+    /// The node is down, or its start has not been applied yet, so it must not serve.
     Out,
 }
 
-/// What is to be done with the node's [`callboard_types::Lease`].
+/// The change to make to the node's [`callboard_types::Lease`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Grant {
-    /// Nothing.
+    /// Leave the lease unchanged.
     Unchanged,
-    /// It holds until then.
+    /// Extend the lease until this tick.
     Extend(Tick),
-    /// It ends now.
+    /// End the lease immediately.
     Revoke,
 }
 
-/// Counts on which renewals the node may serve. One per life of a node; its shell sends renewals, hands in what comes
-/// of them, and carries out what is returned, all from one task.
+/// Computes how long the node may serve from its confirmed renewals. Each incarnation has one holder. A single task
+/// sends the renewals, passes in the replies, and applies each returned [`Grant`].
 #[derive(Clone, Debug)]
 pub struct Holder {
     timings: Timings,
@@ -45,7 +45,7 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// A holder that was never granted anything.
+    /// Creates a holder without a lease.
     #[must_use]
     pub fn new(timings: Timings) -> Self {
         Self {
@@ -58,8 +58,8 @@ impl Holder {
         }
     }
 
-    /// A renewal is about to be sent. `now` is read before anything of it leaves the node. Returns its number, by which
-    /// [`Holder::confirmed`] knows it again.
+    /// Records a renewal that is about to be sent, and returns its number for [`Holder::confirmed`]. Read `now` before
+    /// sending.
     pub fn sent(&mut self, now: Tick) -> u64 {
         let served = self.timings.served();
         self.in_flight.retain(|(_, sent)| now.micros_since(*sent) < served);
@@ -72,14 +72,14 @@ impl Holder {
         number
     }
 
-    /// The leader confirmed a renewal, and named the index that the node must have applied. A confirmation of a renewal
-    /// that is not in flight changes nothing.
+    /// Handles the leader's confirmation of a renewal, with the log index that the node must apply first. Ignores
+    /// renewals that are not in flight.
     pub fn confirmed(&mut self, renewal: u64, applied_at_least: u64) -> Grant {
         let Some(at) = self.in_flight.iter().position(|(number, _)| *number == renewal) else {
             return Grant::Unchanged;
         };
         let (_, sent) = self.in_flight.remove(at);
-        // Only what is sent later or asks for less is worth waiting for.
+        // Keep a confirmation only if no other one was sent as late and needs no higher index.
         if self.pending.iter().any(|(later, index)| *later >= sent && *index <= applied_at_least) {
             return Grant::Unchanged;
         }
@@ -92,12 +92,12 @@ impl Holder {
         self.settle()
     }
 
-    /// The renewal failed, or was answered without a confirmation.
+    /// Discards a renewal that failed or was not confirmed.
     pub fn refused(&mut self, renewal: u64) {
         self.in_flight.retain(|(number, _)| *number != renewal);
     }
 
-    /// The node's state machine applied the log up to `index`, and says `standing` about the node.
+    /// Records that the state machine has applied the log up to `index`, and the node's status at that index.
     pub fn applied(&mut self, index: u64, standing: Standing) -> Grant {
         self.applied = self.applied.max(index);
         let was = std::mem::replace(&mut self.standing, standing);
@@ -107,7 +107,7 @@ impl Holder {
         }
     }
 
-    /// Grants what the applied log allows.
+    /// Grants the latest confirmed renewal whose log index has been applied.
     fn settle(&mut self) -> Grant {
         if self.standing == Standing::Out {
             return Grant::Unchanged;

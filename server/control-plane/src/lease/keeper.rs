@@ -9,21 +9,21 @@ use callboard_types::{
 
 use super::Timings;
 
-/// What a renewal is worth.
+/// The result of receiving a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Heard {
-    /// It may be confirmed, once a majority confirmed after this moment that the receiver leads. The confirmation names
-    /// an index that is not below what was agreed on by then.
+    /// The renewal may be confirmed once a majority has confirmed, after its arrival, that this node is the leader. The
+    /// confirmation must carry at least the commit index of that moment.
     Counts,
-    /// The node is about to be down: a confirmation could come too late to be revoked. It is heard again once that was
-    /// agreed on.
+    /// The node is being declared down, and a confirmation might arrive too late to be revoked. Its renewals are
+    /// accepted again after that change is committed.
     TooLate,
-    /// The node is down, in another life, or unknown; or the receiver does not lead. The state machine knows which.
+    /// The node is down, unknown or in another incarnation, or this node is not the leader.
     Unwatched,
 }
 
-/// Counts the silence of nodes. It exists on every node and is in use while that node leads.
+/// The lease tracker, which records each node's latest renewal. Every node has one, but only the leader uses it.
 #[derive(Clone, Debug)]
 pub struct Keeper {
     timings: Timings,
@@ -35,40 +35,40 @@ pub struct Keeper {
 struct Watched {
     life: u64,
     heard: Tick,
-    /// It was silent for too long, and stays so until the state machine says that it is down.
+    /// True once the lease has expired. It stays true until the state machine marks the node as down.
     declared: bool,
 }
 
 impl Keeper {
-    /// A keeper of a node that does not lead.
+    /// Creates an inactive tracker.
     #[must_use]
     pub fn new(timings: Timings) -> Self {
         Self { timings, elected: None, watched: BTreeMap::new() }
     }
 
-    /// The node became the leader, in a new term. What was heard before counts for nothing: everybody has one whole
-    /// lease from now on. `now` is read after the election was won.
+    /// Starts tracking after this node wins an election. Earlier renewals are discarded, and every node gets a full
+    /// lease. Read `now` after the election was won.
     pub fn elected(&mut self, now: Tick) {
         self.elected = Some(now);
         self.watched.clear();
     }
 
-    /// The node does not lead any longer.
+    /// Stops tracking after this node loses the leadership.
     pub fn deposed(&mut self) {
         self.elected = None;
         self.watched.clear();
     }
 
-    /// The leader's process stood still, and leads on: renewals may have come that it did not read. Everybody has one
-    /// whole lease from now on, except those that were declared: that they are down may be agreed on at any moment.
+    /// Handles a pause of the leader's process, during which renewals may have gone unread. Every node gets a full
+    /// lease, except nodes already declared down, because that change may commit at any moment.
     pub fn paused(&mut self, now: Tick) {
         for watched in self.watched.values_mut().filter(|watched| !watched.declared) {
             watched.heard = watched.heard.max(now);
         }
     }
 
-    /// Which nodes are up or draining, and in which life, as the state machine says now. Called after each change of
-    /// it. Nodes that are new have one whole lease from now on.
+    /// Sets the nodes that are up or draining, with their incarnations. Call it after each change of the state machine.
+    /// New nodes get a full lease.
     pub fn members(&mut self, now: Tick, up: impl IntoIterator<Item = (NodeId, u64)>) {
         if self.elected.is_none() {
             return;
@@ -81,7 +81,7 @@ impl Keeper {
         }
     }
 
-    /// A renewal was received.
+    /// Records a received renewal.
     pub fn heard(&mut self, node: NodeId, life: u64, now: Tick) -> Heard {
         match self.watched.get_mut(&node).filter(|watched| watched.life == life) {
             None => Heard::Unwatched,
@@ -93,8 +93,8 @@ impl Keeper {
         }
     }
 
-    /// The nodes whose leases have ended for certain, to be declared down. They are named again by each call until the
-    /// state machine says that they are down, because the proposal may have been lost.
+    /// Returns the nodes whose leases have certainly expired, so that they can be declared down. Every call returns
+    /// them again until the state machine marks them as down, because the proposal may be lost.
     pub fn due(&mut self, now: Tick) -> Vec<(NodeId, u64)> {
         let awaited = match planted::is(Bug::NoTakeoverWait) {
             true => self.timings.awaited() / 4,
@@ -107,8 +107,7 @@ impl Keeper {
         due.map(|(node, watched)| (*node, watched.life)).collect()
     }
 
-    /// When to look at [`Keeper::due`] again if nothing is heard until then; [`Tick::NEVER`] if there is nobody to wait
-    /// for.
+    /// Returns when to call [`Keeper::due`] again if no renewal arrives, or [`Tick::NEVER`] if no lease is running.
     #[must_use]
     pub fn wake_at(&self) -> Tick {
         let waiting = self.watched.values().filter(|watched| !watched.declared);
