@@ -1,8 +1,8 @@
-//! The leader's answer to signs of life: it confirms them, after a quorum confirmed that it leads.
+//! Confirms lease renewals on the leader, after a quorum has confirmed its leadership.
 //!
-//! Renewals that arrive while a round is under way wait for the next one: a round must begin after the renewal arrived,
-//! and one round then serves all of them. Nothing here touches the disk. A node alone is its own quorum, so that its
-//! rounds cost nothing.
+//! A quorum round must start after a renewal arrives, so renewals that arrive during a round wait for the next one,
+//! which serves them all. Nothing here touches the disk. A standalone node is its own quorum, so its rounds cost
+//! nothing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,19 +25,20 @@ use crate::{
     propose::Proposer,
 };
 
-/// Renewals that wait for a round. Several per node of the largest cluster; more are dropped and sent again.
+/// The capacity of the queue of renewals that wait for a round. Renewals beyond it are dropped, and their nodes send
+/// new ones.
 const QUEUE: usize = 1_024;
-/// The time of a leader that does not know it yet.
+/// The time that a leader reports while the cluster time is unknown.
 const UNKNOWN: i64 = -1;
 
-/// Takes renewals on the node that leads; elsewhere it answers that the node does not. Cheap to clone.
+/// Accepts renewals on the leader. On other nodes it replies without a confirmation. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Confirmer {
     queue: mpsc::Sender<Renewal>,
     roll: Roll,
 }
 
-/// Who showed up, and when. Shared with the steward, which acts on it. Cheap to clone.
+/// The leader's record of each node's renewals. Shared with the leader reconciler, which acts on it. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Roll(Arc<Mutex<Book>>);
 
@@ -45,15 +46,15 @@ pub(crate) struct Roll(Arc<Mutex<Book>>);
 struct Book {
     keeper: Keeper,
     clocks: Clocks,
-    /// For people. Unlike the keeper, it does not forget when the leader changes.
+    /// The latest renewal of each node, for status output. Unlike the lease tracker, it survives a change of leader.
     arrivals: BTreeMap<NodeId, Arrival>,
-    /// Nodes that are down, by what is agreed, and were heard of: with their lives.
+    /// The nodes that are marked as down but have renewed since, with their incarnations.
     back: BTreeMap<NodeId, u64>,
-    /// True if not all nodes know the same rules of time zones.
+    /// True if the nodes have different versions of the time zone database.
     zones_differ: bool,
 }
 
-/// The newest sign of life of a node.
+/// The latest renewal of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrival {
     pub(crate) at: Tick,
@@ -62,7 +63,7 @@ pub(crate) struct Arrival {
     pub(crate) time_zones: String,
 }
 
-/// One sign of life on its way through a round.
+/// A renewal that is waiting for a quorum round.
 pub(crate) struct Renewal {
     node: NodeId,
     request: RenewLeaseRequest,
@@ -71,7 +72,7 @@ pub(crate) struct Renewal {
     answer: oneshot::Sender<RenewLeaseResponse>,
 }
 
-/// Runs the rounds.
+/// The task that runs the quorum rounds.
 pub(crate) struct Rounds {
     pub(crate) proposer: Proposer,
     queue: mpsc::Receiver<Renewal>,
@@ -98,7 +99,7 @@ impl Confirmer {
         &self.roll
     }
 
-    /// Puts a sign of life of `node` to the quorum.
+    /// Queues a renewal from `node` for the next quorum round and returns the response.
     pub(crate) async fn renew(
         &self,
         node: NodeId,
@@ -122,19 +123,19 @@ impl Confirmer {
 // === impl Roll ===
 
 impl Roll {
-    /// This node leads from now on.
+    /// Records that this node has become the leader.
     pub(crate) fn elected(&self, now: Tick) {
         let mut book = self.0.lock();
         book.keeper.elected(now);
         book.clocks.clear();
     }
 
-    /// This process stood still while it led, and may not have read what came meanwhile.
+    /// Records that the leader's process was paused and may have unread renewals.
     pub(crate) fn paused(&self, now: Tick) {
         self.0.lock().keeper.paused(now);
     }
 
-    /// This node does not lead any longer.
+    /// Records that this node has lost the leadership.
     pub(crate) fn deposed(&self) {
         let mut book = self.0.lock();
         book.keeper.deposed();
@@ -142,7 +143,7 @@ impl Roll {
         book.back.clear();
     }
 
-    /// Takes in what is agreed about the nodes now: (node, life, whether it is down).
+    /// Updates the members from the committed state, as (node, incarnation, is down).
     pub(crate) fn members(&self, now: Tick, members: &[(NodeId, u64, bool)]) {
         let mut book = self.0.lock();
         let up = members.iter().filter(|(_, _, down)| !down);
@@ -153,22 +154,22 @@ impl Roll {
         book.back.retain(|node, life| members.contains(&(*node, *life, true)));
     }
 
-    /// The nodes that were silent for longer than any lease can last.
+    /// Returns the nodes that have not renewed for longer than any lease can last.
     pub(crate) fn due(&self, now: Tick) -> Vec<(NodeId, u64)> {
         self.0.lock().keeper.due(now)
     }
 
-    /// When the next node may be due if nothing is heard until then.
+    /// Returns when the next lease expires if no renewal arrives.
     pub(crate) fn wake_at(&self) -> Tick {
         self.0.lock().keeper.wake_at()
     }
 
-    /// A node that is down by what is agreed and was heard of since, with its life.
+    /// Returns a node that is marked as down but has renewed since, with its incarnation.
     pub(crate) fn back(&self) -> Option<(NodeId, u64)> {
         self.0.lock().back.first_key_value().map(|(node, life)| (*node, *life))
     }
 
-    /// How long ago each node was heard of, and what it said.
+    /// Returns the age and contents of each node's latest renewal.
     pub(crate) fn leases(&self, timings: &Timings, now: Tick) -> Vec<NodeLease> {
         let book = self.0.lock();
         let whole = u64::try_from((timings.lease + timings.margin).as_millis()).unwrap_or(u64::MAX);
@@ -186,7 +187,7 @@ impl Roll {
         leases.collect()
     }
 
-    /// What time it is by most voters; None while that is not known.
+    /// Returns the median time of the voters' clocks, or `None` while it is unknown.
     fn time(&self, voters: &[NodeId], clock: &ClusterClock) -> Option<Reading> {
         let book = self.0.lock();
         let now = Tick::now();
@@ -195,7 +196,7 @@ impl Roll {
         book.clocks.time(voters.iter().copied(), now, before)
     }
 
-    /// Notes a sign of life that a quorum's answer followed.
+    /// Records a renewal after a successful quorum round.
     fn note(&self, renewal: &Renewal, down: bool) {
         let request = &renewal.request;
         let arrival = Arrival {
@@ -222,20 +223,20 @@ impl Roll {
 // === impl Book ===
 
 impl Book {
-    /// Tells operators when nodes begin or end to compute times by different rules.
+    /// Logs when the nodes' time zone databases start or stop differing.
     fn compare_zones(&mut self) {
         let versions = self.arrivals.values().map(|arrival| arrival.time_zones.as_str());
-        // Nodes of older versions do not say it.
+        // Older nodes do not report a version.
         let versions: BTreeSet<&str> = versions.filter(|version| !version.is_empty()).collect();
         let differ = versions.len() > 1;
         if differ {
             tracing::warn!(
                 ?versions,
-                "nodes know different rules of time zones, so that schedules may fire an hour off; update the machines' \
-                 tzdata. `callboard cluster status` shows who has which"
+                "nodes have different time zone databases, so schedules may fire an hour off; update tzdata \
+                     on the machines. `callboard cluster status` shows each node's version"
             );
         } else if self.zones_differ {
-            tracing::info!("all nodes know the same rules of time zones again");
+            tracing::info!("all nodes have the same time zone database again");
         }
         self.zones_differ = differ;
     }
@@ -244,7 +245,7 @@ impl Book {
 // === impl Rounds ===
 
 impl Rounds {
-    /// Runs until every [`Confirmer`] is gone.
+    /// Runs until every [`Confirmer`] is dropped.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let mut batch = Vec::new();
         while self.queue.recv_many(&mut batch, QUEUE).await > 0 {
@@ -255,14 +256,14 @@ impl Rounds {
             }
             for renewal in batch.drain(..) {
                 let answer = self.judge(&renewal, confirmed);
-                // Whoever asked may have given up; it asks again.
+                // The requester may have timed out; it will send another renewal.
                 let _ = renewal.answer.send(answer);
             }
         }
         Ok(())
     }
 
-    /// What the node is told, by what this node has applied since the renewal arrived.
+    /// Builds the response to a renewal from the state that this node has applied by the end of the round.
     fn judge(&self, renewal: &Renewal, confirmed: Option<u64>) -> RenewLeaseResponse {
         let (leader_id, voters) = {
             let metrics = self.proposer.raft.metrics();
@@ -280,15 +281,16 @@ impl Rounds {
             return answer;
         };
         if member.life() != renewal.request.incarnation {
-            // The node renews only once its own start is applied: another life that stands here began later.
+            // A node renews only after its own start is applied, so a different incarnation here must be newer.
             answer.superseded = true;
             return answer;
         }
         let down = member.state() == NodeState::Down;
         self.roll.note(renewal, down);
-        // What an earlier leader began may have taken the node down since it was heard.
+        // A proposal of an earlier leader may have marked the node as down since the renewal arrived.
         answer.confirmed = renewal.heard == Heard::Counts && !down;
-        // All of it, and not only what the round asked for: what was decided about the node since must be known to it.
+        // Require everything applied so far, not just the round's read index, so that the node sees every later
+        // decision about it.
         answer.applied_at_least = state.applied_index();
         let time = self.roll.time(&voters, &self.proposer.clock);
         (answer.time_us, answer.time_error_us) =

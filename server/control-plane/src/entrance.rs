@@ -1,7 +1,7 @@
-//! What other nodes meet at this node's peer listener: before it belongs to a cluster, and after.
+//! The state shared by this node's peer services, both before and after the node joins a cluster.
 //!
-//! The listener opens before the node is a member, because nodes that begin a cluster together ask each other first. So
-//! the services share an [`Entrance`], which the start fills in once consensus runs.
+//! The peer listener opens before the node is a member, because nodes that form a cluster together must contact each
+//! other first. Startup fills in the [`PeerContext`] once Raft is running.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,9 +16,9 @@ use crate::{
     propose::Proposer,
 };
 
-/// How long a promise to a founder holds.
+/// How long a promise to a founding node is valid.
 pub(crate) const PROMISE_MILLIS: u64 = 10_000;
-/// How long the founder may take from its first question to its name on disk. Well below the promise.
+/// How long a founder may take from its first greeting to saving its identity. Much shorter than a promise.
 pub(crate) const FOUNDING_MILLIS: u64 = 3_000;
 const _: () = assert!(FOUNDING_MILLIS * 2 < PROMISE_MILLIS);
 
@@ -31,19 +31,19 @@ struct Inner {
     folder_id: String,
     peers: Peers,
     promise: Mutex<Option<Promise>>,
-    /// Set when this node knows what was agreed, and before it takes part.
+    /// Set once this node has loaded the committed state, before it takes part in Raft.
     known: OnceLock<(Proposer, Lives)>,
     member: OnceLock<Member>,
 }
 
-/// This node begins no cluster and follows no other founder meanwhile.
+/// A promise not to found a cluster or support another founder until it expires.
 #[derive(Debug)]
 struct Promise {
     founder: String,
     until: Tick,
 }
 
-/// What answers once the node is a member.
+/// The components that serve peer requests once the node is a member.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) proposer: Proposer,
@@ -64,17 +64,17 @@ impl Entrance {
         &self.0.peers
     }
 
-    /// What was agreed so far is known from now on, so that others may be told and judged by it.
+    /// Makes the committed state available for replying to greetings and checking their senders.
     pub(crate) fn introduce(&self, proposer: Proposer, lives: Lives) {
         self.0.known.get_or_init(|| (proposer, lives));
     }
 
-    /// Consensus runs from now on.
+    /// Starts serving peer requests, once Raft is running.
     pub(crate) fn open(&self, member: Member) {
         self.0.member.get_or_init(|| member);
     }
 
-    /// What answers for the cluster.
+    /// Returns the components that serve peer requests.
     ///
     /// # Errors
     /// The node is not a member yet.
@@ -88,7 +88,7 @@ impl Entrance {
         })
     }
 
-    /// Promises a founder to begin no other cluster. False while another one has the promise.
+    /// Promises a founder not to found another cluster. Returns false while a promise to another founder is valid.
     pub(crate) fn promise(&self, founder: &str, now: Tick) -> bool {
         let mut promise = self.0.promise.lock();
         let taken = promise.as_ref().is_some_and(|p| p.founder != founder && now < p.until);
@@ -99,7 +99,7 @@ impl Entrance {
         !taken
     }
 
-    /// Answers a node that asks who is here.
+    /// Replies to another node's greeting.
     pub(crate) fn greet(&self, request: &GreetRequest, now: Tick) -> GreetResponse {
         let mut answer =
             GreetResponse { folder_id: self.0.folder_id.clone(), ..GreetResponse::default() };
@@ -124,7 +124,7 @@ impl Entrance {
         answer.sender_life = sender.map_or(0, |member| member.life());
         let is_whole = request.last_log_index >= answer.acknowledged;
         if is_whole && request.node_id != identity.node_id {
-            // While the state is held: what is agreed next finds the claim and judges it again.
+            // Record the claim while the state is locked, so that the next applied entry sees it and checks it again.
             let (address, since) = (request.peer_address.clone(), answer.sender_life);
             let claim = Claim { address, lives: request.lives.clone(), since };
             self.0.peers.moved(request.node_id, claim);

@@ -1,7 +1,7 @@
-//! How a node with an empty folder becomes a member: it begins a cluster, alone or with others, or it joins one.
+//! Makes a node with an empty data directory a member: it founds a cluster, alone or with others, or joins one.
 //!
-//! It asks for as long as it takes: the others may be started later. What it learns is written down before consensus
-//! begins, and every step may be repeated, so that a start that is cut off begins again where it was.
+//! The node retries indefinitely, because the other nodes may start later. The result is saved before Raft starts, and
+//! every step is idempotent, so an interrupted start can be repeated.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,36 +18,36 @@ use crate::{
     seldom::Seldom,
 };
 
-/// How long a node may take to say who it is.
+/// How long a node may take to reply to a greeting.
 const GREET_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a member may take to let a node in: its command may have to wait for an election.
+/// How long a member may take to admit a node. Its proposal may have to wait for an election.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 /// First pause between two rounds, in milliseconds.
 const PAUSE_MIN: u64 = 50;
 /// Longest pause between two rounds, in milliseconds.
 const PAUSE_MAX: u64 = 2_000;
 
-/// A node that has no name yet.
+/// A node that has no identity yet.
 pub(crate) struct Newcomer<'a> {
     pub(crate) options: &'a Options,
     pub(crate) entrance: &'a Entrance,
 }
 
-/// Somebody who answered.
+/// A node that replied to a greeting.
 struct Seen {
     address: String,
     answer: GreetResponse,
 }
 
 impl Newcomer<'_> {
-    /// Finds out who the node is. Returns when it is decided, however long that takes.
+    /// Determines the node's identity. There is no timeout.
     pub(crate) async fn settle(&self) -> Result<Identity, Error> {
         match &self.options.first_start {
             FirstStart::Bootstrap => Ok(Identity::founder()),
             FirstStart::Join { seeds } => self.until_member(seeds, None).await,
             FirstStart::Expect { count, seeds } => self.until_member(seeds, Some(*count)).await,
             FirstStart::Recover { .. } => {
-                Err(Error::Options("a recovered control plane names itself".into()))
+                Err(Error::Options("a recovered control plane creates its own identity".into()))
             }
         }
     }
@@ -76,7 +76,7 @@ impl Newcomer<'_> {
                     seen,
                     expected,
                     ?seeds,
-                    "no cluster lets this node in yet; asking again"
+                    "no cluster has admitted this node yet; retrying"
                 );
             }
             tokio::time::sleep(with_jitter(pause)).await;
@@ -84,7 +84,7 @@ impl Newcomer<'_> {
         }
     }
 
-    /// Asks everybody at once. Each other node once, whatever addresses it has.
+    /// Greets all seeds concurrently. Returns one reply per other node, even if a node has several addresses.
     async fn look_around(&self, seeds: &Seeds, founding: bool) -> Vec<Seen> {
         let request = GreetRequest {
             folder_id: self.entrance.folder_id().into(),
@@ -112,7 +112,7 @@ impl Newcomer<'_> {
         by_folder.into_values().collect()
     }
 
-    /// Asks those who have a cluster to let this node in.
+    /// Asks the nodes that belong to a cluster to admit this node.
     async fn join(&self, seen: &[Seen]) -> Result<Option<Identity>, Error> {
         let request = JoinRequest {
             node_id: 0,
@@ -129,26 +129,27 @@ impl Newcomer<'_> {
                     let JoinResponse { cluster_id, group, node_id, .. } = answer;
                     return Ok(Some(Identity::member(cluster_id, group, node_id)));
                 }
-                Ok(_) => tracing::warn!(address, "a member answered without a name for this node"),
+                Ok(_) => tracing::warn!(address, "a member's join response has no id for this node"),
                 Err(error) if error.retry() == Retry::Never => {
                     let address = address.clone();
                     return Err(Error::NotAdmitted { address, reason: error.message });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, address, "the cluster did not let this node in");
+                    tracing::warn!(%error, address, "failed to join the cluster; retrying");
                 }
             }
         }
         Ok(None)
     }
 
-    /// True if it is on this node to begin the cluster: enough are there, and nobody has a smaller folder.
+    /// Returns true if this node should found the cluster: enough nodes replied, and its data directory has the
+    /// smallest id.
     fn is_founder(&self, seen: &[Seen], count: usize) -> bool {
         let own = self.entrance.folder_id();
         seen.len() + 1 >= count && seen.iter().all(|seen| own < seen.answer.folder_id.as_str())
     }
 
-    /// Has enough others promise to begin no other cluster. False if they did not, or took too long.
+    /// Collects promises from enough nodes not to found another cluster. Returns false if too few promise in time.
     async fn found(&self, seeds: &Seeds, count: usize, began: Tick) -> bool {
         if !self.entrance.promise(self.entrance.folder_id(), Tick::now()) {
             return false;
@@ -161,7 +162,7 @@ impl Newcomer<'_> {
     }
 }
 
-/// Half of it to all of it, so that nodes which were started together do not ask in step.
+/// Returns a random duration between half and all of `millis`, so that nodes started together do not retry in step.
 fn with_jitter(millis: u64) -> Duration {
     let random = u64::from(uuid::Uuid::now_v7().as_bytes()[15]);
     Duration::from_millis(millis / 2 + millis * random / 512)

@@ -1,4 +1,5 @@
-//! The services of this plane: decode, decide on the view, encode. Nothing here holds state of its own.
+//! The control plane's gRPC services. They decode requests, consult the cluster view and encode responses, and hold no
+//! state.
 
 pub mod access;
 pub mod actor_types;
@@ -15,12 +16,12 @@ use std::sync::Arc;
 use callboard_types::ClusterView;
 use tokio::sync::watch;
 
-/// The view to answer from.
+/// Returns the latest view.
 fn current(view: &watch::Receiver<Arc<ClusterView>>) -> Arc<ClusterView> {
     Arc::clone(&view.borrow())
 }
 
-/// A request of the node itself, as the door lets it through.
+/// Builds a request with a trusted caller, as the auth layer would.
 #[cfg(test)]
 pub(crate) fn trusted<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);

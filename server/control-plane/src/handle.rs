@@ -1,4 +1,4 @@
-//! What the rest of the node sees of its control plane.
+//! The control plane's API for the rest of the node.
 
 mod access;
 mod evolution;
@@ -32,7 +32,7 @@ use crate::{
     reports::Reports,
 };
 
-/// Asks the control plane for things. Cheap to clone; outlives the control plane, and then answers with errors.
+/// A handle to the control plane. Cheap to clone. After the control plane stops, its requests return errors.
 #[derive(Clone)]
 pub struct Handle {
     pub(crate) node: NodeId,
@@ -54,42 +54,40 @@ impl fmt::Debug for Handle {
 }
 
 impl Handle {
-    /// The node that this is.
+    /// Returns this node's id.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The newest view, and each that follows.
+    /// Subscribes to the cluster view.
     #[must_use]
     pub fn view(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.proposer.publisher.subscribe()
     }
 
-    /// The node's right to answer for its shards.
+    /// Returns the node's lease.
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.lease.clone()
     }
 
-    /// The schedules of the cluster.
+    /// Returns the cluster's schedules.
     #[must_use]
     pub fn schedules(&self) -> &Schedules {
         &self.schedules
     }
 
-    /// Registers what a host that is connected to this node offers: all of it or none. `descriptor_set` is empty if
-    /// the types have none.
+    /// Atomically registers the types of a host that is connected to this node. `descriptor_set` is empty if the types
+    /// have none.
     ///
-    /// The node becomes eligible for the types in the same step. Say afterwards, and whenever it changes, with
-    /// [`Handle::set_hosted`] whether a host is connected; otherwise the node stops being eligible after the grace
-    /// period. What is registered already costs nothing. Returns a version of the view that contains the types; this
-    /// node's view has it.
+    /// The node also becomes eligible for the types' shards. Afterwards, call [`Handle::set_hosted`] to report whether
+    /// a host is connected; otherwise the node loses its eligibility after the grace period. An unchanged registration
+    /// proposes nothing. Returns a view version that contains the types and that this node has applied.
     ///
     /// # Errors
-    /// The rule that a definition breaks, `IncompatibleType`, `UnknownSystem`, or
-    /// `StoreUnavailable` if nobody could agree to it in time, or if a type has settings and a member of the cluster
-    /// runs a version that knows none; it may be tried again.
+    /// An invalid definition, `IncompatibleType` or `UnknownSystem`. The retryable `StoreUnavailable` if the command
+    /// was not committed in time, or if a type has settings that an older member does not support.
     pub async fn register_types(
         &self,
         system: &str,
@@ -129,44 +127,44 @@ impl Handle {
         RegisterTypes { system: system.to_owned(), node: self.node, types, descriptor_set }
     }
 
-    /// Makes a system unless it exists. Returns a version of the view that contains it.
+    /// Creates a system unless it exists. Returns a view version that contains it.
     ///
     /// # Errors
-    /// A bad name, too many systems, or `StoreUnavailable`; see [`Handle::register_types`].
+    /// An invalid name, too many systems, or `StoreUnavailable`; see [`Handle::register_types`].
     pub async fn create_system(&self, name: &str) -> Result<u64, CallError> {
         let command = CreateSystem { name: name.to_owned() };
         self.propose_unless_so(Command::CreateSystem(command)).await
     }
 
-    /// Says that the types, as (system, type), have a host at this node, or have none any more.
+    /// Reports whether the types, as (system, type), have a host on this node.
     ///
-    /// It takes effect later, together with what else changes meanwhile: a first host at once, the loss of the last one
-    /// after the grace period, and only if another node has one. A type that nobody registered is remembered until
-    /// somebody does.
+    /// Changes are committed asynchronously, in batches. A first host is proposed immediately. The loss of the last
+    /// host takes effect after the grace period, and only if another node has a host. A report for an unregistered type
+    /// is kept until the type is registered.
     #[expect(clippy::unused_async, reason = "callers must not rely on it being immediate")]
     pub async fn set_hosted(&self, types: Vec<(Arc<str>, Arc<str>)>, hosted: bool) {
         self.hosted.set(types, hosted);
     }
 
-    /// Says that the last hosts of the types, as (system, type), left this node for good: it stops being eligible at
-    /// once, without the grace period, if another node has one.
+    /// Reports that the last hosts of the types, as (system, type), have left this node permanently. If another node
+    /// has a host, this node loses its eligibility without the grace period.
     pub fn hosts_left(&self, types: Vec<(Arc<str>, Arc<str>)>) {
         self.hosted.leave(types);
     }
 
-    /// This node has let go of shards that were to move: nothing of these epochs runs here, and nothing of them will ever
-    /// be committed. Never waits; it is said to the leader until the view shows that it was heard.
+    /// Reports that this node has released moving shards: it will not run or commit anything in these epochs. Never
+    /// waits; the report is retried until the view reflects it.
     pub fn released(&self, shards: Vec<(ShardId, Epoch)>) {
         self.reports.released(shards);
     }
 
-    /// The store holds these epochs, higher than the ones in which this node was given the shards. The cluster raises
+    /// Reports that the store has higher epochs than those assigned to this node, so that the cluster raises its epochs
     /// above them. Never waits.
     pub fn epoch_too_low(&self, stored: Vec<(ShardId, Epoch)>) {
         self.reports.too_low(stored);
     }
 
-    /// Completes once the control plane cannot go on: the node must exit. Never completes otherwise.
+    /// Completes only if the control plane fails fatally. The node must then exit.
     pub fn fatal(&self) -> impl Future<Output = Fatal> + Send + use<> {
         let mut fatal = self.fatal.clone();
         async move {
@@ -179,14 +177,15 @@ impl Handle {
         }
     }
 
-    /// True if this node leads the control plane now, as far as it knows.
+    /// Returns true if this node currently considers itself the leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         let metrics = self.proposer.raft.metrics();
         metrics.borrow_watched().current_leader == Some(self.node.0)
     }
 
-    /// Skips what this node's own view shows to be done. A refusal is left to the leader, whose view may be newer.
+    /// Proposes the command unless the local state shows that it would succeed without changing anything. Only the
+    /// leader rejects commands, because its state may be newer.
     async fn propose_unless_so(&self, command: Command) -> Result<u64, CallError> {
         {
             let state = self.proposer.replicated.read();

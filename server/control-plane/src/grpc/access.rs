@@ -26,13 +26,13 @@ use tonic::{Request, Response, Status};
 
 use crate::{Handle, machine::command::AccessChange};
 
-/// How long an answer waits for its change to hold at this node. It was agreed, and holds soon in any case.
+/// How long a response waits for its committed change to take effect on this node.
 const IN_FORCE_MAX: Duration = Duration::from_secs(5);
 
-/// Waits until whoever else checks rules at this node knows a version of the view.
+/// Waits until the other components that check rules on this node have applied a view version.
 pub type InForce = dyn Fn(u64) -> BoxFuture<'static, ()> + Send + Sync;
 
-/// API keys, and who may do what.
+/// The service that manages API keys and access rules.
 #[derive(Clone)]
 pub struct AccessControl {
     handle: Handle,
@@ -46,13 +46,13 @@ impl fmt::Debug for AccessControl {
 }
 
 impl AccessControl {
-    /// Answers from this control plane.
+    /// Creates the service.
     #[must_use]
     pub fn new(handle: Handle) -> Self {
         Self { handle, in_force: None }
     }
 
-    /// The same, answering only once a change holds: a new key is used at once.
+    /// Makes the service respond only after a change has taken effect, so that a new key works immediately.
     #[must_use]
     pub fn waiting_for(self, in_force: Arc<InForce>) -> Self {
         Self { in_force: Some(in_force), ..self }
@@ -71,7 +71,7 @@ impl AccessControl {
         Arc::clone(&self.handle.view().borrow().access)
     }
 
-    /// Checks that whoever makes a request may say who may do what. The log tells what it was about.
+    /// Checks that the caller may manage access. `about` names the subject in the audit log.
     fn admit(&self, visitor: &Visitor, about: &str) -> Result<(), CallError> {
         visitor.check_cluster(&self.known(), about)
     }
@@ -96,7 +96,7 @@ impl AccessControl {
 
     async fn revoke(&self, visitor: &Visitor, name: String) -> Result<(), CallError> {
         if secret::is_pasted(&name) {
-            let text = "this is the key itself; write its name, as `callboard keys list` shows it";
+            let text = "this is the key's secret; specify its name, as shown by `callboard keys list`";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
         }
         check_name("key", &name)?;
@@ -113,7 +113,7 @@ impl AccessControl {
     }
 
     async fn remove(&self, visitor: &Visitor, rule: Option<pb::Rule>) -> Result<(), CallError> {
-        // A rule that an earlier release stored is removed in the words that made it.
+        // A rule stored by an earlier release can be removed with the same text that created it.
         let literal = convert::parsed(rule.clone().map(|rule| pb::Rule { literal: true, ..rule }))?;
         let is_stored = |rule: &Rule| self.known().rules().any(|known| **known == *rule);
         let rule = match convert::parsed(rule) {
@@ -127,8 +127,8 @@ impl AccessControl {
         self.change(AccessChange::RemoveRule(rule)).await
     }
 
-    /// Tells whoever wants to end something that there is no such thing: a slip of the pen must not pass for an end. The
-    /// machine itself takes what is gone for ended, so that commands can be repeated.
+    /// Fails if the key or rule to remove does not exist, so that a typo is not mistaken for a revocation. The state
+    /// machine itself ignores missing entries, so that commands are idempotent.
     async fn check_there(
         &self,
         is_there: impl Fn(&Access) -> bool,
@@ -137,7 +137,7 @@ impl AccessControl {
         if is_there(&self.known()) {
             return Ok(());
         }
-        // Another node may have made it a moment ago.
+        // It may have just been created through another node.
         self.handle.catch_up_on_access().await?;
         if is_there(&self.known()) {
             return Ok(());
@@ -165,11 +165,11 @@ impl AccessControl {
     }
 }
 
-/// The rules that a key is made with: about its holder and nobody else.
+/// Parses the rules of a new key, which may apply only to that key.
 fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     if rules.len() > limits::API_KEY_RULES_MAX {
         let text = format!(
-            "a key is made with at most {} rules; add others afterwards",
+            "a key can be created with at most {} rules; add more afterwards",
             limits::API_KEY_RULES_MAX
         );
         return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "rules"));
@@ -178,7 +178,7 @@ fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     let rules = rules.into_iter().map(|mut rule| {
         if !rule.who.is_empty() && rule.who != who {
             let text =
-                format!("the rules of a new key are about its holder, {who}, and nobody else");
+                format!("the rules of a new key can apply only to {who}");
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
         rule.who.clone_from(&who);
@@ -187,14 +187,14 @@ fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     rules.collect()
 }
 
-/// When a key ends that is made now.
+/// Returns the expiry time of a key created at `now`.
 fn end(now: Millis, lasts_ms: u64) -> Result<Millis, CallError> {
     match i64::try_from(lasts_ms) {
         Ok(0) => Ok(Millis(0)),
         Ok(lasts) if lasts_ms <= limits::API_KEY_LASTS_MS_MAX => Ok(now.plus(lasts)),
         _ => {
             let days = limits::API_KEY_LASTS_MS_MAX / 86_400_000;
-            let text = format!("a key that ends holds for at most {days} days");
+            let text = format!("a key that expires can be valid for at most {days} days");
             Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "lasts_ms"))
         }
     }

@@ -22,22 +22,22 @@ use tonic::{Request, Response, Status};
 use super::current;
 use crate::machine::DEFAULT_SYSTEM;
 
-/// What only whoever runs the actors knows about a type, on this node.
+/// The runtime statistics of a type on this node, which the data plane provides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Activity {
-    /// Sessions that offer it.
+    /// The number of host sessions that offer the type.
     pub hosts: u32,
-    /// Actors of it in memory.
+    /// The number of its actors in memory.
     pub active: u64,
 }
 
-/// Answers for (system, type). The node's composition passes it in: the planes do not know each other.
+/// Returns the activity of (system, type). The node injects it, because the planes do not depend on each other.
 pub type ActivityOf = dyn Fn(&str, &str) -> Activity + Send + Sync;
 
-/// Removes (system, type) if nothing of it is stored; also passed in.
+/// Removes (system, type) if it has no stored data. The node injects it.
 pub type Remove = dyn Fn(String, String) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
 
-/// Behaviours that hosts registered.
+/// The service that describes and removes registered actor types.
 #[derive(Clone)]
 pub struct ActorTypes {
     view: watch::Receiver<Arc<ClusterView>>,
@@ -52,7 +52,7 @@ impl fmt::Debug for ActorTypes {
 }
 
 impl ActorTypes {
-    /// Answers from this view, and from `activity` for what is not in it.
+    /// Creates the service.
     #[must_use]
     pub fn new(
         view: watch::Receiver<Arc<ClusterView>>,
@@ -68,7 +68,7 @@ impl ActorTypes {
         visitor: &Visitor,
         system: &str,
     ) -> Result<ListActorTypesResponse, CallError> {
-        // Others see as little of a system that there is not as of one that they may not look at.
+        // Only callers that may view a system learn that it does not exist.
         let sees = || visitor.sees(&view.access, &Target::system(system));
         if !system.is_empty() && !view.has_system(system) && sees() {
             return Err(unknown_system(system));
@@ -124,7 +124,7 @@ impl ActorTypes {
     }
 }
 
-/// A definition as it travels, with every default filled in.
+/// Converts a definition to its proto form, with every default filled in.
 #[must_use]
 pub fn encode_definition(definition: &TypeDefinition) -> ActorTypeDefinition {
     let kind = match definition.kind {
@@ -199,7 +199,7 @@ fn encode_subscription(subscription: &Subscription) -> pb::ChannelSubscription {
     }
 }
 
-/// Finds a type, or says which part of its name is unknown.
+/// Finds a type. The error says whether the system or the type is unknown.
 pub(super) fn require_type<'a>(
     view: &'a ClusterView,
     system: &str,

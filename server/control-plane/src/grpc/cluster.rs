@@ -1,7 +1,7 @@
-//! `callboard.control.v1.ClusterService`: the same from whichever node is asked.
+//! `callboard.control.v1.ClusterService`, which any node can serve.
 //!
-//! What changes the cluster is a command, which finds the leader by itself; only the leases and the leadership are asked
-//! of the leader directly.
+//! Changes are Raft commands, which are forwarded to the leader. Only lease queries and leadership transfers call the
+//! leader directly.
 
 mod events;
 mod status;
@@ -22,25 +22,25 @@ use tonic::{Request, Response, Status};
 
 use crate::Handle;
 
-/// Pause between two messages to one watcher: what happens meanwhile comes in one.
+/// The minimum interval between messages to one watcher. Changes within it are combined.
 const WATCH_PAUSE: Duration = Duration::from_millis(100);
 /// A status is sent at least this often, so that the leases in it are fresh.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
-/// Bytes of one piece of a backup.
+/// The size of one backup chunk, in bytes.
 const BACKUP_CHUNK_BYTES: usize = 1024 * 1024;
 /// How long [`ClusterService::remove_node`] waits for a drain if the call has no deadline of its own.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Sent<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The cluster as a whole.
+/// The service for cluster status and operations.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     handle: Handle,
 }
 
 impl Cluster {
-    /// Answers by what this node knows, and what the leader says.
+    /// Creates the service.
     #[must_use]
     pub fn new(handle: Handle) -> Self {
         Self { handle }
@@ -56,19 +56,19 @@ impl Cluster {
         status
     }
 
-    /// Checks that whoever makes the request may do that with the cluster.
+    /// Checks that the caller has the method's permission for the whole cluster.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let access = Arc::clone(&self.handle.view().borrow().access);
         Visitor::of(request).check(&access, &Target::CLUSTER).map_err(refused)
     }
 
-    /// The same for a request about one node, which the audit log names.
+    /// Like `admit`, and names the affected node in the audit log.
     fn admit_for<T>(&self, request: &Request<T>, node: NodeId) -> Result<(), Status> {
         let access = Arc::clone(&self.handle.view().borrow().access);
         Visitor::of(request).check_cluster(&access, &format!("node {node}")).map_err(refused)
     }
 
-    /// 0 means the node that answers.
+    /// Converts a requested node id. 0 means this node.
     fn named(&self, node: u64) -> NodeId {
         if node == 0 { self.handle.node() } else { NodeId(node) }
     }
@@ -77,12 +77,12 @@ impl Cluster {
 /// One watcher.
 struct Watcher {
     cluster: Cluster,
-    /// What was sent last, and how many views there were by then.
+    /// The last view sent, and the number of views published up to it.
     before: Option<(Arc<ClusterView>, u64)>,
 }
 
 impl Watcher {
-    /// The next message. Waits until there is something to say.
+    /// Waits for a change or the refresh interval, and returns the next message.
     async fn next(mut self) -> (Result<WatchClusterStatusResponse, Status>, Self) {
         let handle = self.cluster.handle.clone();
         let Some((before, seen)) = self.before.take() else {
@@ -94,7 +94,7 @@ impl Watcher {
         tokio::time::sleep(WATCH_PAUSE).await;
         let mut views = handle.view();
         let news = views.wait_for(|view| !Arc::ptr_eq(view, &before));
-        // A quiet cluster is no reason to end the watch.
+        // On a timeout, send the status anyway.
         let _ = tokio::time::timeout(WATCH_INTERVAL, news).await;
         let (view, count) = handle.proposer.publisher.counted();
         let changes = u32::try_from(count - seen).unwrap_or(u32::MAX);
@@ -124,7 +124,7 @@ impl ClusterService for Cluster {
         Ok(Response::new(self.status(&view).await))
     }
 
-    /// Holds one view per watcher and nothing else: a slow one is told later, of more at once.
+    /// Keeps only one view per watcher, so a slow watcher receives several changes in one message.
     async fn watch_cluster_status(
         &self,
         request: Request<WatchClusterStatusRequest>,

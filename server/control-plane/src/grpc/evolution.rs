@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// Prunes (system, type). The node's composition passes it in: only the data plane knows the hosts.
+/// Prunes (system, type). The node injects it, because only the data plane tracks hosts.
 pub type Prune = dyn Fn(String, String) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
 
 /// Compatibility policies and rollouts.
@@ -43,7 +43,7 @@ impl fmt::Debug for Evolutions {
 }
 
 impl Evolutions {
-    /// Answers from this control plane.
+    /// Creates the service.
     #[must_use]
     pub fn new(control: Handle, prune: Arc<Prune>) -> Self {
         Self { control, prune }
@@ -92,7 +92,7 @@ impl Evolutions {
         let change = request.change.and_then(read).ok_or_else(|| {
             CallError::new(
                 ErrorKind::InvalidArgument,
-                "the request has no change that this node knows",
+                "the requested change is missing or not supported by this node",
             )
         })?;
         let change = ChangeEvolution { system: system.to_owned(), name: name.clone(), change };

@@ -1,4 +1,4 @@
-//! `callboard.peer.v1.MembershipService`: who belongs to the cluster, and who is alive.
+//! `callboard.peer.v1.MembershipService`: joins, greetings and lease renewals.
 
 use callboard_proto::peer::v1::{
     GreetRequest, GreetResponse, HandOverRequest, HandOverResponse, JoinRequest, JoinResponse,
@@ -17,12 +17,12 @@ use crate::{
     steward::hand_over,
 };
 
-/// Largest message: names and addresses.
+/// The maximum message size. Messages contain only names and addresses.
 const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Longest name or address of a node that joins, in bytes.
 const NAME_BYTES_MAX: usize = 512;
 
-/// Serves other nodes: before this node is a member it only says so.
+/// The membership service. Until this node is a member, it handles only greetings.
 #[derive(Clone, Debug)]
 pub struct Membership {
     entrance: Entrance,
@@ -34,27 +34,27 @@ impl Membership {
         Self { entrance, timings }
     }
 
-    /// The service to add to the cluster's listener, with its limits. The listener must be guarded by
+    /// Returns the server for the peer listener, with its size limit. The listener must be guarded by
     /// [`callboard_transport::peer::PeerGuard`].
     #[must_use]
     pub fn into_server(self) -> MembershipServiceServer<Self> {
         MembershipServiceServer::new(self).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Gives the node of a folder its number.
+    /// Assigns a node id to the joining node's data directory.
     async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, CallError> {
         let member = self.entrance.member()?;
         let names = [&request.folder_id, &request.address, &request.peer_address];
         if names.iter().any(|name| name.is_empty() || name.len() > NAME_BYTES_MAX) {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
-                "a node that joins names its folder, its gateway's address and its peer address; one of them is missing \
-                 or too long",
+                "a join request needs a data directory id, a gateway address and a peer address; one of them \
+                     is missing or too long",
             ));
         }
         if member.proposer.replicated.read().machine.cluster_id().is_empty() {
             let text =
-                "the cluster is just beginning, or this node has not heard of it yet; try again";
+                "the cluster is still being created, or this node has not received its metadata yet; try again";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
         }
         let folder_id = request.folder_id.clone();
@@ -68,7 +68,7 @@ impl Membership {
         member.proposer.propose(&command).await?;
         let node = member.proposer.replicated.read().machine.node_of_folder(&folder_id);
         let (Some(node), Some(own)) = (node, self.entrance.peers().myself()) else {
-            // Removed at once: whoever did it wants it.
+            // The node was removed immediately after it was added.
             let text = "the node was removed while it joined; try again";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
         };
@@ -104,7 +104,7 @@ impl MembershipService for Membership {
         let (_, extensions, request) = request.into_parts();
         let proved = extensions.get::<PeerNode>().map_or(NodeId::ZERO, |peer| peer.0);
         if proved != NodeId(request.node_id) {
-            let text = "a node greets in its own name only";
+            let text = "the greeting's node id does not match the authenticated node";
             return Err(to_status(&CallError::new(ErrorKind::PeerRefused, text)));
         }
         Ok(Response::new(self.entrance.greet(&request, Tick::now())))

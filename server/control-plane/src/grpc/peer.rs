@@ -1,7 +1,7 @@
-//! `callboard.peer.v1.RaftService`: what other nodes ask of this one.
+//! `callboard.peer.v1.RaftService`: Raft requests from other nodes.
 //!
-//! The envelope is checked before a body is decoded: a foreign cluster, group or node is refused and changes nothing. Who
-//! the sender is was proved when its connection was opened; see [`callboard_transport::peer`].
+//! The envelope is checked before the body is decoded, so a request for another cluster, group or node is rejected
+//! without effect. The sender was authenticated when it connected; see [`callboard_transport::peer`].
 
 use callboard_proto::peer::v1::{
     AppendEntriesRequest, AppendEntriesResponse, Envelope, InstallSnapshotRequest,
@@ -25,8 +25,8 @@ use crate::{
     },
 };
 
-/// How far ahead of this node's term another one's may be. Terms rise by one per election: one that is further ahead was
-/// never reached by elections, and taking it would leave no room for later ones.
+/// How far another node's term may be ahead of this node's. Each election adds one, so a larger gap means corruption,
+/// and accepting it could exhaust the range of terms.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
 /// Serves the other nodes of the cluster, once this node is a member.
@@ -38,7 +38,7 @@ impl PeerService {
         Self(entrance)
     }
 
-    /// The service to add to the cluster's listener, with its limits. The listener must be guarded by
+    /// Returns the server for the peer listener, with its size limits. The listener must be guarded by
     /// [`callboard_transport::peer::PeerGuard`].
     #[must_use]
     pub fn into_server(self) -> RaftServiceServer<Self> {
@@ -62,7 +62,7 @@ impl PeerService {
     }
 }
 
-/// Whose a message is, and that it is meant for this node. Returns the sender and what answers it.
+/// Checks a message's sender and recipient. Returns the sender and the components that serve it.
 pub(super) fn check<'a>(
     entrance: &'a Entrance,
     envelope: Option<&Envelope>,
@@ -78,7 +78,7 @@ pub(super) fn check<'a>(
     }
     let member = entrance.member().map_err(|error| to_status(&error))?;
     let Some(own) = entrance.peers().myself() else {
-        return refuse(ErrorKind::ShuttingDown, "this node has no name yet".into());
+        return refuse(ErrorKind::ShuttingDown, "this node has no identity yet".into());
     };
     if envelope.cluster_id != own.cluster_id || envelope.group != own.group {
         let text = "this node belongs to another cluster, or to one whose control plane was recovered; check the peer \
@@ -144,7 +144,7 @@ impl RaftService for PeerService {
         if length > SNAPSHOT_BYTES_MAX {
             return Err(malformed("a snapshot over the limit"));
         }
-        // Grows with what arrives, not with what was announced.
+        // Allocate for the bytes that arrive, not for the announced length.
         let mut bytes = first.chunk.to_vec();
         while let Some(piece) = pieces.message().await? {
             bytes.extend_from_slice(&piece.chunk);

@@ -14,10 +14,10 @@ use tonic::{Request, Response, Status};
 use super::current;
 use crate::Handle;
 
-/// What systems with a quota use, without their schedules. Those that are not in it were not measured yet.
+/// Returns the usage of the systems that have a quota, excluding schedules. Missing systems have not been measured yet.
 pub type Usage = Arc<dyn Fn() -> BoxFuture<'static, HashMap<Arc<str>, Amounts>> + Send + Sync>;
 
-/// How much systems may use.
+/// The service that manages quotas.
 #[derive(Clone)]
 pub struct Quotas {
     control: Handle,
@@ -31,14 +31,14 @@ impl fmt::Debug for Quotas {
 }
 
 impl Quotas {
-    /// Answers from this control plane, and from whoever counts what is used.
+    /// Creates the service.
     #[must_use]
     pub fn new(control: Handle, usage: Usage) -> Self {
         Self { control, usage }
     }
 
-    /// Checks that whoever makes a request may change quotas. Who answers for one system only may not: its quota protects
-    /// the others.
+    /// Checks that the caller may change quotas. A role for one system is not enough, because its quota protects the
+    /// other systems.
     fn admit(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
         check_name("system", system)?;
         visitor.check_cluster(&current(&self.control.view()).access, &format!("quota of {system}"))

@@ -27,17 +27,17 @@ use crate::{
     schedules,
 };
 
-/// Times that a preview tells unless it is asked for another number.
+/// The default number of times in a preview.
 const PREVIEW_DEFAULT: usize = 5;
-/// Schedules of a page unless it is asked for another number.
+/// The default number of schedules per page.
 const PAGE_DEFAULT: usize = 100;
 
-/// Calls that are made by the clock.
+/// The service that manages schedules.
 #[derive(Clone, Debug)]
 pub struct Schedules(Handle);
 
 impl Schedules {
-    /// Answers from this control plane.
+    /// Creates the service.
     #[must_use]
     pub fn new(handle: Handle) -> Self {
         Self(handle)
@@ -47,7 +47,7 @@ impl Schedules {
         self.0.schedules()
     }
 
-    /// What a request asks for, in the name of whoever makes it, who may do that.
+    /// Converts the requested spec, authorizes it, and records the caller as its principal.
     fn spec(
         &self,
         visitor: &Visitor,
@@ -73,24 +73,25 @@ impl Schedules {
         Ok(spec)
     }
 
-    /// Checks that whoever makes the request may do that with what the schedule calls.
+    /// Checks that the caller has the method's permission for the schedule's target.
     fn admit(&self, visitor: &Visitor, own: &str, spec: &Spec) -> Result<(), CallError> {
         access::check(visitor, &super::current(&self.0.view()), own, spec)
     }
 
-    /// The schedule for the response to a change.
+    /// Builds the schedule for the response to a change.
     fn changed(&self, visitor: &Visitor, schedule: &Stored, sent: Option<&Spec>) -> Schedule {
         access::response(visitor, &super::current(&self.0.view()), schedule, sent)
     }
 
-    /// The same for a schedule that may be there.
+    /// Authorizes the caller for the named schedule's target, if the schedule exists.
     async fn admit_named(&self, visitor: &Visitor, of: &str, name: &str) -> Result<(), CallError> {
         let own = system(of)?;
         let access = Arc::clone(&self.0.view().borrow().access);
         let mut found = self.all().get(own, name);
         if found.is_none() && !visitor.sees(&access, &Target::system(own)) {
             visitor.check_within(&access, own)?;
-            // It may have been made a moment ago through another node, and call what is none of the visitor's business.
+            // The schedule may have just been created through another node, with a target that the caller may not
+            // access.
             self.all().catch_up().await?;
             found = self.all().get(own, name);
         }
@@ -107,7 +108,7 @@ impl Schedules {
         let id = request.request_id.as_str();
         let name = match request.name.as_str() {
             "" if id.is_empty() => uuid::Uuid::now_v7().to_string(),
-            // The same at each attempt.
+            // Derive the name from the request id, so that retries use the same name.
             "" => format!("request-{:032x}", xxh3_128(id.as_bytes())),
             given => given.to_owned(),
         };
@@ -160,7 +161,7 @@ impl Schedules {
         let found = self.all().get(system, &request.name);
         let found = found.ok_or_else(|| {
             let text = format!(
-                "system {system} has no schedule \"{}\"; `callboard schedule list` shows those it has",
+                "system {system} has no schedule \"{}\"; run `callboard schedule list` to see its schedules",
                 request.name.escape_debug()
             );
             CallError::new(ErrorKind::UnknownSchedule, text)
@@ -180,12 +181,12 @@ fn preview(request: PreviewScheduleRequest) -> Result<PreviewScheduleResponse, C
     Ok(PreviewScheduleResponse { times_ms: times.into_iter().map(|time| time.0).collect() })
 }
 
-/// The caller of a request that changes a schedule.
+/// Returns the auth context of a request that changes a schedule.
 fn scheduler<T>(request: &Request<T>) -> Visitor {
     Visitor::of(request).needing(Permission::Schedule)
 }
 
-/// The system that a request means.
+/// Validates a request's system name. Empty means the default system.
 fn system(name: &str) -> Result<&str, CallError> {
     if name.is_empty() {
         return Ok(DEFAULT_SYSTEM);

@@ -12,21 +12,21 @@ use tonic::{Request, Response, Status};
 
 use super::current;
 
-/// Groups of actors.
+/// The service that lists systems.
 #[derive(Clone, Debug)]
 pub struct Systems {
     view: watch::Receiver<Arc<ClusterView>>,
 }
 
 impl Systems {
-    /// Answers from this view.
+    /// Creates the service.
     #[must_use]
     pub fn new(view: watch::Receiver<Arc<ClusterView>>) -> Self {
         Self { view }
     }
 }
 
-/// Systems that the visitor may look at.
+/// Lists the systems that the caller may view.
 fn list(view: &ClusterView, visitor: &Visitor) -> ListSystemsResponse {
     let seen = view.systems.iter().filter(|name| visitor.sees(&view.access, &Target::system(name)));
     let systems = seen.map(|name| {

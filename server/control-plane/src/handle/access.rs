@@ -1,4 +1,4 @@
-//! API keys and rules, as whoever answers for them changes them.
+//! Changes to API keys and access rules.
 
 use callboard_types::{CallError, Millis};
 
@@ -9,11 +9,11 @@ use crate::machine::{
 };
 
 impl Handle {
-    /// Changes API keys and rules: makes all of the changes or none. This node's view has them afterwards.
+    /// Atomically applies changes to API keys and rules. On return, this node's view contains them.
     ///
     /// # Errors
-    /// Why a change is refused, or [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if nobody could agree
-    /// to it in time, or if a member of the cluster runs a version that knows neither keys nor rules.
+    /// A change is rejected, or [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if the command was
+    /// not committed in time or an older member does not support access control.
     pub async fn change_access(&self, changes: Vec<AccessChange>) -> Result<(), CallError> {
         let command = Command::ChangeAccess(ChangeAccess { changes });
         self.proposer.check_admitted(&command)?;
@@ -25,14 +25,14 @@ impl Handle {
     /// # Errors
     /// As [`change_access`](Self::change_access).
     pub(crate) async fn catch_up_on_access(&self) -> Result<(), CallError> {
-        // Changes nothing, so the leader answers at once with the version that it is at.
+        // An empty change makes the leader reply immediately with its current version.
         self.change_access(Vec::new()).await
     }
 
-    /// The cluster's time.
+    /// Returns the cluster time.
     ///
     /// # Errors
-    /// [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) on a node that was not told it yet.
+    /// [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if this node has not received the time yet.
     pub(crate) fn now(&self) -> Result<Millis, CallError> {
         self.proposer.now()
     }

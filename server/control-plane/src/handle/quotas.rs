@@ -1,4 +1,4 @@
-//! How much systems may use, as whoever answers for them changes it.
+//! Changes to quotas.
 
 use callboard_types::{Amounts, CallError};
 
@@ -6,11 +6,11 @@ use super::Handle;
 use crate::machine::{Command, command::ChangeQuota};
 
 impl Handle {
-    /// Sets the quota of a system, or takes it away. This node's view shows it afterwards.
+    /// Sets or removes the quota of a system. On return, this node's view contains the change.
     ///
     /// # Errors
-    /// A bad name, too many quotas, or [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if nobody could
-    /// agree to it in time, or if a member of the cluster runs a version that knows no quotas.
+    /// An invalid name, too many quotas, or [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if the
+    /// command was not committed in time or an older member does not support quotas.
     pub async fn change_quota(
         &self,
         system: &str,

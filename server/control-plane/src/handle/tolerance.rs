@@ -1,5 +1,5 @@
-//! The cluster's tolerance, by what the leader hears now. The view alone calls a node up until its lease has ended, and
-//! forever if no majority is left to agree that it is down.
+//! Computes the cluster's fault tolerance from the leader's latest renewals. The view is not enough: it shows a node as
+//! up until its lease expires, or forever if no majority remains to mark it as down.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use crate::{Tolerance, metrics};
 
 /// Renewals that a node may miss before it counts as unresponsive.
 const RENEWALS_MISSED_MAX: u32 = 3;
-/// The shortest silence that counts, so that a busy machine does not look unresponsive.
+/// The minimum time without a renewal before a node is unresponsive, so that a busy machine is not reported.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 impl Handle {
-    /// Asks the leader which nodes it hears, and updates the metric.
+    /// Queries the leader for recent renewals, computes the tolerance, and updates the metric.
     pub async fn tolerance(&self) -> Tolerance {
         let mut nodes = self.view().borrow().nodes.clone();
         let leases = if nodes.len() > 1 { self.leases().await } else { None };

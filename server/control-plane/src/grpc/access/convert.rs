@@ -1,4 +1,4 @@
-//! API keys and rules as they travel.
+//! Converts API keys and rules to and from their proto forms.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -45,12 +45,12 @@ pub(super) fn rule(rule: &Rule) -> pb::Rule {
     }
 }
 
-/// The rule that a request has.
+/// Parses the rule in a request.
 pub(super) fn parsed(rule: Option<pb::Rule>) -> Result<Rule, CallError> {
     let rule = rule.unwrap_or_default();
     let role = match rule.role() {
         pb::Role::Unspecified => {
-            let text = "the rule names no role that this node knows";
+            let text = "the rule's role is missing or not supported by this node";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "role"));
         }
         pb::Role::Caller => Role::Caller,
@@ -67,11 +67,11 @@ pub(super) fn parsed(rule: Option<pb::Rule>) -> Result<Rule, CallError> {
     parse(effect, &rule.who, role, [&rule.system, &rule.r#type, &rule.key, &rule.action])
 }
 
-/// What is needed; None if nothing is.
+/// Converts a permission. Returns `None` if no permission is required.
 pub(super) fn permission(needed: Needed) -> Result<Option<Permission>, CallError> {
     Ok(Some(match needed {
         Needed::Unspecified => {
-            let text = "the request names no permission that this node knows";
+            let text = "the request's permission is missing or not supported by this node";
             let error = CallError::new(ErrorKind::InvalidArgument, text);
             return Err(error.with("field", "permission"));
         }
@@ -87,22 +87,22 @@ pub(super) fn permission(needed: Needed) -> Result<Option<Permission>, CallError
     }))
 }
 
-/// Whom a question is about.
+/// Returns the caller that an `ExplainAccess` request describes.
 pub(super) fn caller(request: &ExplainAccessRequest) -> Result<Caller, CallError> {
     let ExplainAccessRequest { principal: name, groups, .. } = request;
     if name.is_empty() || name.ends_with('*') {
-        let text = "write the whole name of one caller, as `callboard access whoami` shows it";
+        let text = "specify the full name of one principal, as shown by `callboard access whoami`";
         return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "principal"));
     }
     if groups.len() > limits::GROUPS_MAX {
-        let text = format!("a caller is in at most {} groups", limits::GROUPS_MAX);
+        let text = format!("a caller can be in at most {} groups", limits::GROUPS_MAX);
         return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "groups"));
     }
     check_field("principal", name, limits::PRINCIPAL_BYTES_MAX)?;
     for group in groups {
         check_field("groups", group, limits::PRINCIPAL_BYTES_MAX)?;
     }
-    // A name that no rule can have would only be told no.
+    // Reject invalid names instead of reporting that access is denied.
     for who in groups.iter().chain((name != ROOT).then_some(name)) {
         Rule::literal(Effect::Allow, who, Role::Viewer, [""; 4])?;
     }
@@ -120,7 +120,7 @@ pub(super) fn caller(request: &ExplainAccessRequest) -> Result<Caller, CallError
     })))
 }
 
-/// What a question is about.
+/// Returns the target that an `ExplainAccess` request describes.
 pub(super) fn target<'a>(
     request: &'a ExplainAccessRequest,
     view: &ClusterView,
@@ -129,7 +129,7 @@ pub(super) fn target<'a>(
     let outer = [("system", system, "type", actor_type), ("type", actor_type, "key", key)];
     for (field, text, inner, within) in outer {
         if text.is_empty() && !within.is_empty() {
-            let text = format!("a {inner} is named, and no {field}");
+            let text = format!("a {inner} is specified without a {field}");
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", field));
         }
     }
@@ -142,7 +142,7 @@ pub(super) fn target<'a>(
     let target = match (system.as_str(), actor_type.as_str(), key.as_str()) {
         ("", ..) => Target::CLUSTER,
         (_, "", _) => Target::system(system),
-        // Its only actor is meant.
+        // For a named type, an empty key means its only actor instead.
         (.., "") if !is_named => Target::of_type(system, actor_type),
         _ => Target::actor(system, actor_type, key),
     };

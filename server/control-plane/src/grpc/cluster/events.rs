@@ -1,4 +1,4 @@
-//! What happened between two views, in words.
+//! Describes the changes between two views as human-readable events.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +8,7 @@ use std::{
 use callboard_proto::control::v1::{ClusterEvent, ClusterEventKind as Kind};
 use callboard_types::{ClusterView, NodeId, NodeState, NodeView};
 
-/// What happened, the leader first, then nodes by id, then shards.
+/// Returns the events between two views: the leader first, then nodes by id, then shards.
 pub(super) fn between(before: &ClusterView, after: &ClusterView) -> Vec<ClusterEvent> {
     let mut events = Vec::new();
     if before.leader != after.leader {
@@ -76,7 +76,7 @@ fn changes(before: Option<&NodeView>, after: &NodeView) -> Vec<ClusterEvent> {
     events
 }
 
-/// One event per pair of nodes.
+/// Returns one event per pair of nodes between which shards moved.
 fn moves(before: &ClusterView, after: &ClusterView) -> Vec<ClusterEvent> {
     let mut moved: BTreeMap<(NodeId, NodeId), u32> = BTreeMap::new();
     for now in &after.types {

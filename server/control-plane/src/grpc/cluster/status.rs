@@ -1,4 +1,4 @@
-//! A view, and what the leader knows, as operators read it.
+//! Builds the cluster status from the view and the leader's lease data.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,7 @@ struct Shards {
     arriving: u32,
 }
 
-/// The status by a view. `leases` is what the leader said, if it did.
+/// Builds the status. `leases` is the leader's reply, if it responded.
 pub(super) fn of(
     view: &ClusterView,
     cluster_version: u32,

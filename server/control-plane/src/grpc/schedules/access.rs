@@ -1,4 +1,4 @@
-//! Who may manage a schedule, and how much of it a response may show.
+//! Authorizes requests for schedules, and redacts schedules in responses.
 
 use callboard_proto::control::v1 as pb;
 use callboard_transport::door::Visitor;
@@ -11,7 +11,7 @@ fn system_of<'a>(own: &'a str, spec: &'a Spec) -> &'a str {
     if spec.system.is_empty() { own } else { &spec.system }
 }
 
-/// The call that a schedule of the system `own` makes.
+/// Returns the target that a schedule in the system `own` calls.
 fn target<'a>(own: &'a str, spec: &'a Spec) -> Target<'a> {
     Target::actor(system_of(own, spec), &spec.actor_type, &spec.key).action(&spec.action)
 }
@@ -25,7 +25,7 @@ pub(super) fn check(
 ) -> Result<(), CallError> {
     let target = target(own, spec);
     visitor.check(&view.access, &target)?;
-    // The name and the place that a schedule takes are those of its own system, which making one may even create.
+    // A schedule uses a name and quota in its own system, and may even create that system.
     visitor.check_within(&view.access, own)?;
 
     // Otherwise a schedule would let any caller run an internal action.
@@ -44,7 +44,8 @@ pub(super) fn check(
     Err(error)
 }
 
-/// A refusal to change an existing schedule, without its target, which may be another user's. The audit log has the target.
+/// Removes the target from a permission error about an existing schedule, which may belong to another user. The audit
+/// log keeps the target.
 pub(super) fn without_target(refusal: CallError, name: &str) -> CallError {
     if refusal.kind != ErrorKind::PermissionDenied {
         return refusal;
@@ -55,8 +56,8 @@ pub(super) fn without_target(refusal: CallError, name: &str) -> CallError {
     CallError::new(ErrorKind::PermissionDenied, text)
 }
 
-/// The schedule for the response to a change. A caller who may not view it gets its times and counters, and its argument and
-/// metadata only if the request (`sent`) had the same.
+/// Builds the schedule for the response to a change. A caller without the view permission gets its times and counters.
+/// The argument and metadata are included only if they equal those in the request (`sent`).
 pub(super) fn response(
     visitor: &Visitor,
     view: &ClusterView,

@@ -1,4 +1,4 @@
-//! Schedules between their proto form and the machine's.
+//! Converts schedules between their proto form and the state machine's form.
 
 use callboard_proto::{
     control::v1::{
@@ -12,11 +12,11 @@ use callboard_types::{CallError, ErrorKind, Kind, Millis, TypeDefinition, shard:
 
 use crate::machine::schedules::{Argument, Overlap, Schedule, Spec, When};
 
-/// The longest window that is shown, in milliseconds: a hundred years stand for "however late", and every language has a
-/// duration for them.
+/// The longest catch-up window in a response, in milliseconds. 100 years represents "unlimited" and fits every
+/// language's duration type.
 const WINDOW_SHOWN_MAX_MS: u64 = 100 * 365 * 24 * 3_600_000;
 
-/// Reads a spec. Its key may be empty still: see [`key`].
+/// Parses a spec. Its key may still be empty: see [`key`].
 pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
     let target = from.target.unwrap_or_default();
     let mut metadata: Vec<(String, String)> = from.metadata.into_iter().collect();
@@ -32,7 +32,7 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
     };
     let by_clock = matches!(from.when, Some(PbWhen::Cron(_) | PbWhen::IntervalMonths(_)));
     if !by_clock && !from.time_zone.is_empty() {
-        return Err(wrong("a time zone is for cron lines and months; leave it out".into()));
+        return Err(wrong("a time zone applies only to cron and monthly schedules; leave it out".into()));
     }
     let when = match from.when {
         Some(PbWhen::AtMs(at)) => When::At(Millis(at)),
@@ -63,7 +63,7 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
     })
 }
 
-/// JSON is kept as text: whoever makes the call knows what the action takes then.
+/// Converts an argument. JSON stays text until the schedule fires, because the action's input type may change.
 fn argument(from: Option<PbArgument>) -> Result<Argument, CallError> {
     Ok(match from {
         None => Argument::default(),
@@ -80,7 +80,7 @@ fn argument(from: Option<PbArgument>) -> Result<Argument, CallError> {
     })
 }
 
-/// The key of a target that names none: that of the only actor of a NAMED type, or any instance of a pool.
+/// Returns the default key of a target: the only actor of a NAMED type, or an instance of a pool.
 pub(super) fn key(target: Option<&TypeDefinition>, spec: &Spec, name: &str) -> String {
     match target {
         Some(target) if target.kind == Kind::Pooled => {
@@ -91,11 +91,11 @@ pub(super) fn key(target: Option<&TypeDefinition>, spec: &Spec, name: &str) -> S
     }
 }
 
-/// Writes a schedule as it stands.
+/// Converts a stored schedule to its proto form.
 pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
     let (counters, (last_fired, last_error)) = (from.counters(), from.last());
     let mut spec = from.spec();
-    // People look for when a delayed call is made.
+    // For a delayed call, show the due time instead of the delay.
     if let (true, Some(next)) = (from.is_call(), from.next()) {
         spec.when = When::At(next.due());
     }
@@ -115,7 +115,7 @@ pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
     }
 }
 
-/// Writes a schedule of which nothing is known any more but what was asked for.
+/// Builds the proto form of a schedule from its request alone.
 pub(super) fn gone(system: &str, name: String, spec: Option<Spec>) -> pb::Schedule {
     let (system, spec) = (system.to_owned(), spec.map(spec_to_proto));
     pb::Schedule { system, name, spec, ..pb::Schedule::default() }
