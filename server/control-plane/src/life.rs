@@ -1,8 +1,8 @@
-//! The beginning of a life of this node: the cluster learns that its process started, and where it is now.
+//! Starts a new incarnation of this node by committing its start and its current addresses.
 //!
-//! Each process draws a number at random. The machine keeps the newest one per node and raises the epochs of what the
-//! node owns when it changes, so that nothing of an earlier life can commit; whoever renews with an older one is told that
-//! its life is over.
+//! Each process generates a random incarnation number. The state machine keeps the latest one per node. When it
+//! changes, the epochs of the node's shards are raised, so that an earlier incarnation cannot commit. A renewal from an
+//! earlier incarnation is rejected as superseded.
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
@@ -21,24 +21,24 @@ use crate::{
     seldom::Seldom,
 };
 
-/// Pause between two attempts, and between two rounds of greetings that nobody answered.
+/// The pause between proposal attempts, and between rounds of greetings that got no reply.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A node that the cluster does not hear of tells the others where it is this often.
+/// The interval between greetings after a peer has replied, until the start is committed.
 const SILENCE: Duration = Duration::from_secs(1);
-/// A node that leaders did not know this often in a row was removed.
+/// The node concludes that it was removed after this many consecutive rounds in which a leader does not list it.
 const UNKNOWN_MAX: u32 = 3;
-/// How long a node may take to say who it is.
+/// How long a node may take to reply to a greeting.
 const GREET_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long this node's log may take to show what this node just acknowledged.
+/// How long an index that this node just acknowledged may take to appear in its log.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What to do about a folder that was copied.
+/// Advice for a node that runs on an old copy of its data directory.
 const ADVICE: &str = "the folder is an old copy of the node's. If another process runs as this node, let it run and give \
     this one a folder of its own; if this very folder ran under an older version meanwhile and no other process runs as \
     this node, delete control/lives.json and start again; otherwise remove the node, empty the folder and let it join \
     again";
 
-/// A life that begins.
+/// The startup of a new incarnation.
 pub(crate) struct Birth {
     pub(crate) lives: Lives,
     pub(crate) options: Options,
@@ -46,26 +46,26 @@ pub(crate) struct Birth {
     pub(crate) entrance: Entrance,
 }
 
-/// What came of asking around.
+/// The result of one round of greetings.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Round {
     /// Another node of the cluster answered.
     heard: bool,
-    /// A leader does not know this node.
+    /// A leader does not list this node as a member.
     unknown: bool,
 }
 
 impl Birth {
-    /// Says that this life began, until that is agreed and applied here.
+    /// Proposes the start of this incarnation until it is committed and applied locally.
     ///
     /// # Errors
-    /// The cluster does not know the node any more, knows it by another process, or cannot work with this version.
+    /// The node was removed, another process runs as this node, or the cluster does not support this version.
     pub(crate) async fn begin(&self, first: Round) -> Result<(), Fatal> {
         let begun = tokio::select! {
             begun = self.keep_proposing() => begun,
             told = self.keep_telling(first) => told.map(|never| match never {}),
         };
-        // Whose life is agreed on is the node, whether or not anybody answered it.
+        // A node whose incarnation is committed may start elections, even if no peer replied to a greeting.
         self.proposer.raft.runtime_config().elect(begun.is_ok());
         begun
     }
@@ -78,14 +78,14 @@ impl Birth {
                 if !self.lives.may_have(previous_life) {
                     return Err(self.is_old_copy());
                 }
-                // Nobody is there to agree: a life that is not proposed need not be written down.
+                // Without a leader nothing can be proposed, so the incarnation need not be recorded yet.
                 if self.proposer.leader().is_some() {
                     self.lives.record(previous_life).await?;
                     match self.proposer.propose(&self.command(previous_life)).await {
                         Ok(_) => return self.lives.agreed(previous_life).await,
                         Err(error) if is_final(&error) => return Err(Fatal(error.message)),
-                        // Our copy of the state may be older than the leader's: it catches up.
-                        // Whom it cannot reach, and why, the log hears of each peer.
+                        // The local state may lag the leader's and will catch up. Unreachable peers are logged
+                        // separately.
                         Err(error) if error.kind == ErrorKind::PeerRefused => {}
                         Err(error) if told.is_due(&error.message, Tick::now()) => {
                             tracing::info!(%error, "the cluster did not hear of this start yet");
@@ -98,14 +98,15 @@ impl Birth {
         }
     }
 
-    /// Whom this node takes for the leader may be long gone, and whoever leads may look for it elsewhere.
+    /// Keeps greeting the other nodes, because this node's leader may be out of date, and the actual leader may have an
+    /// old address for this node.
     async fn keep_telling(&self, first: Round) -> Result<Infallible, Fatal> {
         let (mut heard, mut unknown) = (first.heard, 0);
         loop {
             tokio::time::sleep(if heard { SILENCE } else { PAUSE }).await;
             let round = self.tell_around().await?;
             heard |= round.heard;
-            // A leader may lag for a moment after its election, and no longer.
+            // A leader can lag only briefly after its election.
             unknown = if round.unknown { unknown + 1 } else { 0 };
             if unknown >= UNKNOWN_MAX {
                 return Err(self.removed());
@@ -117,7 +118,7 @@ impl Birth {
         NodeId(*self.proposer.raft.node_id())
     }
 
-    /// The life before this one, once this node has itself in its copy of the state.
+    /// Returns the previous incarnation, once this node is a member in its own copy of the state.
     fn known_life(&self) -> Option<u64> {
         self.life_of(self.node())
     }
@@ -139,11 +140,11 @@ impl Birth {
         })
     }
 
-    /// Tells everybody where this node is now, and learns where they are: after a restart at new addresses nobody finds
-    /// the others by what was agreed. Once anybody answered and knows nothing against it, the node may stand for election.
+    /// Exchanges current addresses with all known nodes, because the committed addresses may be stale after a restart.
+    /// Enables elections once another node has replied and the checks pass.
     ///
     /// # Errors
-    /// The node is no member any more, or its folder is an old copy.
+    /// The node was removed, or its data directory is an old copy.
     pub(crate) async fn tell_around(&self) -> Result<Round, Fatal> {
         let (addresses, own_version) = self.addresses();
         let request = self.greeting();
@@ -193,14 +194,14 @@ impl Birth {
         request
     }
 
-    /// What another node's answer says about this one.
+    /// Checks whether a peer's reply shows that this node was removed or runs on an old copy of its data directory.
     async fn check(
         &self,
         answer: &GreetResponse,
         request: &GreetRequest,
         own_version: Option<u64>,
     ) -> Result<(), Fatal> {
-        // By a view that is newer than the one in which this node found itself.
+        // Trust the peer only if its view is newer than this node's.
         let is_newer = answer.view_version > own_version.unwrap_or_default();
         if is_newer && !self.lives.may_have(answer.sender_life) {
             return Err(self.is_old_copy());
@@ -221,7 +222,7 @@ impl Birth {
         Ok(())
     }
 
-    /// True if this node's log has the index: it may have got there, and acknowledged it, after it had asked.
+    /// Waits briefly for the log to reach the index, which this node may have acknowledged after it sent the greeting.
     async fn reaches(&self, index: u64) -> bool {
         let log = self.proposer.raft.wait(Some(LOG_TIMEOUT));
         log.log_index_at_least(Some(index), "what was acknowledged").await.is_ok()
@@ -242,7 +243,7 @@ impl Birth {
         ))
     }
 
-    /// Where other nodes may be; and this node's view version, if it has itself in its view.
+    /// Returns the possible addresses of other nodes, and the view version if this node is a member in its own view.
     fn addresses(&self) -> (BTreeSet<String>, Option<u64>) {
         let mut addresses: BTreeSet<String> =
             self.options.seeds().map(|seeds| seeds.current()).into_iter().flatten().collect();
@@ -259,7 +260,7 @@ impl Birth {
     }
 }
 
-/// True if no later attempt can end otherwise: the node is not of this cluster any more, or of another version.
+/// Returns true if a retry cannot succeed: the node was removed, or its version is incompatible.
 fn is_final(error: &CallError) -> bool {
     error.retry() == Retry::Never
         && (error.metadata.contains_key("cluster_version") || error.metadata.contains_key("node"))

@@ -1,8 +1,8 @@
-//! What the cluster agrees on, as a pure replicated machine: `apply(Command) -> Applied`.
+//! The cluster metadata, as a pure replicated state machine: `apply(Command) -> Applied`.
 //!
-//! Every node applies the same commands in the same order and so holds the same value. Nothing here reads a clock, draws
-//! a random number or iterates in an order that differs between processes: time and ids travel inside commands. The
-//! raft shell owns the one instance per node and calls it from one task.
+//! Every node applies the same commands in the same order and so has the same state. Nothing here reads a clock,
+//! generates a random number or iterates in an order that differs between processes: commands carry times and ids. The
+//! `raft` module owns the node's only instance and calls it from one task.
 
 pub mod command;
 mod homes;
@@ -30,30 +30,30 @@ use schedules::{ChangeResult, Schedules};
 /// [`Command::needs_version`].
 pub const COMMAND_VERSIONS: (u32, u32) = (1, 12);
 
-/// Nodes of a cluster. Every node keeps all of them in memory and a connection to each.
+/// The maximum number of nodes. Every node keeps all of them in memory, with a connection to each.
 pub const NODES_MAX: usize = 1_000;
-/// Systems of a cluster. A list of them must fit one message.
+/// The maximum number of systems. Their list must fit in one message.
 pub const SYSTEMS_MAX: usize = 10_000;
-/// Types of a cluster. Every node keeps all of them in memory and in each snapshot.
+/// The maximum number of types. Every node keeps all of them in memory and in each snapshot.
 pub const TYPES_MAX: usize = 20_000;
-/// Bytes of one definition: 256 actions with names of 128 bytes and two message names each fit well.
+/// The maximum size of one definition. It fits 256 actions with 128-byte names and two message names each.
 pub const DEFINITION_BYTES_MAX: usize = 256 * 1024;
-/// Bytes of all definitions, shard tables and descriptor sets. Every node holds them in memory, and a snapshot of them
-/// must fit what a node takes from a peer.
+/// The maximum total size of all definitions, shard tables and descriptor sets. Every node keeps them in memory, and a
+/// snapshot of them must fit the limit for transfers between nodes.
 pub const REGISTERED_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Bytes of all schema histories and rollouts, for the same reasons.
+/// The maximum total size of all schema histories and rollouts, which are also kept in memory and in snapshots.
 pub const EVOLUTIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The system that exists from the start.
 pub const DEFAULT_SYSTEM: &str = "default";
 
-/// What came of a command.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// True if anything differs from before. A refused command changes nothing.
     pub changed: bool,
     /// Why the command was refused, if it was.
     pub outcome: Result<(), CallError>,
-    /// What came of each change of schedules, if the command was about them. Views do not show schedules.
+    /// The result of each change in a schedule command. Views do not contain schedules.
     pub results: Vec<ChangeResult>,
 }
 
@@ -64,25 +64,25 @@ pub struct Machine {
     /// The newest command version that may be proposed; see [`Command::needs_version`].
     cluster_version: u32,
     members: Members,
-    /// Above every number that a node ever had. 0 before the first node.
+    /// The next node id, higher than every id ever assigned. 0 before the first node.
     next_node_id: u64,
     systems: BTreeMap<Arc<str>, BTreeMap<Arc<str>, TypeRecord>>,
-    /// By hash. Each is kept once, however many types share it, and goes with the last of them.
+    /// The descriptor sets by hash. Each is stored once, and is removed with the last type that uses it.
     descriptors: BTreeMap<Arc<str>, Arc<[u8]>>,
     next_type_id: u32,
     schedules: Schedules,
-    /// API keys, and who may do what. Shared with every view in which it is the same.
+    /// The API keys and access rules. Shared with views until they change.
     access: Arc<Access>,
-    /// How much systems may use, also those that are not there yet. Shared like the above.
+    /// The quotas, including those of systems that do not exist yet. Shared with views until they change.
     quotas: Arc<Quotas>,
-    /// Schemas, compatibility policies and rollouts of the types. Shared like the above.
+    /// Schemas, compatibility policies and rollouts of the types. Shared with views until they change.
     evolutions: Arc<Evolutions>,
 }
 
 /// One registered type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TypeRecord {
-    /// What nodes see of it. Shared with every view in which it is the same.
+    /// The type as it appears in views, which share it until it changes.
     view: Arc<TypeView>,
     /// The nodes to which a host of the type is connected.
     eligible: BTreeSet<NodeId>,
@@ -91,13 +91,13 @@ struct TypeRecord {
 // === impl Applied ===
 
 impl Applied {
-    /// The command was right; it changed something or found it as it should be.
+    /// Returns the result of a successful command.
     #[must_use]
     pub fn done(changed: bool) -> Self {
         Self { changed, outcome: Ok(()), results: Vec::new() }
     }
 
-    /// The command was refused.
+    /// Returns the result of a rejected command.
     #[must_use]
     pub fn refused(error: CallError) -> Self {
         Self { changed: false, outcome: Err(error), results: Vec::new() }
@@ -118,90 +118,90 @@ impl Machine {
         }
     }
 
-    /// The cluster's name; empty before the bootstrap.
+    /// Returns the cluster's id, which is empty before the bootstrap.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// The nodes and the addresses of their gateways, by id.
+    /// Returns the nodes and their gateway addresses, sorted by id.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &Arc<str>)> {
         self.members.iter().map(|(id, member)| (*id, member.address()))
     }
 
-    /// The nodes by id, with all that is known of them.
+    /// Returns the members, sorted by id.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.members.iter().map(|(id, member)| (*id, member))
     }
 
-    /// A node.
+    /// Returns the member with this id.
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         self.members.get(&node)
     }
 
-    /// The node whose data folder has this name.
+    /// Returns the node whose data directory has this id.
     #[must_use]
     pub fn node_of_folder(&self, folder_id: &str) -> Option<NodeId> {
         let found = self.members.iter().find(|(_, member)| *member.folder_id == *folder_id);
         found.map(|(id, _)| *id)
     }
 
-    /// The newest command version that every node knows, as far as that was agreed on.
+    /// Returns the committed cluster version: the newest command version that every node supports.
     #[must_use]
     pub fn cluster_version(&self) -> u32 {
         self.cluster_version
     }
 
-    /// True if the command may be proposed. A leader asks before it proposes; applying asks nothing, because what is in
-    /// the log was agreed on. A node that is alone needs nobody else to know the command.
+    /// Returns true if the cluster's version allows proposing the command. Only proposing checks this: a committed
+    /// command is always applied. A standalone node allows every command.
     #[must_use]
     pub fn admits(&self, command: &Command) -> bool {
         self.admits_version(command.needs_version())
     }
 
-    /// [`admits`](Self::admits), of all commands of a version.
+    /// Like [`admits`](Self::admits), for all commands of a version.
     #[must_use]
     pub fn admits_version(&self, version: u32) -> bool {
         version <= self.cluster_version || self.members.len() <= 1
     }
 
-    /// The type with this id.
+    /// Returns the type with this id.
     #[must_use]
     pub fn type_by_id(&self, id: u32) -> Option<&Arc<TypeView>> {
         self.types().find(|view| view.id == id)
     }
 
-    /// The nodes to which a host of each type is connected, by type id. Nodes that are down have none.
+    /// Returns, for each type id, the nodes that have a host of the type. Nodes that are down are excluded.
     pub fn eligibility(&self) -> impl Iterator<Item = (u32, &BTreeSet<NodeId>)> {
         let records = self.systems.values().flat_map(BTreeMap::values);
         records.map(|record| (record.view.id, &record.eligible))
     }
 
-    /// How many shards the node owns.
+    /// Returns how many shards the node owns.
     #[must_use]
     pub fn shards_of(&self, node: NodeId) -> usize {
         let shards = self.types().flat_map(|view| view.shards.iter());
         shards.filter(|shard| shard.node == node).count()
     }
 
-    /// The systems in order.
+    /// Returns the names of the systems, sorted.
     pub fn systems(&self) -> impl Iterator<Item = &Arc<str>> {
         self.systems.keys()
     }
 
-    /// True if the system exists.
+    /// Returns true if the system exists.
     #[must_use]
     pub fn has_system(&self, name: &str) -> bool {
         self.systems.contains_key(name)
     }
 
-    /// Every type, by system and name.
+    /// Returns all types, sorted by system and name.
     pub fn types(&self) -> impl Iterator<Item = &Arc<TypeView>> {
         self.systems.values().flat_map(BTreeMap::values).map(|record| &record.view)
     }
 
-    /// The types of which the machine believes that a host is connected to the node, as (system, type).
+    /// Returns the types that are recorded as having a host on the node, as (system, type).
     pub fn hosted_by(&self, node: NodeId) -> impl Iterator<Item = (Arc<str>, Arc<str>)> {
         self.systems
             .values()
@@ -210,30 +210,30 @@ impl Machine {
             .map(|record| (Arc::clone(&record.view.system), Arc::clone(&record.view.name)))
     }
 
-    /// The schedules of all systems.
+    /// Returns the schedules of all systems.
     #[must_use]
     pub fn schedules(&self) -> &Schedules {
         &self.schedules
     }
 
-    /// For a copy that becomes a backup; see [`Schedules::rewind`].
+    /// Rewinds the schedules in a copy that becomes a backup; see [`Schedules::rewind`].
     pub(crate) fn rewind_schedules(&mut self, earlier: &Self) {
         self.schedules.rewind(&earlier.schedules);
     }
 
-    /// The API keys, and who may do what.
+    /// Returns the API keys and access rules.
     #[must_use]
     pub fn access(&self) -> &Arc<Access> {
         &self.access
     }
 
-    /// How much systems may use.
+    /// Returns the quotas.
     #[must_use]
     pub fn quotas(&self) -> &Arc<Quotas> {
         &self.quotas
     }
 
-    /// Schemas, compatibility policies and rollouts of the types.
+    /// Returns the schemas, compatibility policies and rollouts of the types.
     #[must_use]
     pub fn evolutions(&self) -> &Arc<Evolutions> {
         &self.evolutions
@@ -243,7 +243,7 @@ impl Machine {
 // === impl TypeRecord ===
 
 impl TypeRecord {
-    /// Finds nodes for the shards whose owner has no host. True if any moved.
+    /// Reassigns the shards whose owner has no host. Returns true if any moved.
     fn place(&mut self) -> bool {
         let placed = placement::assign(&self.view.shards, &self.eligible, self.view.id);
         let moved = *placed != *self.view.shards;
@@ -256,7 +256,7 @@ impl TypeRecord {
     }
 }
 
-/// A copy of a type's view to change. The vocabulary keeps views immutable, so the copy is spelled out here.
+/// Copies a [`TypeView`] for modification. Views are meant to be immutable, so the type does not implement `Clone`.
 trait CloneView {
     fn clone_of(view: &TypeView) -> TypeView;
 }
