@@ -1,5 +1,5 @@
 /**
- * The client half: commands in on standard input, results out on standard output.
+ * The client role of the conformance program: reads commands from standard input and writes results to standard output.
  */
 import { createInterface } from "node:readline";
 
@@ -29,7 +29,7 @@ interface Command extends Tool {
 
 const RETRIES = { never: "NEVER", safe: "SAFE", "same-id": "SAME_ID" } as const;
 
-/** Runs commands until the input and all calls have ended. */
+/** Runs commands until standard input is closed and all calls have completed. */
 export async function runClient(): Promise<void> {
   const clients = new Map<string, Client>();
   const running = new Map<number, AbortController>();

@@ -1,6 +1,4 @@
-/**
- * The host half: JSON actors whose actions try everything that a turn can do.
- */
+/** The host role of the conformance program: JSON actors whose actions exercise every feature of a turn. */
 import type { Call, CallTo, Ctx, ReadCtx, TurnFacts } from "@callboard/sdk";
 import { ActorError, Code, defineActor, isCallboardError, jsonAction, serve, to } from "@callboard/sdk";
 
@@ -18,7 +16,7 @@ interface Target {
   readonly action: string;
 }
 
-/** What the action "workflow" is asked for. */
+/** The argument of the "workflow" action: the side effects that it should trigger. */
 interface Workflow {
   readonly tell?: readonly (Target & {
     readonly argument?: unknown;
@@ -38,7 +36,7 @@ interface Workflow {
   readonly fail?: boolean;
 }
 
-/** How long the busy action keeps the thread before it lets others in, in milliseconds. */
+/** How long the "block" action occupies the thread before it yields to the event loop, in milliseconds. */
 const SLICE_MS = 5;
 
 const conformance = defineActor({
@@ -68,7 +66,7 @@ const conformance = defineActor({
       while (Date.now() < end) {
         const slice = Math.min(end, Date.now() + SLICE_MS);
         while (Date.now() < slice) {
-          // Busy on purpose.
+          // Busy-wait on purpose.
         }
         await new Promise((resolve) => setImmediate(resolve));
       }
@@ -109,7 +107,7 @@ const conformance = defineActor({
       try {
         (ctx as unknown as Ctx<State>).state.total += 1_000;
       } catch {
-        // A refusal is as good as being ignored.
+        // The SDK may either reject or ignore the write.
       }
       return { total };
     },
@@ -119,7 +117,7 @@ const conformance = defineActor({
         const add = describe({ type: "Other", key: "o", action: "add" });
         (ctx as unknown as Ctx<State>).tell(add({ amount: 1 }));
       } catch {
-        // A refusal is as good as being ignored.
+        // The SDK may either reject or ignore the tell.
       }
       return { total };
     },
@@ -200,7 +198,7 @@ function aborted(signal: AbortSignal): Promise<never> {
   });
 }
 
-/** Runs the host until a signal ends it. */
+/** Runs the host until a signal stops it. */
 export async function runHost(): Promise<void> {
   try {
     const sidecar = process.env["CALLBOARD_CONFORMANCE_MODE"] === "sidecar";

@@ -1,6 +1,6 @@
 /**
- * The conformance program of this SDK: what it does is told in tests/conformance.md. CALLBOARD_CONFORMANCE says which of
- * its two halves runs.
+ * The conformance program of this SDK, as specified in tests/conformance.md. CALLBOARD_CONFORMANCE selects its role:
+ * host or client.
  */
 import { runClient } from "./client.js";
 import { runHost } from "./host.js";

@@ -1,6 +1,4 @@
-/**
- * The actor whose state was JSON and is a protobuf message today.
- */
+/** An actor that migrates its state from JSON to a protobuf message. */
 import type { Int64Value } from "@bufbuild/protobuf/wkt";
 import { Int64ValueSchema } from "@bufbuild/protobuf/wkt";
 import type { Ctx } from "@callboard/sdk";
@@ -21,7 +19,7 @@ const def = {
   actions: { add: jsonAction<{ amount: number }, { total: number }>("add") },
 } as const;
 
-/** What `tests/conformance.md` describes. */
+/** The ConformanceMoved actor type, as specified in `tests/conformance.md`. */
 export class Moved extends Actor<{ value: bigint }> {
   static readonly def = def;
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts the conformance program, after compiling whatever is not up to date.
+# Compiles the conformance program if it is out of date, then starts it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -n "${CALLBOARD_CONFORMANCE_BUILT:-}" ] || node scripts/bootstrap.mjs conformance >&2

@@ -1,10 +1,8 @@
-/**
- * The actor that streams, and attaches reply metadata.
- */
+/** An actor that streams messages and attaches reply metadata. */
 import type { TurnFacts } from "@callboard/sdk";
 import { ActorError, Code, defineActor } from "@callboard/sdk";
 
-/** What `tests/conformance.md` describes. */
+/** The ConformanceStream actor type, as specified in `tests/conformance.md`. */
 export const streams = defineActor({
   type: "ConformanceStream",
   initial: () => ({ total: 0 }),

@@ -1,6 +1,4 @@
-/**
- * The commands about schedules, single actors and dead letters.
- */
+/** The client commands that manage schedules, individual actors and dead letters. */
 import type { Client, OverlapPolicy, PointInHistory, Schedule, ScheduleSpec, ScheduleTimes } from "@callboard/sdk";
 import { jsonAction, to } from "@callboard/sdk";
 
@@ -24,7 +22,7 @@ interface Spec {
   readonly max_firings?: number;
 }
 
-/** The fields of these commands; which of them are there depends on the command. */
+/** The fields of a management command. Each command sets only some of them. */
 export interface Tool {
   readonly op: string;
   readonly type: string;
@@ -43,7 +41,7 @@ export interface Tool {
   readonly letter: string;
 }
 
-/** Runs one of these commands. */
+/** Runs a management command. */
 export async function tools(client: Client, command: Tool): Promise<unknown> {
   const { op, name } = command;
   const { schedules } = client;

@@ -1,12 +1,10 @@
-/**
- * The typed actor of the host: a state with a version, the usual values, retries, heartbeats.
- */
+/** An actor that exercises state versions, codecs for common value types, retries and heartbeats. */
 import { isDeepStrictEqual } from "node:util";
 import { setTimeout as pause } from "node:timers/promises";
 
 import { ActorError, Code, codecs, defineActor } from "@callboard/sdk";
 
-/** The usual values, each as users of the language have it. */
+/** One value of each common type, in its idiomatic TypeScript representation. */
 interface Usual {
   whole: bigint;
   real: number;
@@ -139,7 +137,7 @@ export const typed = defineActor({
   },
 });
 
-/** The names of the members that are not as they should be. */
+/** Returns the names of the fields that differ from the expected values. */
 function unequal(values: object = {}): string[] {
   const found = values as Partial<Record<string, unknown>>;
   const names = new Set([...Object.keys(USUAL), ...Object.keys(found)]);

@@ -1,4 +1,4 @@
-/** Runs in a thread of its own: it may compute for as long as it likes. */
+/** Runs in a worker thread, so it does not block the host's event loop. */
 export default function countPrimes(below: number): number {
   const divided = new Uint8Array(below);
   let found = 0;

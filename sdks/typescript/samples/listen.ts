@@ -11,7 +11,7 @@ await client.schedules.create(
 );
 for await (const item of client.subscribe(offers)) {
   if (item.kind === "missed") {
-    console.log("offers were lost, because this program was too slow or away for too long");
+    console.log("missed some offers: this subscriber was too slow or disconnected for too long");
   } else {
     console.log(item.message.item, item.message.price);
   }

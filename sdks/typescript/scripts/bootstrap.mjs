@@ -1,9 +1,14 @@
 /**
- * Makes the SDK usable where it is linked from by path: installs its dependencies and compiles it, each only if needed. With the
- * argument "conformance" it compiles the conformance program too, with "package" the CommonJS form too, by the faster compiler,
- * and with "afresh" the same anew.
- * npm runs it for whoever installs the SDK by path; examples do it after their own installation as well, because npm may run no
- * scripts of others. Several may run at a time: one works, the others wait for it.
+ * Prepares the SDK for installation by path: installs its dependencies and compiles it, each only if needed.
+ *
+ * An optional argument selects more work:
+ * - "conformance" also compiles the conformance program.
+ * - "package" uses the faster compiler and also builds the CommonJS form.
+ * - "afresh" deletes dist/ and then does the same as "package".
+ *
+ * npm runs this script when a project installs the SDK by path. The examples also run it after their own installation,
+ * because npm may be configured to skip the scripts of dependencies. Concurrent runs are safe: one holds a lock, and
+ * the others wait for it.
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -16,10 +21,10 @@ const LOCK_TIMEOUT_MS = 1_200_000;
 const LOCK_POLL_MS = 100;
 
 const npm = process.platform === "win32" ? "npm.cmd" : "npm";
-// What npm prints belongs to people: standard output may be somebody's data.
+// Send npm's output to standard error, because the calling program may use standard output for data.
 const run = (...args) => execFileSync(npm, args, { cwd: root, stdio: ["ignore", 2, 2] });
 
-/** When a file, or anything below a folder, was last changed. */
+/** Returns the latest modification time of a file, or of any file below a directory. */
 function newest(path) {
   const found = statSync(path);
   return found.isDirectory()
@@ -27,7 +32,7 @@ function newest(path) {
     : found.mtimeMs;
 }
 
-/** True unless the output is younger than all of its sources. */
+/** Returns true if the output is missing or older than one of its sources. */
 function isOld(output, ...sources) {
   const built = join(root, output);
   return !existsSync(built) || statSync(built).mtimeMs < Math.max(...sources.map((path) => newest(join(root, path))));
@@ -36,7 +41,7 @@ function isOld(output, ...sources) {
 const steps = [
   {
     isDue: () => isOld("node_modules/.package-lock.json", "package-lock.json"),
-    // The compiler is needed also where the installation that runs this one leaves out what is for development.
+    // The compiler is a dev dependency, and is needed even if the outer installation omits dev dependencies.
     run: () => run("ci", "--ignore-scripts", "--include=dev"),
   },
   ["afresh", "package"].includes(process.argv[2])
@@ -44,7 +49,7 @@ const steps = [
     : { isDue: () => isOld("dist/index.js", "src"), run: () => run("run", "--silent", "build") },
 ];
 if (process.argv[2] === "afresh") {
-  // What is left of an older version does not belong into a package.
+  // Keep files from earlier builds out of the package.
   rmSync(join(root, "dist"), { recursive: true, force: true });
 }
 if (process.argv[2] === "conformance") {
@@ -54,13 +59,13 @@ if (process.argv[2] === "conformance") {
   });
 }
 
-/** True if the process that holds the lock is gone. */
+/** Returns true if the process that holds the lock has exited. */
 function isAbandoned() {
   try {
     process.kill(Number(readFileSync(lock, "utf8")), 0);
     return false;
   } catch (error) {
-    // ENOENT: released just now. ESRCH: its process ended without doing so.
+    // ENOENT: the lock was just released. ESRCH: its process exited without releasing it.
     return error.code === "ESRCH";
   }
 }
@@ -83,11 +88,11 @@ function takeLock() {
   }
 }
 
-// The compiler writes the file that counts before it has written all: nothing is due then, and the lock is still held.
+// Also wait if the lock exists: the compiler writes the file that isDue checks before it has written all other files.
 if (steps.some((step) => step.isDue()) || existsSync(lock)) {
   takeLock();
   try {
-    // Asked again: whoever held the lock may have done it.
+    // Check again, because the previous lock holder may have done the work.
     steps.filter((step) => step.isDue()).forEach((step) => step.run());
   } finally {
     rmSync(lock, { force: true });

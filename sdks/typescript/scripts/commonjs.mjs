@@ -1,9 +1,10 @@
 /**
- * Writes the SDK as CommonJS into dist/cjs, after the build proper has checked it and written its declarations.
+ * Writes a CommonJS build of the SDK to dist/cjs. Runs after the main build, which checks types and writes
+ * declarations.
  *
- * Node itself never loads this code: package.json gives it the ES modules for `require` too, so that a process has one copy of
- * the classes whose instances the SDK recognises. The code is for loaders that cannot do that, such as Jest's, and the
- * declarations are for compilers that refuse to `require` an ES module, as with `"module": "node16"`.
+ * Node.js itself never loads this build. package.json resolves `require` to the ES modules too, so that a process has
+ * only one copy of each class and `instanceof` works. The CommonJS code is for loaders that cannot require ES modules,
+ * such as Jest's. The declarations are for compiler settings that forbid it, such as `"module": "node16"`.
  */
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
@@ -31,5 +32,5 @@ for (const path of readdirSync(join(root, "src"), { recursive: true }).filter((n
   writeFileSync(join(out, `${stem}.js.map`), JSON.stringify(map));
   copyFileSync(join(root, "dist", `${stem}.d.ts`), join(out, `${stem}.d.ts`));
 }
-// Last: bootstrap.mjs takes it as the sign that all is there.
+// Write this file last: bootstrap.mjs treats it as the marker of a complete build.
 writeFileSync(join(out, "package.json"), '{ "type": "commonjs" }\n');

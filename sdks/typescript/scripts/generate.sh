@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Generates all committed TypeScript code from its protos: the SDK's protocol layer, the examples, the type tests.
+# Regenerates all checked-in TypeScript code from protos: the SDK's protocol layer, the examples and the type tests.
 #
-#   sdks/typescript/scripts/generate.sh            writes
-#   sdks/typescript/scripts/generate.sh --check    writes nothing; fails and lists what is not up to date
+#   sdks/typescript/scripts/generate.sh            writes the files
+#   sdks/typescript/scripts/generate.sh --check    writes nothing; lists outdated files and fails if there are any
 #
-# CALLBOARD names the callboard binary; without it cargo builds and runs it.
+# CALLBOARD is the path of the callboard binary. If it is unset, cargo builds and runs the binary.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 

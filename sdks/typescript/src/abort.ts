@@ -1,11 +1,15 @@
 /**
- * Hears aborted signals. One signal may end thousands of calls: Node takes more than ten listeners for a leak, and says so.
+ * Shares one abort listener among all users of an `AbortSignal`. One signal may cancel thousands of calls, and Node.js
+ * warns of a memory leak when a signal has more than ten listeners.
  */
 
-/** Who waits for each signal. */
+/** The callbacks that are registered for each signal. */
 const waiting = new WeakMap<AbortSignal, Set<() => void>>();
 
-/** Runs something once when a signal is aborted. Gives a function that has to be called when nobody waits for that any longer. */
+/**
+ * Calls `run` once when the signal is aborted. Returns a function that unregisters the callback; the caller must call
+ * it when the callback is not needed any more.
+ */
 export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
   if (signal === undefined) {
     return () => undefined;

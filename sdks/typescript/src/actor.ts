@@ -1,6 +1,4 @@
-/**
- * What the author of an actor works with: the context of a turn and the base class of generated actors.
- */
+/** The API for actor authors: the turn context and the base class of generated actors. */
 import type { ActorLog } from "./logger.js";
 import type { ActionMap, ActorDef, ActorSettings, AnyAction, SettingsFor } from "./definition.js";
 import type { Call, CallTo, ForwardTo, Next } from "./describe.js";
@@ -11,7 +9,7 @@ import type { BroadcastOptions, TellOptions } from "./turn/outputs.js";
 /** A value, or a promise of it. */
 export type Awaitable<T> = T | PromiseLike<T>;
 
-/** A type with everything in it made read-only. */
+/** Makes a type and all of its nested values read-only. */
 export type DeepReadonly<T> = T extends
   | string
   | number
@@ -35,8 +33,8 @@ export type DeepReadonly<T> = T extends
         : { readonly [K in keyof T]: DeepReadonly<T[K]> };
 
 /**
- * An array in the state of a read-only action. Its methods that change it do not compile. Unlike `readonly T[]` it fits the repeated
- * fields of protobuf messages, so the action can return it.
+ * An array in the state of a read-only action. Calls to its mutating methods do not compile. Unlike `readonly T[]`, it
+ * is assignable to the repeated fields of protobuf messages, so the action can return it.
  */
 export interface ReadonlyList<T> extends Array<T> {
   readonly [index: number]: T;
@@ -52,59 +50,61 @@ export interface ReadonlyList<T> extends Array<T> {
   unshift(this: never, ...items: T[]): number;
 }
 
-/** Orders the effects that an actor has outside Callboard: a later turn has a greater pair. */
+/** Orders an actor's writes to external systems. A later turn has a greater (epoch, revision) pair. */
 export interface FencingToken {
-  /** Raised each time the actor's shard changes owner. */
+  /** Increases each time the actor's shard moves to a new owner. */
   readonly epoch: bigint;
-  /** The revision that the actor has if this turn commits. */
+  /** The revision that the actor will have if this turn commits. */
   readonly revision: bigint;
 }
 
-/** What every turn knows about itself. */
+/** The part of the context that is available in every action, including read-only actions. */
 export interface TurnFacts extends Invoker {
-  /** The actor whose turn this is. */
+  /** The address of the actor that is running this turn. */
   readonly self: ActorAddress;
   /** The action's name on the wire. */
   readonly action: string;
-  /** The actor that made the call; undefined for calls from outside. */
+  /** The actor that made the call; undefined if an external client made it. */
   readonly caller: ActorAddress | undefined;
   /**
-   * Who outside made the call that this turn serves, also through other actors: `key:web`, `cert:cart`, `jwt:alice`. Undefined if
-   * nobody knows.
+   * The authenticated identity that made the original external call, such as `key:web`, `cert:cart` or `jwt:alice`. It
+   * propagates through calls between actors. Undefined if the identity is unknown.
    */
   readonly principal: string | undefined;
   /** The caller's metadata. */
   readonly metadata: Readonly<Record<string, string>>;
   /** The name of the named timer that made this call; undefined for other calls. */
   readonly timer: string | undefined;
-  /** Identifies the logical call; the same on each of its retries and attempts. */
+  /** The id of the logical call. It stays the same across retries and attempts. */
   readonly requestId: string;
-  /** The same as `requestId`, under the name that other systems know. */
+  /** An alias of `requestId`, for use as the idempotency key of requests to external systems. */
   readonly idempotencyKey: string;
   /** When the logical call was first made, by the caller's clock. */
   readonly createdAt: Date;
-  /** How often this call has been handed to a host, counted from 1. */
+  /** The number of times this call has been dispatched to a host, starting at 1. */
   readonly attempt: number;
-  /** A fencing token for effects outside Callboard, which may happen more than once. */
+  /** A fencing token for writes to external systems. Such writes may happen more than once. */
   readonly fencingToken: FencingToken;
-  /** When the turn must have ended. */
+  /** The time by which the turn must finish. */
   readonly deadline: Date;
-  /** Aborted when nobody waits for the turn any longer, its time is over or the host lost its session. */
+  /** Aborted when the call is cancelled, the turn times out, or the host loses its session. */
   readonly signal: AbortSignal;
-  /** Says that the action is at work: its time limit begins anew. Cheap enough to be said in a loop. */
+  /**
+   * Reports that the action is still making progress, which restarts the turn timeout. Cheap enough to call in a loop.
+   */
   heartbeat(): void;
   /**
-   * Attaches text for the caller, beside the reply or the error. Over HTTP it is a header, or a trailer if its name begins with
-   * "trailer-". At most 64 entries and 8 KiB in all.
+   * Attaches a metadata entry to the reply or error that the caller receives. Over HTTP the entry becomes a header, or
+   * a trailer if its name starts with "trailer-". The limit is 64 entries and 8 KiB in total.
    */
   setReplyMetadata(name: string, value: string): void;
-  /** Writes log lines that carry actor, action and request id. */
+  /** A logger that adds the actor, action and request id to each line. */
   readonly log: ActorLog;
-  /** The time. Use it instead of `new Date()`: the test kit can move it. */
+  /** Returns the current time. Use it instead of `new Date()`, so that the test kit can control the clock. */
   now(): Date;
   /**
-   * A reference for calling another actor inside this turn. The call has an id that follows from the turn's, so that a
-   * turn that is run again does not apply it twice.
+   * Returns a reference for calling another actor from this turn. The request ids of these calls are derived from the
+   * turn's request id, so a turn that runs again does not apply them twice.
    */
   ref<Actions extends ActionMap>(def: Pick<ActorDef<Actions>, "type" | "actions">, key?: string): RefTo<Actions>;
 }
@@ -112,49 +112,54 @@ export interface TurnFacts extends Invoker {
 /** The context of an action that may change state. */
 export interface Ctx<State> extends TurnFacts {
   /**
-   * The actor's state. Change it in place or assign it: it is committed when the action returns and discarded when it
-   * throws.
+   * The actor's state. Modify it in place or assign a new value. Changes are committed when the action returns and
+   * discarded when it throws.
    */
   state: State;
-  /** The actor's tags. Change them in place or assign them; they are committed and discarded with the state. */
+  /**
+   * The actor's tags. Modify them in place or assign a new object. They are committed or discarded together with the
+   * state.
+   */
   tags: Record<string, string>;
   /**
-   * Makes a call once the turn has committed, without waiting for it: `ctx.tell(to(audit, "main").overflow({ id }))`.
-   * Nothing is called if the action throws.
+   * Makes a one-way call after the turn commits: `ctx.tell(to(audit, "main").overflow({ id }))`. If the action throws,
+   * the call is not made.
    */
   tell(call: Call, options?: TellOptions): void;
   /**
-   * Sets a named timer, which makes a call to this actor once:
-   * `ctx.setTimer("close", to(lot, ctx.self.key).close(), { at })`.
-   * It replaces the timer of the same name, and is committed with the turn. For durable types only.
+   * Sets a named timer that calls this actor once: `ctx.setTimer("close", to(lot, ctx.self.key).close(), { at })`. It
+   * replaces any timer with the same name, and is committed with the turn. Only durable types support named timers.
    */
   setTimer(name: string, call: Call, options?: TellOptions): void;
-  /** Cancels a named timer with this turn's commit, even if it is already due. Does nothing if there is none. */
+  /**
+   * Cancels a named timer when this turn commits, even if the timer is already due. Does nothing if no such timer
+   * exists.
+   */
   cancelTimer(name: string): void;
-  /** Says something to everybody who listens to a channel, once the turn has committed. */
+  /** Publishes a message to all subscribers of a channel after the turn commits. */
   broadcast<const C extends string | AnyChannel>(channel: C, message: SayOn<C>, options?: BroadcastOptions): void;
   /**
-   * Leaves the answer to another actor, which gets the described argument: `return ctx.pipe(to(next, "k").grow(size))`.
-   * What it answers is what this action's caller gets. Counts only if it is returned.
+   * Passes the call on to another actor with a new argument: `return ctx.pipe(to(next, "k").grow(size))`. This action's
+   * caller receives the other actor's reply. Has no effect unless the action returns the result.
    */
   pipe<Reply>(call: Call<Reply>): Next<unknown, Reply>;
   /**
-   * Leaves the answer to another actor, which gets this action's own argument as it came:
-   * `return ctx.forward(to(next, "k").grow)`. Counts only if it is returned.
+   * Passes the call on to another actor with this action's original argument: `return ctx.forward(to(next, "k").grow)`.
+   * This action's caller receives the other actor's reply. Has no effect unless the action returns the result.
    */
   forward<A extends AnyAction>(action: CallTo<A>): ForwardTo<A>;
-  /** Saves a snapshot actor with this turn, not only at its interval. */
+  /** Saves the state of a snapshot actor with this turn, without waiting for the snapshot interval. */
   checkpoint(): void;
-  /** Takes the actor out of memory when this turn has committed and nothing else waits. */
+  /** Removes the actor from memory once this turn has committed and no other calls are waiting. */
   deactivate(): void;
   /**
-   * Deletes the actor with this turn: its state, tags and history are gone once the turn has committed. The caller gets the
-   * reply all the same, and what the turn told still goes. The next call finds a new actor.
+   * Deletes the actor's state, tags and history when this turn commits. The caller still receives the reply, and the
+   * turn's tells are still delivered. The next call starts with a new actor.
    */
   delete(): void;
 }
 
-/** The context of an action that only reads. */
+/** The context of a read-only action. */
 export interface ReadCtx<State> extends TurnFacts {
   /** The actor's state. */
   readonly state: DeepReadonly<State>;
@@ -163,34 +168,37 @@ export interface ReadCtx<State> extends TurnFacts {
 }
 
 /**
- * The base of generated actor classes. An object of the class lives for one turn: what must last belongs into
- * `ctx.state`, what turns share (a connection pool, say) is given to the constructor.
+ * The base class of generated actor classes. An instance lives for one turn. Keep lasting data in `ctx.state`, and pass
+ * shared resources, such as a connection pool, to the constructor.
  */
 export abstract class Actor<StateInit> {
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   abstract initial(): StateInit;
 }
 
-/** A class of actors that a host can run. */
+/** An actor class that a host can run. */
 export interface ActorClass<Def extends ActorDef = ActorDef> {
   new (): Actor<unknown>;
-  /** What the class implements. */
+  /** The definition of the actor type that the class implements. */
   readonly def: Def;
-  /** Settings that go before those of `def`, in the names of its methods. */
+  /** Settings that override those of `def`. They refer to actions by method name. */
   readonly settings?: ActorSettings;
 }
 
-/** A class of actors whose constructor needs something. */
+/** Creates instances of an actor class whose constructor takes arguments. See `actorOf`. */
 export interface ActorFactory<Def extends ActorDef = ActorDef> {
-  /** What the actors implement. */
+  /** The definition of the actor type that the instances implement. */
   readonly def: Def;
-  /** Settings that go before those of `def`, in the names of its methods. */
+  /** Settings that override those of `def`. They refer to actions by method name. */
   readonly settings?: ActorSettings;
-  /** Makes the object for one turn. Must be cheap. */
+  /** Creates the instance for one turn. Must be cheap. */
   readonly create: () => Actor<unknown>;
 }
 
-/** Registers a class whose constructor needs something: `actorOf(Shop.def, () => new Shop(database))`. */
+/**
+ * Wraps an actor class whose constructor takes arguments, so that it can be served: `actorOf(Shop.def, () => new
+ * Shop(database))`.
+ */
 export function actorOf<Def extends ActorDef>(
   def: Def,
   create: () => Actor<unknown>,

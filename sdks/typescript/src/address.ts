@@ -1,15 +1,13 @@
-/**
- * Actor addresses, as users see them and as the protocol has them.
- */
+/** Validates actor addresses and converts them between the public `ActorAddress` and the protocol's `ActorId`. */
 import type { ActorDef } from "./definition.js";
 import { CallboardError, Code } from "./errors.js";
 import type { ActorId } from "./gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "./invoker.js";
 
 /**
- * An address as the protocol has it.
+ * Converts an address to the protocol's `ActorId`.
  *
- * @throws CallboardError INVALID_ACTOR_KEY if its key is no text.
+ * @throws CallboardError INVALID_ACTOR_KEY if the key is not a string or a number.
  */
 export function addressToId(address: ActorAddress): ActorId {
   const { system, type, key } = checkedAddress(address);
@@ -17,9 +15,10 @@ export function addressToId(address: ActorAddress): ActorId {
 }
 
 /**
- * The same address, if its key is one: JavaScript may give anything, and what is no text would name an actor that many share.
+ * Returns the address with its key as a string. JavaScript callers can pass any value, and without this check values
+ * such as `undefined` would all address the same actor.
  *
- * @throws CallboardError INVALID_ACTOR_KEY if it is none.
+ * @throws CallboardError INVALID_ACTOR_KEY if the key is not a string or a number.
  */
 export function checkedAddress(address: ActorAddress): ActorAddress {
   const { type, key } = address;
@@ -30,26 +29,30 @@ export function checkedAddress(address: ActorAddress): ActorAddress {
   return text === key ? address : { ...address, key: text };
 }
 
-/** Ids are often numbers. */
+/**
+ * Converts a key to a string, or returns undefined if it is invalid. Numbers are accepted because ids are often
+ * numeric.
+ */
 function keyText(key: unknown): string | undefined {
   return typeof key === "string" ? key : typeof key === "bigint" || Number.isFinite(key) ? String(key) : undefined;
 }
 
-/** An address as users see it. */
+/** Converts the protocol's `ActorId` to an address. */
 export function idToAddress(id: ActorId | undefined): ActorAddress {
   return { system: id?.system || "default", type: id?.type ?? "", key: id?.key ?? "" };
 }
 
-/** An address as people read it. */
+/** Formats an address as "type/key" for messages and logs. */
 export function addressText({ type, key }: ActorAddress): string {
   return `${type}/${key}`;
 }
 
 /**
- * The key by which an actor's code names another actor; empty where the type needs none.
+ * Validates the key of a target actor and returns it as a string. Returns "" if the type needs no key.
  *
- * @param given False if the key was left out, which is no mistake where one that is undefined is.
- * @throws CallboardError INVALID_ACTOR_KEY if the type needs a key.
+ * @param given False if the key argument was omitted. Omitting it may be valid, but passing `undefined` is usually a
+ *   bug.
+ * @throws CallboardError INVALID_ACTOR_KEY if the type needs a key and none was given.
  */
 export function keyOf(def: Pick<ActorDef, "type" | "settings">, key: unknown, given: boolean): string {
   const text = keyText(key);
@@ -57,7 +60,7 @@ export function keyOf(def: Pick<ActorDef, "type" | "settings">, key: unknown, gi
     return text;
   }
   const { settings } = def;
-  // Of an actor whose code is elsewhere only the node knows whether it needs a key.
+  // Without the type's settings, only the node can check whether a key is required.
   const needsNone = settings === undefined ? key === "" || !given : settings.kind === "named" || settings.pooled !== undefined;
   if (needsNone && (key === undefined || key === "")) {
     return "";
@@ -65,28 +68,28 @@ export function keyOf(def: Pick<ActorDef, "type" | "settings">, key: unknown, gi
   throw invalidKey(def.type, key);
 }
 
-/** An actor type by its definition, or by its name where its code is elsewhere. */
+/** Identifies an actor type by its definition or by its name. */
 export type TypeOrName = Pick<ActorDef, "type"> | string;
 
 /**
- * The name of a type.
+ * Returns the name of an actor type.
  *
- * @throws TypeError for anything else, which JavaScript may give: to a node no name means all types.
+ * @throws TypeError if the value is neither a name nor a definition. A node would read an empty name as "all types".
  */
 export function typeName(given: TypeOrName): string {
   const name: unknown = typeof given === "string" ? given : given?.type;
   if (typeof name !== "string" || name === "") {
-    throw new TypeError("An actor type is given by its name or its definition: what defineActor made, or a generated Def.");
+    throw new TypeError("Expected an actor type name or definition: a string, the result of defineActor, or a generated Def.");
   }
   return name;
 }
 
-/** The refusal of a key. */
+/** Builds the error for a missing or invalid key. */
 function invalidKey(type: string, key: unknown): CallboardError {
-  const what = key === undefined || key === null || key === "" ? "none was given" : `${String(key)} is no text`;
+  const what = key === undefined || key === null || key === "" ? "none was given" : `${String(key)} is not a string`;
   return new CallboardError(
     Code.INVALID_ARGUMENT,
     "INVALID_ACTOR_KEY",
-    `Type "${type}" has an actor per key, but ${what}. Nothing was called; give the key of the actor that is meant.`,
+    `Actor type "${type}" requires a key, but ${what}. The call was not sent; pass the key of the target actor.`,
   );
 }

@@ -1,6 +1,6 @@
 /**
- * Makes what users register (generated classes, factories, JSON actors) into the one form that hosts and the test kit
- * run, and into the definitions that the server is told.
+ * Converts the actors that users register (generated classes, factories and JSON actors) to `Binding`s, which hosts and
+ * the test kit run, and to the type definitions that hosts send to the server.
  */
 import type { DescFile } from "@bufbuild/protobuf";
 import { create, getOption, toBinary } from "@bufbuild/protobuf";
@@ -27,33 +27,33 @@ import type { NothingLost } from "./json/lost.js";
 import type { StateFormat } from "./state.js";
 import { firstState, stateFormat } from "./state.js";
 
-/** Whatever can be registered as an actor type. */
+/** Any value that can be registered as an actor type. */
 export type AnyActor = ActorClass | ActorFactory | (JsonActor<any, any, any, any> & NothingLost);
 
-/** An action that can be run. */
+/** An action together with its implementation. */
 export interface BoundAction {
   readonly def: AnyAction;
   readonly settings: ActionSettings;
-  /** Runs the action on a context. May throw, and may give a promise. */
+  /** Runs the action with a context. May throw or return a promise. */
   readonly run: (context: unknown, argument: unknown) => unknown;
 }
 
-/** An actor type that can be run. */
+/** An actor type together with its implementation. */
 export interface Binding {
   readonly def: ActorDef;
-  /** By wire name. */
+  /** The actions, keyed by wire name. */
   readonly actions: ReadonlyMap<string, BoundAction>;
   readonly state: StateFormat;
-  /** The state of an actor that has none yet, a new one each time. */
+  /** Returns a fresh copy of the initial state. */
   readonly initial: () => unknown;
 }
 
 type Method = (context: unknown, argument: unknown) => unknown;
 
 /**
- * Binds an actor.
+ * Creates the binding of an actor.
  *
- * @throws TypeError if a class lacks the method of an action, or its settings name an action that it has not.
+ * @throws TypeError if a class lacks the method of an action, or its settings refer to an unknown action.
  */
 export function bind(actor: AnyActor): Binding {
   if ("handlers" in actor) {
@@ -101,10 +101,10 @@ function withSettings(def: ActorDef, settings: ActorSettings | undefined): Actor
   return settings === undefined ? def : { ...def, settings: { ...def.settings, ...settings } };
 }
 
-/** The action that hears of a channel, unless the settings name one. */
+/** The default action that receives channel messages. */
 const RECEIVE = "receive";
 
-/** What a type hears: channel, action by the name that TypeScript code uses, and who gets it. */
+/** Returns a type's subscriptions as [channel, the action's TypeScript name, delivery mode]. */
 function subscriptionsOf({ channels = {} }: ActorSettings): readonly [string, string, DeliverName | undefined][] {
   return Object.entries(channels).map(([channel, how]) =>
     typeof how === "string" ? [channel, how, undefined] : [channel, how.action ?? RECEIVE, how.deliver],
@@ -112,23 +112,23 @@ function subscriptionsOf({ channels = {} }: ActorSettings): readonly [string, st
 }
 
 /**
- * Checks that the settings of a type name actions that it has.
+ * Checks that the settings of a type refer only to actions that exist.
  *
- * @throws TypeError if one does not.
+ * @throws TypeError if a setting is invalid.
  * @internal
  */
 export function checkSettings(def: ActorDef): void {
   const settings = def.settings ?? {};
   const check = (what: string, name: string): void => {
     if (!Object.hasOwn(def.actions, name)) {
-      throw new TypeError(`Actor "${def.type}": ${what} names the action "${name}", which it has not.`);
+      throw new TypeError(`Actor "${def.type}": ${what} refers to the action "${name}", which does not exist.`);
     }
   };
   Object.keys(settings.timers ?? {}).forEach((name) => check("a timer", name));
   Object.keys(settings.perAction ?? {}).forEach((name) => check("perAction", name));
   Object.keys(settings.schemas?.actions ?? {}).forEach((name) => check("schemas", name));
   if ((settings.migrate ?? settings.migrateBytes) !== undefined && !(Number.isInteger(settings.stateVersion) && Number(settings.stateVersion) > 0)) {
-    throw new TypeError(`Actor "${def.type}": migrate needs a stateVersion, a whole number from 1 on.`);
+    throw new TypeError(`Actor "${def.type}": migrate needs a stateVersion that is an integer of at least 1.`);
   }
   subscriptionsOf(settings).forEach(([channel, name]) => check(`the channel "${channel}"`, name));
 }
@@ -142,7 +142,7 @@ const DURABILITIES: Record<DurabilityName, Durability> = {
   volatile: Durability.VOLATILE,
 };
 
-/** What the server is told of an actor type. */
+/** Builds the type definition that a host registers with the server. */
 export function definitionOf(def: ActorDef): ActorTypeDefinition {
   const settings = def.settings ?? {};
   const schemas = new JsonSchemas();
@@ -189,7 +189,7 @@ export function definitionOf(def: ActorDef): ActorTypeDefinition {
   });
 }
 
-/** The settings of an action, by the name that TypeScript code uses. */
+/** Returns the merged settings of the action with the given TypeScript name. */
 function settingsOf({ actions, settings, service }: ActorDef, name: string): ActionSettings {
   const merged = { ...actions[name]?.settings, ...settings?.perAction?.[name] };
   const method = service?.methods.find((each) => each.name === actions[name]?.name);
@@ -220,7 +220,7 @@ function actionOf(action: AnyAction, { internal, retry, turnTimeout }: ActionSet
   });
 }
 
-/** A duration as the protocol has it: 0 is the server's default. */
+/** Converts an optional duration to milliseconds for the protocol, where 0 selects the server's default. */
 function millis(duration: Duration | undefined): bigint {
   return BigInt(duration === undefined ? 0 : toMillis(duration));
 }
@@ -229,7 +229,9 @@ function wireName(def: ActorDef, name: string): string {
   return def.actions[name]?.name ?? name;
 }
 
-/** A serialised FileDescriptorSet with all messages that the types name; empty if none uses protobuf. */
+/**
+ * Returns a serialised FileDescriptorSet with all messages that the types use. It is empty if no type uses protobuf.
+ */
 export function descriptorSetOf(defs: readonly ActorDef[]): Uint8Array {
   const files = new Map<string, DescFile>();
   const add = (file: DescFile): void => {

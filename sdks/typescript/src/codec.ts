@@ -1,6 +1,6 @@
 /**
- * How values become `Payload`s and back. An actor type uses one codec for its state and two for each action; the server
- * carries the payloads and, where a protobuf type is named, can show and convert them.
+ * Encodes values as `Payload`s and decodes them. An actor type has one codec for its state and two for each action. The
+ * server transports the payloads, and can display and convert those that have a protobuf type.
  */
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -10,18 +10,18 @@ import type { Payload } from "./gen/callboard/type/v1/type_pb.js";
 import { readJson } from "./json/read.js";
 import { writeJson } from "./json/write.js";
 
-/** Turns values of one type into payloads and back. `Init` is what may be given, `Value` what is read. */
+/** Converts values of one type to and from payloads. `encode` accepts `Init`, and `decode` returns `Value`. */
 export interface Codec<Value, Init = Value> {
   /** Full name of the protobuf message; empty for JSON. */
   readonly typeName: string;
   /** The descriptor of that message; undefined for JSON. */
   readonly schema: DescMessage | undefined;
-  /** Makes a payload. Undefined stands for "no value". */
+  /** Encodes a value. Returns undefined for "no value". */
   encode(value: Init): Payload | undefined;
   /**
-   * Reads a payload.
+   * Decodes a payload.
    *
-   * @throws Error with a sentence that says what is wrong with it.
+   * @throws Error with a description of the problem if the payload is invalid.
    */
   decode(payload: Payload | undefined): Value;
 }
@@ -33,12 +33,12 @@ export const PROTOBUF_TYPE = "application/protobuf";
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-/** True if the payload stands for "no value". @internal */
+/** Returns true if the payload represents "no value". @internal */
 export function isNothing(payload: Payload | undefined): payload is undefined {
   return payload === undefined || payload.contentType === "";
 }
 
-/** True if both payloads are the same, byte for byte. @internal */
+/** Returns true if both payloads have the same type and bytes. @internal */
 export function samePayload(a: Payload | undefined, b: Payload | undefined): boolean {
   if (isNothing(a) || isNothing(b)) {
     return isNothing(a) && isNothing(b);
@@ -53,24 +53,25 @@ export function payload(contentType: string, typeUrl: string, data: Uint8Array):
 }
 
 /**
- * A conversion in two ways between values of one's own and what JSON can hold, so that a `Date`, a `Map` or a `Set` can be
- * kept. The schemas of zod 4 are such codecs.
+ * Converts between your own values and JSON-compatible values, so that types such as `Date`, `Map` and `Set` can be
+ * stored and sent. Zod 4 schemas implement this interface.
  */
 export interface ValueCodec<Value> {
-  /** Gives what JSON can hold. */
+  /** Converts a value to its JSON-compatible form. */
   encode(value: Value): unknown;
   /**
-   * Gives the value back.
+   * Converts the JSON form back to a value.
    *
-   * @throws Error if it is none. For an argument, every caller receives the error's message, so it must contain no secrets.
+   * @throws Error if the JSON is invalid. For an argument, every caller receives the error's message, so it must
+   *   contain no secrets.
    */
   decode(json: unknown): Value;
 }
 
 /**
- * Values as JSON text; `undefined` is "no value".
+ * Returns a codec that encodes values as JSON text. `undefined` is encoded as "no value".
  *
- * @param name What the values are, for the path in errors: "argument".
+ * @param name The root of the path in error messages, such as "argument".
  */
 export function jsonCodec<T>(name = "value", own?: ValueCodec<T>): Codec<T> {
   return {
@@ -88,9 +89,9 @@ export function jsonCodec<T>(name = "value", own?: ValueCodec<T>): Codec<T> {
 }
 
 /**
- * The JSON text of a value that has its own codec.
+ * Encodes a value as JSON text with a custom codec.
  *
- * @throws Error if the codec could not read it back. @internal
+ * @throws Error if the codec cannot decode the result. @internal
  */
 export function encodeBy<T>(own: ValueCodec<T>, value: T, name: string): string | undefined {
   const text = value === undefined ? undefined : writeJson(encodeOwn(own, value, name), name);
@@ -100,7 +101,10 @@ export function encodeBy<T>(own: ValueCodec<T>, value: T, name: string): string 
   return text;
 }
 
-/** Says whose value it is, where the codec tells the place in it: ".items[2]". */
+/**
+ * Calls the codec's `encode`. If its error message starts with a path, such as ".items[2]", prefixes the path with
+ * `name`.
+ */
 function encodeOwn<T>(own: ValueCodec<T>, value: T, name: string): unknown {
   try {
     return own.encode(value);
@@ -110,37 +114,40 @@ function encodeOwn<T>(own: ValueCodec<T>, value: T, name: string): unknown {
   }
 }
 
-/** Makes sure that a codec reads what it wrote: nobody else could. @internal */
+/**
+ * Checks that a codec can decode its own output. Otherwise the value would be stored or sent but never readable.
+ * @internal
+ */
 export function readBack(own: ValueCodec<any>, text: string, name: string): void {
   try {
     own.decode(readJson(text));
   } catch (error) {
-    throw new TypeError(`The codec of the ${name} cannot read what it wrote: ${messageOf(error)}`, { cause: error });
+    throw new TypeError(`The codec of the ${name} cannot decode its own output: ${messageOf(error)}`, { cause: error });
   }
 }
 
 /**
- * The text of a JSON payload.
+ * Returns the text of a JSON payload.
  *
- * @throws Error if it is something else. @internal
+ * @throws Error if the payload is not JSON. @internal
  */
 export function jsonText(from: Payload): string {
   if (mediaType(from.contentType) !== JSON_TYPE) {
-    throw new Error(`it is ${from.contentType}, but this actor speaks ${JSON_TYPE}`);
+    throw new Error(`its content type is ${from.contentType}, but this actor expects ${JSON_TYPE}`);
   }
   return decoder.decode(from.data);
 }
 
 const JSON_CODEC = jsonCodec<unknown>();
 
-/** The value of a payload of any kind: JSON as what it says, anything else as its bytes. @internal */
+/** Decodes a payload of unknown type. Returns the value for JSON and the raw bytes otherwise. @internal */
 export function decodeLoosely(from: Payload | undefined): unknown {
   return isNothing(from) || mediaType(from.contentType) === JSON_TYPE ? JSON_CODEC.decode(from) : from.data;
 }
 
 const codecs = new WeakMap<DescMessage, Codec<never, never>>();
 
-/** Values as messages of one protobuf type; "no value" reads as the empty message. */
+/** Returns the codec for a protobuf message type. "No value" decodes as the empty message. */
 export function protobufCodec<S extends DescMessage>(
   schema: S,
 ): Codec<MessageShape<S>, MessageInitShape<S>> {
@@ -164,22 +171,22 @@ function decodeProtobuf<S extends DescMessage>(schema: S, from: Payload | undefi
 }
 
 /**
- * The bytes of a message of this type.
+ * Returns the bytes of a payload that contains a message of the given type.
  *
- * @throws Error if the payload has something else. @internal
+ * @throws Error if the payload has another type. @internal
  */
 export function messageBytes(schema: DescMessage, from: Payload): Uint8Array {
   if (mediaType(from.contentType) !== PROTOBUF_TYPE) {
-    throw new Error(`it is ${from.contentType}, but ${schema.typeName} travels as ${PROTOBUF_TYPE}`);
+    throw new Error(`its content type is ${from.contentType}, but ${schema.typeName} must be sent as ${PROTOBUF_TYPE}`);
   }
   const named = from.typeUrl.slice(from.typeUrl.lastIndexOf("/") + 1);
   if (named !== "" && named !== schema.typeName) {
-    throw new Error(`it is a ${named}, but ${schema.typeName} is needed`);
+    throw new Error(`its message type is ${named}, but ${schema.typeName} is expected`);
   }
   return from.data;
 }
 
-/** A content type without its parameters. @internal */
+/** Returns a content type without its parameters. @internal */
 export function mediaType(contentType: string): string {
   const end = contentType.indexOf(";");
   return (end < 0 ? contentType : contentType.slice(0, end)).trim().toLowerCase();

@@ -1,6 +1,6 @@
 /**
- * What generated code builds on. The name carries a version: code that was generated once keeps working with later
- * releases of the SDK, because a change that it could not bear comes under a new name.
+ * The runtime API for generated code. The module name is versioned so that generated code keeps working with later SDK
+ * releases: an incompatible change would get a new module name.
  */
 export type { Awaitable, Ctx, ReadCtx } from "./actor.js";
 export { Actor } from "./actor.js";

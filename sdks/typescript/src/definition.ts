@@ -1,6 +1,6 @@
 /**
- * Descriptions of actor types: what generated code and `defineActor` produce, and what clients, hosts and the test kit
- * read. Plain data with types attached, so that no action is ever named by a loose string.
+ * Definitions of actor types. Generated code and `defineActor` produce them, and clients, hosts and the test kit read
+ * them. They are plain data with TypeScript types attached, so the compiler checks action names and arguments.
  */
 import type {
   DescMessage,
@@ -16,58 +16,64 @@ import type { Duration } from "./duration.js";
 import type { Lost } from "./json/lost.js";
 import type { ActorSchemas } from "./schema.js";
 
-/** What kind of life the actors of a type lead: exactly one, or one per key. */
+/** How many actors a type has: exactly one ("named"), or one per key ("unnamed"). */
 export type Kind = "named" | "unnamed";
 
-/** What happens to their state: committed before each reply, saved on an interval, or never saved. */
+/**
+ * How an actor's state is stored: committed before each reply ("durable"), saved at an interval ("snapshot"), or never
+ * saved ("volatile").
+ */
 export type Durability = "durable" | "snapshot" | "volatile";
 
 /**
- * Which actors of a type get what is said on a channel: those in memory, at most once; or every actor with a stored state,
- * and the one of a named type in any case, exactly once.
+ * Which actors of a type receive a channel's messages.
+ *
+ * - "active": the actors that are in memory, at most once.
+ * - "every": every actor with a stored state, exactly once. The single actor of a named type is always included.
  */
 export type Deliver = "active" | "every";
 
-/** How the actors of a type hear of a channel. */
+/** A type's subscription to a channel. */
 export interface ChannelSettings<Names extends string = string> {
-  /** The action that gets the message. Default "receive". */
+  /** The action that receives the messages. Default "receive". */
   readonly action?: Names;
-  /** Default "every" for named types and "active" for others. */
+  /** Which actors receive the messages. Default "every" for named types and "active" for others. */
   readonly deliver?: Deliver;
 }
 
 /**
- * The names that make an action a type's initialisation: nodes run it first in each life of an actor, without an argument.
+ * The names that mark an action as the init action. A node runs it, without an argument, at the start of each
+ * activation.
  *
  * @internal
  */
 export const INIT_NAMES = ["init", "Init", "setup", "Setup"] as const;
 
-/** How many instances of a pooled type there are in the whole cluster. */
+/** The cluster-wide size of a pooled type's pool. */
 export interface PoolSettings {
-  /** Those that are always in memory. Default 0. */
+  /** The number of instances that always stay in memory. Default 0. */
   readonly min?: number;
-  /** Those that run at a time, at most. Default 16. */
+  /** The maximum number of instances that run concurrently. Default 16. */
   readonly max?: number;
 }
 
-/** Which committed states of an actor are kept, to be read and restored. */
+/** How much of an actor's state history is retained for reading and restoring. */
 export interface HistorySettings {
-  /** How many. */
+  /** The number of revisions to retain. */
   readonly revisions?: number;
-  /** For how long. */
+  /** How long to retain revisions. */
   readonly age?: Duration;
 }
 
-/** How calls that nobody waits for (told, sent, delayed, scheduled) are tried again when their action fails. */
+/** The retry policy for one-way calls (tells, sends, delayed and scheduled calls) whose action fails. */
 export interface RetrySettings {
-  /** How often it is tried in all. Default 10; 1 never tries again. After the last time it becomes a dead letter. */
+  /** The total number of attempts, after which the call becomes a dead letter. Default 10; 1 disables retries. */
   readonly attempts?: number;
-  /** The pause after the first attempt; each further one is twice as long. Default 1 s. */
+  /** The pause after the first attempt. It doubles after each further attempt. Default 1 s. */
   readonly pause?: Duration;
   /** The longest pause, at most a day. Default 1 minute. */
   readonly maxPause?: Duration;
-  /** Reasons of `ActorError`s that are tried again too. Without this they are answers, and final. */
+  /** Reasons of `ActorError`s that are also retried. By default, an `ActorError` is the call's final result. */
   readonly reasons?: readonly string[];
 }
 
@@ -75,34 +81,40 @@ export interface RetrySettings {
 export interface ActionSettings {
   /** True if only actors, timers, schedules and channel subscriptions may call it. Other callers get PERMISSION_DENIED. */
   readonly internal?: boolean;
-  /** Default: up to ten times after an exception, or an `ActorError` that says `tryAgain`. */
+  /**
+   * The retry policy for one-way calls. Default: up to ten attempts after an unexpected exception or an `ActorError`
+   * with `tryAgain`.
+   */
   readonly retry?: RetrySettings;
-  /** How long one turn of it may take. Default: that of the type. */
+  /** How long one turn of this action may take. Default: the type's `turnTimeout`. */
   readonly turnTimeout?: Duration;
-  /** How its argument becomes JSON, of actors without protos. */
+  /** The codec that converts the argument to and from JSON. Only for actors without protos. */
   readonly argument?: ValueCodec<any>;
-  /** How its reply becomes JSON, of actors without protos. */
+  /** The codec that converts the reply to and from JSON. Only for actors without protos. */
   readonly reply?: ValueCodec<any>;
 }
 
-/** Settings of single actions, by the name that TypeScript code uses. */
+/** Settings of individual actions, keyed by their TypeScript names. */
 export type SettingsByAction<Names extends string> = { readonly [K in Names]?: ActionSettings };
 
-/** Settings of an actor type, whose actions have these names. Unset ones have the server's default. */
+/** Settings of an actor type. `Names` is the union of its action names. Unset settings use the server's defaults. */
 export interface ActorSettings<Names extends string = string> {
-  /** Actions that an actor runs at an interval while it is in memory. They get no argument. */
+  /** Actions that run at an interval while the actor is in memory. They receive no argument. */
   readonly timers?: { readonly [K in Names]?: Duration };
-  /** Channels that the actors hear, and the action that gets the messages of each. */
+  /** The channels that the type subscribes to, each with the action that receives its messages. */
   readonly channels?: Readonly<Record<string, Names | ChannelSettings<Names>>>;
-  /** Makes it a pooled type: no state, no key, many at once. In place of `kind` and `durability`. */
+  /**
+   * Makes the type pooled: it has no state and no keys, and many instances run concurrently. Replaces `kind` and
+   * `durability`.
+   */
   readonly pooled?: PoolSettings;
-  /** Default: no past states are kept. */
+  /** How much state history to retain. Default: none. */
   readonly history?: HistorySettings;
   /** Default "unnamed". Fixed once the type is registered. */
   readonly kind?: Kind;
   /** Default "durable". Fixed once the type is registered. */
   readonly durability?: Durability;
-  /** How long an actor may stay without a call before it is deactivated. Default 60 s. */
+  /** How long an actor may be idle before it is deactivated. Default 60 s. */
   readonly idleTimeout?: Duration;
   /** How often a snapshot actor is saved. Default 10 s. */
   readonly snapshotInterval?: Duration;
@@ -110,99 +122,106 @@ export interface ActorSettings<Names extends string = string> {
   readonly turnTimeout?: Duration;
   /** How many calls may wait for one actor. Default 1,000. */
   readonly mailboxLimit?: number;
-  /** How many shards the keys are spread over. Only the first registration counts. Default 64. */
+  /** The number of shards that the keys are spread over. Fixed by the first registration. Default 64. */
   readonly shards?: number;
   /** True to keep actions from running on state that is not yet committed. */
   readonly speculationOff?: boolean;
-  /** How long the outcomes of calls are remembered, so that a repeated one is applied once. 10 minutes (default) to 7 days. */
+  /**
+   * How long the results of calls are retained for deduplication, so that a retried call is applied once. From 10
+   * minutes (the default) to 7 days.
+   */
   readonly outcomes?: Duration;
-  /** The version of the state's shape. Raise it when older states have to go through `migrate`. */
+  /** The version of the state's format. Increase it when older states need to go through `migrate`. */
   readonly stateVersion?: number;
   /**
-   * Makes a state of this version out of an older one, before any other code sees it. It gets the stored value: JSON, or the
-   * message; a state that had no version has 0. It gives the same in the form of today, which is written with the next turn that
-   * changes something.
+   * Converts a state from an older version, before any other code sees it. Receives the stored value (JSON, or the
+   * protobuf message) and its version, which is 0 if it had none. Returns the state in the current format. The result
+   * is stored by the next turn that changes the state.
    */
   readonly migrate?: (stored: any, fromVersion: number) => unknown;
   /**
-   * Like `migrate`, but gets the bytes as they were stored. Needed when a protobuf field has changed its type or number: parse the
-   * bytes with the old message, and return the new one. If both are set, states that were stored as JSON go to `migrate`.
+   * Like `migrate`, but receives the stored bytes. Use it when a protobuf field has changed its type or number: parse
+   * the bytes with the old message type, and return the new message. If both are set, states that were stored as JSON
+   * go to `migrate`.
    */
   readonly migrateBytes?: (stored: Uint8Array, fromVersion: number) => unknown;
-  /** The schemas that `defineActor` was given. */
+  /** The schemas that were passed to `defineActor`. */
   readonly schemas?: ActorSchemas;
-  /** How the state becomes JSON, of actors without protos: needed for a `Date`, a `Map`, a `Set`, bytes or classes in it. */
+  /**
+   * The codec that converts the state to and from JSON. Required if the state contains a `Date`, `Map`, `Set`, bytes or
+   * class instances. Only for actors without protos.
+   */
   readonly codec?: ValueCodec<any>;
-  /** Settings of single actions. */
+  /** Settings of individual actions. */
   readonly perAction?: SettingsByAction<Names>;
 }
 
 /**
- * One action: its name on the wire and how its values travel. `Arg` and `Reply` are what the reader of a value gets,
- * `ArgInit` and `ReplyInit` what its writer may give.
+ * The definition of an action: its wire name and its codecs. `Arg` and `Reply` are the decoded types. `ArgInit` and
+ * `ReplyInit` are the types that are accepted for encoding.
  */
 export interface ActionDef<Arg = unknown, ArgInit = Arg, Reply = unknown, ReplyInit = Reply> {
   /** The name, exactly as on the wire. */
   readonly name: string;
   /** True if the action never changes state. */
   readonly readOnly: boolean;
-  /** True if it must not run on state that is not yet committed. */
+  /** True if the action must not run on state that is not yet committed. */
   readonly speculationOff: boolean;
-  /** True if it answers with any number of messages, each a `Reply`. */
+  /** True if the action returns a stream of `Reply` messages. */
   readonly streaming?: boolean;
-  /** How the argument travels. */
+  /** The argument's codec. */
   readonly input: Codec<Arg, ArgInit>;
-  /** How the reply travels. */
+  /** The reply's codec. */
   readonly output: Codec<Reply, ReplyInit>;
-  /** What the type says of it; settings of the type go before this. */
+  /** The action's own settings. The type's `perAction` settings override them. */
   readonly settings?: ActionSettings;
 }
 
-/** What marks a streaming action. */
+/** Marks an action definition as streaming. */
 export interface Streaming {
   readonly streaming: true;
 }
 
-/** Any action, whatever its types. */
+/** An action with any argument and reply types. */
 export type AnyAction = ActionDef<any, any, any, any>;
 
-/** The actions of a type, by the name that TypeScript code uses. */
+/** The actions of a type, keyed by their TypeScript names. */
 export type ActionMap = Readonly<Record<string, AnyAction>>;
 
-/** An actor type as callers need to know it. */
+/** The definition of an actor type: everything that a caller needs in order to call it. */
 export interface ActorDef<Actions extends ActionMap = ActionMap> {
   /** The type's name. */
   readonly type: string;
-  /** Its actions, by the name that TypeScript code uses. */
+  /** The type's actions, keyed by their TypeScript names. */
   readonly actions: Actions;
-  /** Its settings. */
+  /** The type's settings. */
   readonly settings?: ActorSettings;
-  /** Its protobuf service, if it has one. */
+  /** The type's protobuf service, if it has one. */
   readonly service?: DescService;
-  /** The message that holds the state; JSON if unset. */
+  /** The protobuf message type of the state. If unset, the state is JSON. */
   readonly state?: DescMessage;
-  /** The comments of its proto by full name, for reflection and OpenAPI. */
+  /** The comments from the type's proto file, keyed by full name, for reflection and OpenAPI. */
   readonly comments?: Readonly<Record<string, string>>;
 }
 
-/** Settings of the actors that a definition describes. */
+/** The settings type for an actor definition, with action names checked against it. */
 export type SettingsFor<Def extends ActorDef> = Omit<ActorSettings<keyof Def["actions"] & string>, "schemas">;
 
-/** What an action takes from a caller. */
+/** The argument type that a caller passes to an action. */
 export type ArgInitOf<A> = A extends ActionDef<infer _Arg, infer Init, infer _R, infer _RI> ? Init : never;
-/** What an action answers to a caller. */
+/** The reply type that a caller receives from an action. */
 export type ReplyOf<A> = A extends ActionDef<infer _Arg, infer _Init, infer Reply, infer _RI> ? Reply : never;
 
-/** What an action's implementation gets. */
+/** The argument type that an action's implementation receives. */
 export type ArgOf<A> = A extends ActionDef<infer Arg, infer _Init, infer _R, infer _RI> ? Arg : never;
-/** What an action's implementation may answer. */
+/** The reply type that an action's implementation may return. */
 export type ReplyInitOf<A> = A extends ActionDef<infer _Arg, infer _Init, infer _R, infer Init> ? Init : never;
 
-/** Marks of an action. */
+/** Options of an action definition. */
 export interface ActionMarks extends Pick<ActionSettings, "internal" | "retry" | "turnTimeout"> {
   /** True if the action never changes state. */
   readonly readOnly?: boolean;
-  /** True if it must not run on state that is not yet committed. */
+  /** True if the action must not run on state that is not yet committed. */
   readonly speculationOff?: boolean;
 }
 
@@ -231,7 +250,7 @@ export function protobufAction<I extends DescMessage, O extends DescMessage>(
   };
 }
 
-/** Describes an action that answers a stream of protobuf messages. Generated code calls it. */
+/** Describes an action that returns a stream of protobuf messages. Generated code calls it. */
 export function protobufStreamingAction<I extends DescMessage, O extends DescMessage>(
   name: string,
   input: I,
@@ -241,7 +260,10 @@ export function protobufStreamingAction<I extends DescMessage, O extends DescMes
   return { ...protobufAction(name, input, output, marks), streaming: true };
 }
 
-/** A codec, which must be there for a type that JSON does not keep, such as a `Date`. What messages have of that is mostly unset. */
+/**
+ * Makes the codec option required if `T` contains a type that JSON cannot represent, such as `Date`. Protobuf messages
+ * are exempt, because their fields of such types are usually unset.
+ */
 type CodecFor<Part extends "argument" | "reply", T> = [T extends Message ? never : Lost<T>] extends [never]
   ? Pick<ActionSettings, Part>
   : { readonly [P in Part]: ValueCodec<T> };
@@ -249,8 +271,8 @@ type JsonMarks<Arg, Reply> = ActionMarks & CodecFor<"argument", Arg> & CodecFor<
 type MarksIfNeeded<Marks> = Record<never, never> extends Marks ? [marks?: Marks] : [marks: Marks];
 
 /**
- * Describes an action that speaks JSON, for callers that do not have the actor's code. What JSON does not keep needs a codec:
- * `jsonAction<void, Date>("when", { reply: codecs.date })`.
+ * Describes a JSON action, for callers that do not have the actor's code. Types that JSON cannot represent need a
+ * codec: `jsonAction<void, Date>("when", { reply: codecs.date })`.
  */
 export function jsonAction<Arg = void, Reply = void>(
   name: string,
@@ -267,7 +289,7 @@ export function jsonAction<Arg = void, Reply = void>(
   };
 }
 
-/** Describes an action that answers a stream of JSON messages, for callers that do not have the actor's code. */
+/** Describes an action that returns a stream of JSON messages, for callers that do not have the actor's code. */
 export function jsonStreamingAction<Arg = void, Reply = unknown>(
   name: string,
   ...rest: MarksIfNeeded<JsonMarks<Arg, Reply>>

@@ -1,6 +1,6 @@
 /**
- * Call descriptions: a target, an action and an argument, and no call. A turn tells them, pipes and forwards to them; a
- * schedule makes them by the clock.
+ * Call descriptions: values that hold a target, an action and an argument without making the call. Tells, timers,
+ * pipes, forwards and schedules take them.
  */
 import { keyOf } from "./address.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ArgOf, ReplyOf } from "./definition.js";
@@ -8,51 +8,57 @@ import type { ActorAddress } from "./invoker.js";
 
 declare const answers: unique symbol;
 
-/** A call that is described and not made. */
+/** A description of a call that has not been made. Create one with `to`. */
 export interface Call<Reply = unknown> {
-  /** Whom to call. */
+  /** The actor to call. */
   readonly target: ActorAddress;
-  /** Which action. */
+  /** The action to call. */
   readonly action: AnyAction;
-  /** With what. */
+  /** The call's argument. */
   readonly argument: unknown;
-  /** What the action answers; for the compiler only. */
+  /** Carries the reply type for the compiler. Never set at run time. */
   readonly [answers]?: () => Reply;
 }
 
-/** An action of one actor: call it with an argument for a description, or give it to `ctx.forward` as it is. */
+/**
+ * An action of a specific actor. Call it with an argument to get a `Call`, or pass it to `ctx.forward` without calling
+ * it.
+ */
 export interface CallTo<A extends AnyAction = AnyAction> {
-  /** Describes a call; nothing is called. */
+  /** Returns a description of the call. Does not call the actor. */
   (...argument: DescribedArgs<A>): Call<ReplyOf<A>>;
-  /** Whom to call. */
+  /** The actor to call. */
   readonly target: ActorAddress;
-  /** Which action. */
+  /** The action to call. */
   readonly action: A;
 }
 
-/** The argument may be left out where the action takes none, or a message without fields that must be set. */
+/**
+ * The parameters of a `CallTo`. The argument is optional if the action takes none, or takes a message without required
+ * fields.
+ */
 type DescribedArgs<A> = undefined extends ArgInitOf<A>
   ? [argument?: ArgInitOf<A>]
   : Record<never, never> extends ArgInitOf<A>
     ? [argument?: ArgInitOf<A>]
     : [argument: ArgInitOf<A>];
 
-/** The actions of one actor, as descriptions. */
+/** The result of `to`: a `CallTo` for each action of one actor. */
 export type CallsTo<Actions extends ActionMap> = {
   readonly [K in keyof Actions]: CallTo<Actions[K]>;
 };
 
-/** Something that describes an actor type: a JSON actor, a generated definition, or a class that has one. */
+/** A value that identifies an actor type: a JSON actor, a generated definition, or an actor class. */
 export type Described<Actions extends ActionMap> =
   | Pick<ActorDef<Actions>, "type" | "actions">
   | { readonly def: Pick<ActorDef<Actions>, "type" | "actions"> };
 
 /**
- * Describes calls of one actor: `to(audit, "main").overflow({ id })`.
+ * Describes calls to an actor without making them: `to(audit, "main").overflow({ id })`.
  *
- * @param key May be left out for named and pooled types.
- * @param system Default: that of whoever makes the call.
- * @throws CallboardError INVALID_ACTOR_KEY if the key is undefined, or needed and left out.
+ * @param key May be omitted for named and pooled types.
+ * @param system Default: the system of the actor or client that makes the call.
+ * @throws CallboardError INVALID_ACTOR_KEY if the key is undefined, or is required and omitted.
  */
 export function to<Actions extends ActionMap>(
   other: Described<Actions>,
@@ -72,20 +78,20 @@ export function to<Actions extends ActionMap>(
 declare const answersFor: unique symbol;
 
 /**
- * What an action returns that leaves its answer to another actor; made by `ctx.pipe` and `ctx.forward`. `Arg` is what the
- * other actor can take of this action's own argument, `Reply` what it answers.
+ * The result of `ctx.pipe` and `ctx.forward`. An action returns it to pass its call on to another actor. `Arg` is the
+ * type that this action's argument must have for the other actor to accept it. `Reply` is the other actor's reply type.
  */
 export interface Next<in Arg, out Reply> {
-  /** For the compiler only. */
+  /** Carries the types for the compiler. Never set at run time. */
   readonly [answersFor]: (argument: Arg) => Reply;
 }
 
-/** Forwards to an action: it takes this one's argument, and its reply is the caller's. */
+/** The result of forwarding to action `A`, which receives this action's argument and replies to its caller. */
 export type ForwardTo<A extends AnyAction> = Next<ArgOf<A>, ReplyOf<A>>;
 
-/** A pipe or a forward, as the code that runs turns sees it. @internal */
+/** The run-time value behind `Next`: a pipe or a forward. @internal */
 export class HandOver {
-  /** The value for the next actor; undefined for a forward. */
+  /** The call to the next actor. For a forward, its argument is undefined. */
   readonly call: Call;
   readonly kind: "pipe" | "forward";
 

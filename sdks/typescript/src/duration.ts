@@ -1,17 +1,15 @@
-/**
- * Durations as users write them: a number of milliseconds, or text such as "250ms", "2s", "5m", "1h".
- */
+/** Parses durations: a number of milliseconds, or a string such as "250ms", "2s", "5m" or "1h". */
 
-/** A span of time: milliseconds as a number, or a number with a unit. */
+/** A duration: a number of milliseconds, or a string with a unit, such as "250ms", "2s", "5m" or "1h". */
 export type Duration = number | `${number}${"ms" | "s" | "m" | "h"}`;
 
 const UNITS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 } as const;
 const PATTERN = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/;
 
 /**
- * Turns a duration into whole milliseconds.
+ * Converts a duration to whole milliseconds.
  *
- * @throws RangeError if it is negative, not finite, or not of the documented form.
+ * @throws RangeError if the duration is negative, not finite, or malformed.
  */
 export function toMillis(duration: Duration): number {
   if (typeof duration === "number") {

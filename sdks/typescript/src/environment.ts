@@ -3,8 +3,9 @@
  */
 
 /**
- * The value of a variable; undefined if it is unset or blank. Env files leave line ends, blanks and quotes in values:
- * `docker --env-file` keeps the quotes, and a shell keeps the carriage return of a Windows file.
+ * Returns the value of an environment variable, or undefined if it is unset or blank. Strips white space and quotes
+ * that env files leave in values: `docker --env-file` keeps the quotes, and a shell keeps the carriage return of a
+ * Windows file.
  */
 export function variable(name: string): string | undefined {
   const value = (process.env[name] ?? "").trim();

@@ -1,6 +1,6 @@
 /**
- * Errors of calls, as actors raise them and callers see them. `CallboardError` is everything that a call can fail with;
- * `ActorError` is the part of it that an actor's own code decided.
+ * The errors of calls. Every failed call rejects with a `CallboardError`. Its subclass `ActorError` is for errors that
+ * come from an actor's own code.
  */
 import { create } from "@bufbuild/protobuf";
 import type { Any } from "@bufbuild/protobuf/wkt";
@@ -34,56 +34,60 @@ export const Code = {
 /** One of the canonical gRPC status codes. */
 export type Code = (typeof Code)[keyof typeof Code];
 
-/** Whether a failed call may be sent again: not at all, freely, or only under the same request id. */
+/**
+ * Whether a failed call may be retried: "never", "safe" (with any request id), or "same-id" (only with the same request
+ * id).
+ */
 export type RetryAdvice = "never" | "safe" | "same-id";
 
-/** What an `ActorError` carries beside its code, reason and message. */
+/** The options of an `ActorError`. */
 export interface ActorErrorFacts extends ErrorFacts {
   /**
-   * True, or a pause, if the same call may well succeed later. Whoever waits tries again until its deadline, and what nobody
-   * waits for is tried again as the action's retry policy says. Without it the error is the call's answer for good.
+   * Set to true, or to a delay, if the same call may succeed later. A waiting caller then retries until its deadline,
+   * and a one-way call is retried according to the action's retry policy. Without this option, the error is the call's
+   * final result.
    */
   readonly tryAgain?: boolean | Duration;
 }
 
-/** What an error carries beside its code, reason and message. */
+/** The optional fields of an error, in addition to its code, reason and message. */
 export interface ErrorFacts {
-  /** Text facts for programs, for example the limit that was exceeded. */
+  /** Machine-readable details as strings, for example the limit that was exceeded. */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Typed details; make them with `anyPack` of @bufbuild/protobuf/wkt. */
+  /** Typed details. Create them with `anyPack` from @bufbuild/protobuf/wkt. */
   readonly details?: readonly Any[];
-  /** The error that led to this one. Callers never see it. */
+  /** The underlying error. It is never sent to callers. */
   readonly cause?: unknown;
 }
 
-/** What only errors have that were received. An action attaches reply metadata by `ctx.setReplyMetadata`. */
+/** Fields that only errors received from the server have. An action sets reply metadata with `ctx.setReplyMetadata`. */
 interface ReceivedFacts {
   readonly crashed?: boolean;
   readonly replyMetadata?: Readonly<Record<string, string>>;
 }
 
-/** Why a call failed. */
+/** The error of a failed call. */
 export class CallboardError extends Error {
   override readonly name: string = "CallboardError";
   /** The gRPC status code. */
   readonly code: number;
-  /** Stable and machine readable, for example "MAILBOX_FULL". */
+  /** A stable, machine-readable identifier, for example "MAILBOX_FULL". */
   readonly reason: string;
-  /** Whether the call may be sent again. */
+  /** Whether the call may be retried. */
   readonly retry: RetryAdvice;
-  /** How long to wait before that, in milliseconds; 0 if there is no advice. */
+  /** How long to wait before a retry, in milliseconds; 0 if the server gave no delay. */
   readonly retryAfterMs: number;
-  /** True if an actor's own code raised the error, false if Callboard refused or lost the call. */
+  /** True if an actor's own code raised the error; false if Callboard rejected the call or could not complete it. */
   readonly fromActor: boolean;
   /**
-   * True if the actor's code ended by an exception that it does not declare: nobody can say what it did outside Callboard.
+   * True if the actor's code threw an unexpected exception. Any side effects that it had outside Callboard are unknown.
    */
   readonly crashed: boolean;
-  /** Text facts for programs. */
+  /** Machine-readable details as strings. */
   readonly metadata: Readonly<Record<string, string>>;
   /** Typed details. */
   readonly details: readonly Any[];
-  /** What the action had attached for its caller when it failed. */
+  /** The reply metadata that the action had set before it failed. */
   readonly replyMetadata: Readonly<Record<string, string>>;
 
   constructor(
@@ -106,8 +110,8 @@ export class CallboardError extends Error {
 }
 
 /**
- * An error that an actor raises on purpose. Thrown from an action it discards what the action did to state and tags,
- * reaches the caller as it is, and is the stored outcome of the call: a retry gets it again, unless it says `tryAgain`.
+ * An error that an action throws on purpose. It discards the action's changes to state and tags, and reaches the caller
+ * unchanged. It is stored as the call's result, so a retry receives the same error, unless `tryAgain` is set.
  */
 export class ActorError extends CallboardError {
   override readonly name = "ActorError";
@@ -124,7 +128,7 @@ const RETRY_FROM_WIRE = new Map<number, RetryAdvice>([
   [Retry.SAME_ID, "same-id"],
 ]);
 
-/** Reads an error that came over the wire. @internal */
+/** Converts a protocol error to a `CallboardError`. @internal */
 export function errorFromWire(error: CallError): CallboardError {
   const { metadata, details, crashed, replyMetadata } = error;
   if (error.fromActor) {
@@ -141,16 +145,18 @@ export function errorFromWire(error: CallError): CallboardError {
 }
 
 /**
- * What a turn that threw answers. Errors with a reason travel as they are, those of actors called inside the turn
- * included: to the caller they are this actor's outcome. The exception is an invalid request that the action made, which
- * must not look like the caller's mistake. Everything else is ACTION_ERROR without the stack, which only operators see.
+ * Converts a value that an action threw to a protocol error.
+ *
+ * A `CallboardError` is passed on unchanged as this actor's result, even if it came from an actor that the turn called.
+ * The exception is an invalid request that the action itself made, which must not look like the caller's mistake. Any
+ * other value becomes ACTION_ERROR without its stack trace, which only operators see.
  * @internal
  */
 export function errorToWire(thrown: unknown, fromActor = true): CallError {
   const isOwnMistake = fromActor && isInvalidRequest(thrown);
-  // This reason would tell the caller that nothing was run, and to correct its own argument.
+  // Passing this reason on would tell the caller that nothing ran and that its own argument was invalid.
   if (isOwnMistake && thrown.reason === "INVALID_ARGUMENT_PAYLOAD") {
-    return errorToWire(`a call that it made was refused with ${thrown.reason}: ${thrown.message}`);
+    return errorToWire(`a call that it made was rejected with ${thrown.reason}: ${thrown.message}`);
   }
   if (isCallboardError(thrown)) {
     return create(CallErrorSchema, {
@@ -169,32 +175,38 @@ export function errorToWire(thrown: unknown, fromActor = true): CallError {
   return create(CallErrorSchema, {
     code: Code.INTERNAL,
     reason: "ACTION_ERROR",
-    message: `The action failed: ${text.replace(/\.$/, "")}. State and tags are as they were; the same request id gets this again.`,
+    message: `The action failed: ${text.replace(/\.$/, "")}. State and tags are unchanged; a retry with the same request id gets the same error.`,
     retry: Retry.NEVER,
     fromActor: true,
     crashed: true,
   });
 }
 
-/** PAYLOAD_TOO_LARGE does not count: an action's oversized reply has the code INVALID_ARGUMENT as well. */
+/**
+ * Returns true if Callboard rejected a call that the action made as invalid. PAYLOAD_TOO_LARGE is excluded, because an
+ * action's oversized reply also has the code INVALID_ARGUMENT.
+ */
 function isInvalidRequest(thrown: unknown): thrown is CallboardError {
   return isCallboardError(thrown) && isCrash(thrown) && thrown.code === Code.INVALID_ARGUMENT && thrown.reason !== "PAYLOAD_TOO_LARGE";
 }
 
 /**
- * True if an error that ended an action is none that an actor declares: an exception, an error of Callboard that the action
- * did not expect, or the crash of an actor that it called. @internal
+ * Returns true if an action failed with anything but a deliberate `ActorError`: an exception, an unhandled error from
+ * Callboard, or the crash of an actor that it called. @internal
  */
 export function isCrash(thrown: unknown): boolean {
   return !isCallboardError(thrown) || !thrown.fromActor || thrown.crashed;
 }
 
-/** What a thrown value says. @internal */
+/** Returns the message of a thrown value. @internal */
 export function messageOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }
 
-/** True for errors of this SDK, of another copy of it too (two packages may each install their own). */
+/**
+ * Returns true if the value is a `CallboardError`. Unlike `instanceof`, it also recognises errors from another
+ * installed copy of this SDK.
+ */
 export function isCallboardError(value: unknown): value is CallboardError {
   if (value instanceof CallboardError) {
     return true;
@@ -207,33 +219,33 @@ export function isCallboardError(value: unknown): value is CallboardError {
   );
 }
 
-/** The caller's own signal ended the call. @internal */
+/** Builds the error for a call that the caller's abort signal cancelled. @internal */
 export function callerGaveUp(signal: AbortSignal | undefined): CallboardError {
   return new CallboardError(
     Code.CANCELLED,
     "CANCELLED",
-    "The caller gave up waiting. The action may have run; send it again only with the same id.",
+    "The caller cancelled the call. The action may have run; retry only with the same idempotency key.",
     { cause: signal?.reason },
   );
 }
 
-/** The refusal of an argument that cannot be decoded. @internal */
+/** Builds the error for an argument that cannot be decoded. @internal */
 export function badArgument(action: string, why: string, cause?: unknown): CallboardError {
   return new CallboardError(
     Code.INVALID_ARGUMENT,
     "INVALID_ARGUMENT_PAYLOAD",
-    `The argument of "${action}" cannot be read: ${why}. Nothing was run; correct the argument.`,
+    `The argument of "${action}" cannot be read: ${why}. The action did not run; correct the argument.`,
     { cause },
   );
 }
 
-/** The refusal of a state that cannot be read. @internal */
+/** Builds the error for a stored state that cannot be decoded. @internal */
 export function stateUnreadable(actor: string, cause: unknown): CallboardError {
   return new CallboardError(
     Code.INTERNAL,
     "STATE_UNREADABLE",
-    `The state of ${actor} cannot be read: ${messageOf(cause)}. Nothing was run, and it is kept as it is; ` +
-      "run code that knows it, or migrate it.",
+    `The state of ${actor} cannot be read: ${messageOf(cause)}. The action did not run, and the state is unchanged; ` +
+      "deploy code that can read it, or add a migration.",
     { cause },
   );
 }

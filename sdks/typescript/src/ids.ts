@@ -1,5 +1,6 @@
 /**
- * Request ids: UUID version 7, so that ids made later sort later and stay close together in the server's store.
+ * Generates request ids. They are version 7 UUIDs, which sort by creation time and so stay close together in the state
+ * store.
  */
 import { randomFillSync } from "node:crypto";
 
@@ -13,22 +14,22 @@ const pool = new Uint8Array(POOL_BYTES);
 let used = POOL_BYTES;
 
 /**
- * The id of a logical call: the caller's own key, or a new one if there is none.
+ * Returns the request id of a call: the caller's idempotency key, or a new id if there is none.
  *
- * @throws CallboardError INVALID_ARGUMENT if the key is empty: whoever gave it takes the call for one that is applied once.
+ * @throws CallboardError INVALID_ARGUMENT if the key is empty. Replacing it would silently disable deduplication.
  */
 export function requestIdOf(key: string | undefined, nowMs?: number): string {
   if (key === "") {
     throw new CallboardError(
       Code.INVALID_ARGUMENT,
       "INVALID_ARGUMENT",
-      "The id of the call is empty. Nothing was done; give 1 to 128 bytes, or leave it out.",
+      "The idempotency key or request id is empty. The call was not sent; pass 1 to 128 bytes, or omit it.",
     );
   }
   return key ?? uuidv7(nowMs);
 }
 
-/** Makes a UUID version 7 for the given time in Unix milliseconds. */
+/** Generates a version 7 UUID for the given time in Unix milliseconds. */
 export function uuidv7(nowMs: number = Date.now()): string {
   if (used + RANDOM_BYTES > POOL_BYTES) {
     randomFillSync(pool);

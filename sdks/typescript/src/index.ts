@@ -1,6 +1,6 @@
 /**
- * Callboard for TypeScript: run actors with `serve`, call them with `connect`, define them without protos with
- * `defineActor`. Generated code builds on "@callboard/sdk/codegenv1", tests on "@callboard/sdk/testing".
+ * Callboard for TypeScript. Define actors with `defineActor`, run them with `serve`, and call them with `connect`.
+ * Generated code imports "@callboard/sdk/codegenv1", and tests import "@callboard/sdk/testing".
  */
 export type {
   ActorClass,

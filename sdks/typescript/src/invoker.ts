@@ -1,14 +1,14 @@
 /**
- * Calling actors. A client and the context of a turn both are `Invoker`s, so the same typed references work from outside
- * and from inside an actor.
+ * Actor references and the `Invoker` interface. Both a client and a turn's context are `Invoker`s, so the same typed
+ * references work outside and inside an actor.
  */
 import type { Duration } from "./duration.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf, Streaming } from "./definition.js";
 import { CallboardError, Code } from "./errors.js";
 
-/** Names one actor. */
+/** The address of an actor. */
 export interface ActorAddress {
-  /** The system; "default" unless said otherwise. */
+  /** The system that contains the actor, usually "default". */
   readonly system: string;
   /** The actor type. */
   readonly type: string;
@@ -18,62 +18,65 @@ export interface ActorAddress {
 
 /** Settings of one call. */
 export interface CallOptions {
-  /** How long to wait for the reply or the whole stream, retries included. Default: the client's, or inside a turn the turn's. */
+  /**
+   * How long to wait for the reply or the whole stream, including retries. Default: the client's timeout or, inside a
+   * turn, the turn's.
+   */
   readonly timeout?: Duration;
   /**
-   * Identifies the logical call, 1 to 128 bytes: two calls of one actor with the same key are applied once. Without it
-   * each call gets an id of its own, which its retries share. Not inside a turn, where ids follow from the turn's.
+   * Deduplicates calls: two calls to one actor with the same key are applied once. 1 to 128 bytes. By default, each
+   * call gets a new id, which its retries share. Inside a turn, omit it: ids are derived from the turn's request id.
    */
   readonly idempotencyKey?: string;
-  /** Text that travels with the call. At most 64 entries and 8 KiB in all. */
+  /** Metadata that is sent with the call. At most 64 entries and 8 KiB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Gives up waiting when it is aborted. The action may have run all the same. */
+  /** Cancels the call when aborted. The action may still have run. */
   readonly signal?: AbortSignal;
   /**
-   * False to make one attempt only. Default true: errors that allow it are retried, under the same id. Inside a turn the
-   * server takes care of it.
+   * Set to false to make only one attempt. Default true: retryable errors are retried with the same request id. Inside
+   * a turn, the server handles retries.
    */
   readonly retry?: boolean;
   /**
-   * Told what the action attached for its caller, if anything: before the reply, or before the first message and at the end of a
-   * stream. Errors have it as `replyMetadata`. Not inside a turn.
+   * Called with the reply metadata, if the action set any: before the reply or, for a stream, before the first message
+   * and at the end. A failed call has the metadata in the error's `replyMetadata`. Not supported inside a turn.
    */
   readonly onReplyMetadata?: (entries: Readonly<Record<string, string>>) => void;
 }
 
-/** Hands reply metadata to the caller that asked for it. @internal */
+/** Passes reply metadata to the caller's `onReplyMetadata` callback, if there is one. @internal */
 export function tellReplyMetadata(options: CallOptions | undefined, entries: Readonly<Record<string, string>> | undefined): void {
   if (options?.onReplyMetadata !== undefined && entries !== undefined && Object.keys(entries).length > 0) {
     options.onReplyMetadata(entries);
   }
 }
 
-/** The messages of a streaming action. The call begins with the loop that reads them; leaving that early cancels it. */
+/** The messages of a streaming action. The call starts when iteration starts, and leaving the loop early cancels it. */
 export type MessagesOf<A> = AsyncGenerator<ReplyOf<A>, void, undefined>;
 
-/** What a reference's method returns. */
+/** The return type of a reference's method. */
 export type ResultOf<A> = A extends Streaming ? MessagesOf<A> : Promise<ReplyOf<A>>;
 
-/** What came of a call. */
+/** The result of a successful call. */
 export interface Invoked<Reply> {
-  /** What the action answered. */
+  /** The action's reply. */
   readonly reply: Reply;
-  /** The request id that the call ran under. */
+  /** The call's request id. */
   readonly requestId: string;
-  /** The revision of the state that the reply stands on; 0 where there is none, and inside a turn. */
+  /** The state revision that the reply is based on. It is 0 if the actor has none, and for calls made inside a turn. */
   readonly revision: bigint;
-  /** True if the effect is committed. */
+  /** True if the call's changes are durably committed. */
   readonly durable: boolean;
 }
 
-/** Something that can call actors. */
+/** An object that can call actors, such as a client or a turn's context. */
 export interface Invoker {
-  /** The system that references belong to. */
+  /** The system that contains the actors to call. */
   readonly system: string;
   /**
-   * Calls one action and waits for its reply.
+   * Calls an action and waits for its reply.
    *
-   * @throws ActorError if the actor's code refused, CallboardError if the call could not be brought to an end.
+   * @throws ActorError if the action failed, or CallboardError if the call could not be completed.
    */
   invoke<A extends AnyAction>(
     target: ActorAddress,
@@ -81,13 +84,13 @@ export interface Invoker {
     argument: ArgInitOf<A>,
     options?: CallOptions,
   ): Promise<Invoked<ReplyOf<A>>>;
-  /** Calls a streaming action. Clients and test kits can, the context of a turn cannot. */
+  /** Calls a streaming action. Clients and test kits implement this method; a turn's context does not. */
   invokeStreaming?<A extends AnyAction>(target: ActorAddress, action: A, argument: ArgInitOf<A>, options?: CallOptions): MessagesOf<A>;
 }
 
 /** A reference to one actor. Generated references extend it with a method for each action. */
 export class ActorRef {
-  /** The actor. */
+  /** The actor's address. */
   readonly $id: ActorAddress;
   readonly #invoker: Invoker;
 
@@ -96,7 +99,7 @@ export class ActorRef {
     this.$id = id;
   }
 
-  /** Calls one action; the methods of generated references end here. */
+  /** Calls an action. The methods of generated references delegate to this method. */
   async $call<A extends AnyAction>(
     action: A,
     argument: ArgInitOf<A>,
@@ -106,11 +109,11 @@ export class ActorRef {
     return (await this.#invoker.invoke(this.$id, action, argument, options)).reply;
   }
 
-  /** Calls a streaming action; the methods of generated references end here. */
+  /** Calls a streaming action. The methods of generated references delegate to this method. */
   $stream<A extends AnyAction>(action: A, argument: ArgInitOf<A>, options?: CallOptions): MessagesOf<A> {
     checkOneArgument(action, options);
     if (this.#invoker.invokeStreaming === undefined) {
-      throw new TypeError(`"${action.name}" streams, and a turn cannot read a stream: use ctx.tell, or a client.`);
+      throw new TypeError(`"${action.name}" is a streaming action, and a turn cannot read a stream: use ctx.tell, or call it from a client.`);
     }
     return this.#invoker.invokeStreaming(this.$id, action, argument, options);
   }
@@ -118,16 +121,16 @@ export class ActorRef {
 
 function checkOneArgument(action: AnyAction, options: unknown): void {
   if (options !== undefined && (typeof options !== "object" || options === null)) {
-    // JavaScript does not say so, and the value would be lost.
+    // Without type checking, a second argument would be taken for the options and silently dropped.
     throw new CallboardError(
       Code.INVALID_ARGUMENT,
       "INVALID_ARGUMENT",
-      `"${action.name}" was called with two arguments, and an action takes one: put them into an object. Nothing was called.`,
+      `"${action.name}" was called with two arguments, but an action takes only one. The call was not sent; pass the values in one object.`,
     );
   }
 }
 
-/** The arguments of a reference's method: the argument may be left out where the action takes none. */
+/** The parameters of a reference's method. The argument is optional if the action takes none. */
 export type CallArgs<A> = undefined extends ArgInitOf<A>
   ? [argument?: ArgInitOf<A>, options?: CallOptions]
   : [argument: ArgInitOf<A>, options?: CallOptions];
@@ -140,7 +143,7 @@ export type RefMethods<Actions extends ActionMap> = {
 /** A reference to an actor of a type. */
 export type RefTo<Actions extends ActionMap> = ActorRef & RefMethods<Actions>;
 
-/** Makes a reference with a method for each action of the type. */
+/** Creates a reference with a method for each action of the type. */
 export function refTo<Actions extends ActionMap>(
   invoker: Invoker,
   def: Pick<ActorDef<Actions>, "type" | "actions">,

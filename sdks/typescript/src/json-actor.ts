@@ -1,5 +1,6 @@
 /**
- * Actors without any proto: state, arguments and replies are JSON, and the actions are plain functions.
+ * Implements `defineActor`, for actors without protos: state, arguments and replies are JSON, and actions are plain
+ * functions.
  */
 import { types } from "node:util";
 
@@ -14,7 +15,7 @@ import type { Kept, Lost } from "./json/lost.js";
 import type { ActionSchemas, ActorSchemas, InputOf, OutputOf, Schema } from "./schema.js";
 import { argumentCodec, checkSchemas, replyCodec } from "./schema.js";
 
-// `any` stands for "whatever the author wrote": the argument's type is read from the function itself.
+// `any` accepts every argument type. The real type is inferred from each function.
 type Handler<Context> = (ctx: Context, argument: any) => unknown;
 
 /** The functions of a JSON actor, by action name. */
@@ -25,7 +26,10 @@ type ArgumentOf<H> = H extends (ctx: never, ...rest: infer Rest) => unknown
     ? void
     : Rest[0]
   : never;
-/** `[message]` of an async generator. `any` and `never` fit everything, and are replies. */
+/**
+ * `[Message]` if the handler is an async generator, otherwise undefined. Return types `any` and `never` count as plain
+ * replies.
+ */
 type Yielded<H> = H extends (...args: never[]) => infer R
   ? [R] extends [number]
     ? undefined
@@ -38,9 +42,9 @@ type AnswerOf<H> = H extends (...args: never[]) => infer R
     ? Message
     : Answered<Awaited<R>>
   : never;
-/** What the caller gets: the other actor's answer, where the action leaves it to one. */
+/** The reply type that the caller receives. For a pipe or forward, it is the other actor's reply type. */
 type Answered<R> = R extends Next<never, infer Reply> ? Reply : R;
-/** What the actors take to which an action forwards. */
+/** The argument types of the actions that a handler forwards to. */
 type ForwardedOf<H> = H extends (...args: never[]) => infer R
   ? Awaited<R> extends infer Answer
     ? Answer extends Next<infer Arg, unknown>
@@ -48,7 +52,7 @@ type ForwardedOf<H> = H extends (...args: never[]) => infer R
       : never
     : never
   : never;
-/** Refuses actions that forward to another one which takes something else. */
+/** Causes a compile error if an action forwards to an action with an incompatible argument type. */
 type Fitting<Actions> = {
   readonly [K in keyof Actions]: [ForwardedOf<Actions[K]>] extends [never]
     ? unknown
@@ -56,12 +60,12 @@ type Fitting<Actions> = {
       ? unknown
       : { readonly "it forwards to an action that takes another argument": ForwardedOf<Actions[K]> };
 };
-/** Refuses initialisations that take something: nodes run them, and have nothing to give. */
+/** Causes a compile error if an init action requires an argument, because nodes run it without one. */
 type Startable<Actions> = {
   readonly [K in keyof Actions]: K extends (typeof INIT_NAMES)[number]
     ? undefined extends ArgumentOf<Actions[K]>
       ? unknown
-      : { readonly "it runs by itself at the start of each life of an actor, without an argument": K }
+      : { readonly "an init action runs automatically on each activation, without an argument": K }
     : unknown;
 };
 /** The schema of an action's argument or reply; undefined if it has none. */
@@ -72,13 +76,19 @@ type SchemaOf<Schemas, K, Part extends keyof ActionSchemas> = Schemas extends { 
       : undefined
     : undefined
   : undefined;
-/** What a schema makes of a value, or `Otherwise` without a schema. */
+/** The output type of schema `S`, or `Otherwise` if there is no schema. */
 type ReadBy<S, Otherwise> = [S] extends [Schema] ? OutputOf<S> : Otherwise;
-/** What may be written for a schema. Zod 4 takes its output too, because it converts backwards. */
+/**
+ * The type that can be encoded with schema `S`. For Zod 4 this includes the output type, because Zod can convert it
+ * back.
+ */
 type WrittenFor<S, Otherwise> = [S] extends [Schema] ? InputOf<S> | (S extends { readonly encode: unknown } ? OutputOf<S> : never) : Otherwise;
-/** The state: what its schema gives, or else what `initial` does. */
+/** The state type: the state schema's output or, without a schema, the return type of `initial`. */
 type StateBy<Schemas, State> = Schemas extends { readonly state: infer S extends Schema } ? OutputOf<S> : State;
-/** The compiler types `initial` before it knows the schema, and so takes "open" for any string. The schema checks the rest at run time. */
+/**
+ * Widens literal types. The compiler infers `initial` before it knows the schema, and so types a literal like "open" as
+ * `string`. The schema checks the exact values at run time.
+ */
 type Widened<T> = T extends string
   ? string
   : T extends number
@@ -90,9 +100,9 @@ type Widened<T> = T extends string
         : T extends Record<string, unknown>
           ? { [K in keyof T]: Widened<T[K]> }
           : T;
-/** What `migrate` returns: the JSON that the schema then reads. */
+/** The return type of `migrate`: the JSON that the schema then parses. */
 type MigratedBy<Schemas, State> = Schemas extends { readonly state: infer S extends Schema } ? InputOf<S> : State;
-/** Gives the functions that have schemas their argument's type, and checks what they return. */
+/** Derives each handler's argument type from its schema, and checks its return type. */
 type Declared<Schemas, Context> = Schemas extends { readonly actions: infer ByAction }
   ? {
       readonly [K in keyof ByAction]?: (
@@ -111,19 +121,22 @@ type Action<H, Argument = undefined, Reply = undefined> = ActionDef<
 > &
   (Yielded<H> extends undefined ? unknown : Streaming);
 
-/** What is lost of a state, unless it has a codec. */
+/** The types in the state that JSON cannot represent; never if the state has a codec. */
 type LostBy<State, StateCodec, Schemas> = Schemas extends { readonly state: infer S }
   ? Lost<InputOf<S>>
   : [StateCodec] extends [undefined]
     ? Lost<State>
     : never;
-/** What is lost of arguments and replies, of those without codecs. */
+/** The types that JSON cannot represent in arguments and replies without a codec. */
 type LostIn<Actions, PerAction, Schemas> = {
   [K in keyof Actions]:
     | (HasCodec<PerAction, K, "argument"> extends true ? never : LostOf<SchemaOf<Schemas, K, "argument">, ArgumentOf<Actions[K]>>)
     | (HasCodec<PerAction, K, "reply"> extends true ? never : LostOf<SchemaOf<Schemas, K, "reply">, AnswerOf<Actions[K]>>);
 }[keyof Actions];
-/** With a schema, its input is what travels as JSON. */
+/**
+ * Applies `Lost` to the schema's input type, which is the form that is sent as JSON, or to `Otherwise` without a
+ * schema.
+ */
 type LostOf<S, Otherwise> = Lost<[S] extends [Schema] ? InputOf<S> : Otherwise>;
 type HasCodec<PerAction, K, Part extends "argument" | "reply"> = K extends keyof PerAction
   ? PerAction[K] extends { readonly [P in Part]: unknown }
@@ -140,50 +153,62 @@ export type JsonActions<Actions, Reads, Schemas = unknown> = {
       : never;
 };
 
-/** The names of a type's actions. Any text while the compiler has not read the functions yet: it checks twice. */
+/**
+ * The union of a type's action names. It is `string` in the compiler's first pass, before the handlers have been
+ * inferred.
+ */
 type NameIn<Actions, Reads> = [keyof Actions | keyof Reads] extends [never]
   ? string
   : Extract<keyof Actions | keyof Reads, string>;
 
-/** Refuses settings of actions that there are not: the compiler takes a name more for a part of what it infers. */
+/** Causes a compile error for `perAction` entries that name no action. Inference would otherwise accept extra names. */
 type Known<PerAction, Names extends string> = { readonly [K in Exclude<keyof PerAction, Names>]: { readonly "there is no such action": K } };
 
-/** The interval of a timer, unless its action needs an argument. */
+/** The type of a timer's interval. Causes a compile error if the timer's action requires an argument. */
 type IntervalOf<Handlers, Name> = Name extends keyof Handlers
   ? undefined extends ArgumentOf<Handlers[Name]>
     ? Duration
-    : Duration & { readonly "a timer has no argument to give": Name }
+    : Duration & { readonly "the action of a timer cannot require an argument": Name }
   : Duration;
 
-/** What `defineActor` takes. Write `initial` before the functions, so that their context knows the state's type. */
+/**
+ * The argument of `defineActor`. Put `initial` before the actions, so that TypeScript can infer the type of
+ * `ctx.state`.
+ */
 export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, PerAction = Record<never, never>, Schemas = unknown>
   extends Omit<ActorSettings<NameIn<NoInfer<Actions>, NoInfer<Reads>>>, "timers"> {
-  /** Actions that an actor runs at an interval while it is in memory. They get no argument. */
+  /** Actions that run at an interval while the actor is in memory. They receive no argument. */
   readonly timers?: { readonly [K in NameIn<NoInfer<Actions>, NoInfer<Reads>>]?: IntervalOf<NoInfer<Actions & Reads>, K> };
   /** The type's name. */
   readonly type: string;
-  /** The state of an actor that has none yet. Types without state, pooled ones, leave it out. */
+  /** Returns the initial state of a new actor. Omit it for stateless types, such as pooled ones. */
   readonly initial?: () => State & Widened<StateBy<NoInfer<Schemas>, unknown>>;
   /**
-   * Standard Schema validators (Zod, Valibot) for the state and, by action, for arguments and replies. The types of the functions
-   * and of their callers follow from them.
+   * Standard Schema validators (Zod, Valibot) for the state and for each action's argument and reply. The types of the
+   * actions and of typed calls are inferred from them.
    */
   readonly schemas?: Schemas & ActorSchemas;
   /**
-   * Makes a state of this version out of an older one, before any other code sees it. It gets the stored JSON, and gives the JSON
-   * of today, which a `codec` then reads; a state that had no version has 0. The result is written with the next turn that
-   * changes something. Members may come over from the stored state unseen by the compiler: `({ ...stored, title: stored.name })`.
+   * Converts a state from an older version, before any other code sees it. Receives the stored JSON and its version,
+   * which is 0 if it had none. Returns JSON in the current format, which `codec` then decodes. The result is stored by
+   * the next turn that changes the state.
+   *
+   * The return type is partial, because the compiler cannot see fields that are copied from the stored state:
+   * `({ ...stored, title: stored.name })`.
    */
   readonly migrate?: (stored: any, fromVersion: number) => [StateCodec] extends [undefined] ? Partial<NoInfer<MigratedBy<Schemas, State>>> : unknown;
-  /** How the state becomes JSON: needed for a `Date`, a `Map`, a `Set`, bytes or classes in it. A schema of zod 4 is one. */
+  /**
+   * The codec that converts the state to and from JSON. Required if the state contains a `Date`, `Map`, `Set`, bytes or
+   * class instances. A Zod 4 schema is a valid codec.
+   */
   readonly codec?: StateCodec & ValueCodec<NoInfer<State>>;
-  /** Settings of single actions. */
+  /** Settings of individual actions. */
   readonly perAction?: PerAction &
     SettingsByAction<NameIn<NoInfer<Actions>, NoInfer<Reads>>> &
     Known<PerAction, NameIn<NoInfer<Actions>, NoInfer<Reads>>>;
   /**
-   * Runs before anything else in each life of an actor, as a turn with a commit of its own. A life may outlast a deploy: what
-   * brings a state into a new shape belongs into `migrate`.
+   * Runs at the start of each activation, before any call, as a separate turn with its own commit. An activation can
+   * outlast a deploy, so convert old states in `migrate`, not here.
    */
   readonly init?: (ctx: Ctx<StateBy<Schemas, State>>) => Awaitable<void>;
   /** Actions that may change state. An async generator, here or in `reads`, is a streaming action. */
@@ -192,24 +217,26 @@ export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, Pe
     Declared<Schemas, Ctx<StateBy<Schemas, State>>> &
     Fitting<NoInfer<Actions>> &
     Startable<NoInfer<Actions>>;
-  /** Actions that only read: not committed, and safe to retry. */
+  /** Read-only actions. They cause no commit and are safe to retry. */
   readonly reads?: Reads & Handlers<ReadCtx<StateBy<Schemas, State>>> & Declared<Schemas, ReadCtx<StateBy<Schemas, State>>>;
 }
 
-/** A JSON actor: give it to `serve`, to `TestKit.of`, and to `ref` for typed calls. */
+/** The result of `defineActor`. Pass it to `serve`, to `TestKit.of`, or to `ref` for typed calls. */
 export interface JsonActor<State = unknown, Actions = unknown, Reads = unknown, Schemas = unknown>
   extends ActorDef<JsonActions<Actions, Reads, Schemas>> {
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   readonly initial: () => State;
-  /** The functions, by wire name. */
+  /** The action functions, keyed by wire name. */
   readonly handlers: Readonly<Record<string, (ctx: never, argument: never) => unknown>>;
 }
 
 /**
- * Defines an actor by plain functions.
+ * Defines an actor type whose actions are plain functions, and whose state, arguments and replies are JSON.
  *
- * @throws TypeError if a name is both an action and a read, if `init` is given twice, or if a timer, a channel or a schema
- * names an action that there is not, if `schemas` has another shape, or if a value has both a schema and a codec.
+ * @throws TypeError if:
+ * - a name appears in both `actions` and `reads`, or `init` is defined twice;
+ * - a timer, channel or schema refers to an unknown action;
+ * - `schemas` is malformed, or a value has both a schema and a codec.
  */
 export function defineActor<
   State,
@@ -229,7 +256,7 @@ export function defineActor<
   refuseBoth(type, "the state", schemas.state, settings.codec);
   const handlers: Record<string, (ctx: never, argument: never) => unknown> = {};
   const defs: Record<string, ActionDef> = {};
-  // An action may call another one of its literal: this.add(ctx, 1).
+  // Handlers are bound to their object literal, so that one action can call another: this.add(ctx, 1).
   const add = (name: string, handler: unknown, readOnly: boolean, literal: unknown): void => {
     if (typeof handler !== "function") {
       throw new TypeError(`Actor "${type}": "${name}" must be a function.`);
@@ -270,7 +297,10 @@ function refuseBoth(type: string, what: string, schema: Schema | undefined, code
   }
 }
 
-/** An initialisation that has a parameter: if it fails for want of it, the error says why there is none. */
+/**
+ * Wraps an init action that declares an argument. If it throws a TypeError, the message explains why the argument is
+ * missing.
+ */
 function explained<C, A>(type: string, name: string, handler: (ctx: C, argument: A) => unknown) {
   return async (ctx: C, argument: A): Promise<unknown> => {
     try {
@@ -280,8 +310,8 @@ function explained<C, A>(type: string, name: string, handler: (ctx: C, argument:
         throw error;
       }
       const why =
-        `Actor "${type}": "${name}" runs by itself at the start of each life of an actor, without an argument. Give an action that ` +
-        'you call with one another name, "open" for example.';
+        `Actor "${type}": "${name}" runs automatically on each activation, without an argument. To call it with an ` +
+        'argument, give it another name, such as "open".';
       throw new TypeError(`${error.message}. ${why}`, { cause: error });
     }
   };

@@ -3,7 +3,10 @@
  * Zod 4.
  */
 
-/** A node refuses a type with more than 1 MiB of schemas, and all types of a host share one message. */
+/**
+ * The size limit for one type's schemas. A node rejects more than 1 MiB per type, and all types of a host share one
+ * message.
+ */
 const TYPE_BYTES_MAX = 256 * 1024;
 
 interface Convertible {
@@ -19,7 +22,7 @@ type Convert = (options: { target: string; libraryOptions?: object }) => unknown
 export class JsonSchemas {
   #bytesLeft = TYPE_BYTES_MAX;
 
-  /** The schema as JSON text; empty if the validator or codec cannot provide one. */
+  /** Returns the schema as JSON text, or "" if the validator or codec cannot provide one. */
   of(validator: unknown, use?: "reply"): string {
     const text = textOf(validator as Convertible | undefined, use === "reply");
     const bytes = Buffer.byteLength(text);
@@ -36,25 +39,28 @@ function textOf(validator: Convertible | undefined, isReply: boolean): string {
     const standard = validator?.["~standard"];
     // Without this option, one field that JSON Schema cannot express makes Zod throw for the whole schema.
     const options = { target: "draft-2020-12", ...(standard?.vendor === "zod" && { libraryOptions: { unrepresentable: "any" } }) };
-    // States and replies also travel as the validator's input, because their readers validate them again.
+    // Use the input side for states and replies too: they are sent in that form, because their readers validate them
+    // again.
     const schema = standard?.jsonSchema?.input(options);
     if (isReply) {
       try {
         requireDefaults(schema, standard?.jsonSchema?.output?.(options));
       } catch {
-        // A library may be unable to describe the output. The input side is still true.
+        // A library may be unable to describe the output. The input schema is still correct.
       }
     }
     const text = JSON.stringify(schema) ?? "";
-    // A node refuses the registration for anything but an object, and for lone surrogates.
+    // A node rejects the registration if a schema is not an object or contains lone surrogates.
     return text.startsWith("{") && !/(?<!\\)(?:\\\\)*\\ud[89a-f]/.test(text) ? text : "";
   } catch {
-    // Schemas are only documentation, so they must not stop a host.
+    // Schemas are only documentation, so a failure here must not stop the host.
     return "";
   }
 }
 
-/** A host fills in the defaults of a reply before it sends it, so those fields are required, as they are on the output side. */
+/**
+ * Marks a reply's fields with defaults as required, because the host fills in the defaults before it sends the reply.
+ */
 function requireDefaults(input: unknown, output: unknown): void {
   if (!isObject(input) || !isObject(output)) {
     return;

@@ -1,6 +1,6 @@
 /**
- * Where the SDK and actors write what they have to say. One line per entry on standard error, as text; give your own
- * `Logger` to `serve` to send it elsewhere.
+ * Logging for the SDK and for actors. By default, each entry is one line of text on standard error. Pass your own
+ * `Logger` to `serve` to send entries elsewhere.
  */
 
 import { inspect } from "node:util";
@@ -8,27 +8,33 @@ import { inspect } from "node:util";
 import { messageOf } from "./errors.js";
 import { stackOf } from "./stack.js";
 
-/** How important a log line is. */
+/** The severity of a log entry. */
 export type LogLevel = "debug" | "info" | "warn" | "error";
 
-/** Facts that belong to a log line. */
+/** The structured fields of a log entry. */
 export type LogFields = Readonly<Record<string, unknown>>;
 
-/** Takes log lines. */
+/** A destination for log entries. */
 export interface Logger {
-  /** Writes one line. Must not throw. `message` has no control characters; `fields` has callers' text as it came, so quote it. */
+  /**
+   * Writes one entry. Must not throw. `message` has no control characters. `fields` may contain unescaped text from
+   * callers, so quote the values.
+   */
   log(level: LogLevel, message: string, fields: LogFields): void;
 }
 
-/** What actors see as `ctx.log`: lines that already carry actor, action and request id. Errors come with their stack. */
+/**
+ * The type of `ctx.log`. It adds the actor, action and request id to each entry, and logs errors with their stack
+ * traces.
+ */
 export interface ActorLog {
-  /** For those who look for a fault. */
+  /** Logs at debug level. */
   debug(message: string | Error, fields?: LogFields | Error): void;
-  /** For everybody. */
+  /** Logs at info level. */
   info(message: string | Error, fields?: LogFields | Error): void;
-  /** Something is not as it should be. */
+  /** Logs a warning. */
   warn(message: string | Error, fields?: LogFields | Error): void;
-  /** Something failed. */
+  /** Logs an error. */
   error(message: string | Error, fields?: LogFields | Error): void;
 }
 
@@ -37,12 +43,15 @@ const RANK: Record<LogLevel, number> = { debug: 0, info: 1, warn: 2, error: 3 };
 /** Control characters except the tab, Unicode's line separators, and its text direction overrides. */
 const UNSAFE = /[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
 
-/** Keys, action names and error messages come from callers, who could otherwise forge a line or drive the reader's terminal. */
+/**
+ * Escapes unsafe characters. Keys, action names and error messages come from callers, who could otherwise forge log
+ * lines or send terminal escape sequences.
+ */
 function escaped(text: string): string {
   return text.replace(UNSAFE, (found) => (found === "\n" ? "\\n" : `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`));
 }
 
-/** A logger that writes to standard error, from the given level on. */
+/** Returns a logger that writes entries of the given level and above to standard error. */
 export function stderrLogger(level: LogLevel = "info"): Logger {
   return {
     log(at, message, fields) {
@@ -50,7 +59,7 @@ export function stderrLogger(level: LogLevel = "info"): Logger {
         return;
       }
       const facts = Object.entries(fields)
-        // It stands beside the error for loggers that write JSON.
+        // The "stack" field is for JSON loggers. Here the error field already includes the stack.
         .filter(([name]) => name !== "stack" || !("error" in fields))
         .map(([name, value]) => ` ${name}=${render(value)}`)
         .join("");
@@ -62,14 +71,16 @@ export function stderrLogger(level: LogLevel = "info"): Logger {
 /** A logger that writes nothing. */
 export const silentLogger: Logger = { log: () => undefined };
 
-/** A logger whose own failure costs a line and not the host. @internal */
+/**
+ * Wraps a logger so that its failures cannot crash the host. A failed entry goes to standard error instead. @internal
+ */
 export function guarded(logger: Logger): Logger {
   return {
     log(level, message, fields) {
       const failed = (error: unknown): void =>
         stderrLogger().log(level, message, { ...fields, loggerFailed: messageOf(error) });
       try {
-        // Some write to places far away, and give a promise.
+        // Asynchronous loggers return a promise, which may reject.
         Promise.resolve(logger.log(level, escaped(message), forAnyLogger(fields))).catch(failed);
       } catch (error) {
         failed(error);
@@ -78,7 +89,10 @@ export function guarded(logger: Logger): Logger {
   };
 }
 
-/** JSON shows nothing of an Error and nothing at all of a bigint: the first gets its text beside it, the second is text. */
+/**
+ * Makes fields safe for JSON loggers: adds a "stack" field for an Error, which serialises as {}, and converts bigints
+ * to strings.
+ */
 function forAnyLogger(fields: LogFields): LogFields {
   const shown: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields)) {
@@ -97,7 +111,9 @@ export function actorLog(logger: Logger, fields: () => LogFields): ActorLog {
   return { debug: write("debug"), info: write("info"), warn: write("warn"), error: write("error") };
 }
 
-/** An error has no members of its own that are written. */
+/**
+ * Converts a log argument to fields. An Error becomes the "error" field, because spreading it would lose its message.
+ */
 function asFields(given: string | Error | LogFields | undefined): LogFields {
   return given instanceof Error ? { error: given } : typeof given === "object" ? given : {};
 }
@@ -118,7 +134,7 @@ function asText(value: object | null): string {
       member instanceof Map ? Object.fromEntries(member) : member instanceof Set ? [...member] : member,
     );
   } catch {
-    // It contains itself, or a bigint.
+    // The value is circular or contains a bigint.
     return inspect(value, { breakLength: Infinity, compact: true });
   }
 }

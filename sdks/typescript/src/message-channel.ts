@@ -1,29 +1,27 @@
-/**
- * Channels by name, with the type of what is said on them.
- */
+/** Typed channel definitions. */
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 
 import type { Codec, ValueCodec } from "./codec.js";
 import { jsonCodec, protobufCodec } from "./codec.js";
 
-/** A channel whose messages have a type. `Init` is what may be said, `Value` what is heard. */
+/** A channel with typed messages. Publishers pass `Init`, and subscribers receive `Value`. */
 export interface Channel<Value = unknown, Init = Value> {
-  /** Its name within the system. */
+  /** The channel's name within the system. */
   readonly name: string;
-  /** How messages travel. */
+  /** The codec of the messages. */
   readonly message: Codec<Value, Init>;
 }
 
-/** Any channel, whatever its type. */
+/** A channel with any message type. */
 export type AnyChannel = Channel<any, any>;
 
 /**
- * Describes a channel on which JSON is said: `defineChannel<RoomMessage>("rooms")`.
+ * Defines a channel with JSON messages: `defineChannel<RoomMessage>("rooms")`.
  *
- * @param codec How messages become JSON, if there is more in them than JSON has.
+ * @param codec Converts messages to and from JSON. Required if they contain types that JSON cannot represent.
  */
 export function defineChannel<T>(name: string, codec?: ValueCodec<T>): Channel<T>;
-/** Describes a channel on which messages of one protobuf type are said. */
+/** Defines a channel whose messages have one protobuf type. */
 export function defineChannel<S extends DescMessage>(
   name: string,
   schema: S,
@@ -32,13 +30,13 @@ export function defineChannel(name: string, how?: DescMessage | ValueCodec<any>)
   return { name, message: how !== undefined && "typeName" in how ? protobufCodec(how) : jsonCodec("message", how) };
 }
 
-/** What may be said on a channel; a channel that is only named takes JSON. */
+/** The message type that can be published to a channel. A channel that is given only by name accepts any JSON value. */
 export type SayOn<C> = C extends Channel<infer _Value, infer Init> ? Init : unknown;
 
-/** What is heard on a channel. */
+/** The message type that a channel's subscribers receive. */
 export type HeardOn<C> = C extends Channel<infer Value, infer _Init> ? Value : unknown;
 
-/** The channel itself, where only its name was given. @internal */
+/** Returns the channel, or an untyped JSON channel if only a name was given. @internal */
 export function channelOf(channel: string | AnyChannel): AnyChannel {
   return typeof channel === "string" ? defineChannel<unknown>(channel) : channel;
 }

@@ -8,7 +8,7 @@ import type { DescField, DescMessage } from "@bufbuild/protobuf";
 import { ScalarType } from "@bufbuild/protobuf";
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 
-/** Messages that are nested deeper are refused, as parsers refuse them. */
+/** The maximum nesting depth. Protobuf parsers reject deeper messages too. */
 const DEPTH_MAX = 100;
 
 /** A stored value without its tag and length. */
@@ -21,16 +21,16 @@ interface Stored {
 export class ProtoFit {
   /** Stored fields whose number is neither declared nor reserved. */
   readonly unknown: string[] = [];
-  /** Values that a parser would drop or change, each as a clause with its path. */
+  /** Descriptions of the values that a parser would drop or change, each with its path. */
   readonly #conflicts: string[] = [];
-  /** Unknown fields that a declared field without a value could have held: they may have been renumbered. */
+  /** Descriptions of unknown fields that would fit a declared but unset field, and so may have been renumbered. */
   readonly #moved: string[] = [];
 
   constructor(schema: DescMessage, bytes: Uint8Array) {
     this.#message(schema, bytes, "state", 0);
   }
 
-  /** Why the parsed message may differ from the one that was written; undefined if it does not. */
+  /** The reason why the parsed message may differ from the one that was written; undefined if it cannot differ. */
   get problem(): string | undefined {
     return this.#conflicts[0] ?? this.#moved[0];
   }
@@ -86,7 +86,7 @@ export class ProtoFit {
   }
 }
 
-/** The fields of a message; undefined if the bytes are not one. */
+/** Groups a message's stored values by field number. Returns undefined if the bytes are not a valid message. */
 function byNumber(bytes: Uint8Array): Map<number, Stored[]> | undefined {
   const reader = new BinaryReader(bytes);
   const stored = new Map<number, Stored[]>();
@@ -107,7 +107,10 @@ function byNumber(bytes: Uint8Array): Map<number, Stored[]> | undefined {
   return stored;
 }
 
-/** The message that a map's entries are stored as. protobuf-es has no descriptor for it, so this has only what is compared. */
+/**
+ * Returns a descriptor for a map's entry message. protobuf-es provides none, so this one has only the properties that
+ * the comparison uses.
+ */
 function entryOf(map: DescField & { fieldKind: "map" }): DescMessage {
   const key = { name: "key", number: 1, fieldKind: "scalar", scalar: map.mapKey };
   const value = { name: "value", number: 2, fieldKind: map.mapKind, scalar: map.scalar, message: map.message, enum: map.enum };
@@ -141,7 +144,7 @@ function accepts(field: DescField, wireType: WireType): boolean {
   return wireType === own || packed;
 }
 
-/** True if a scalar field can hold a stored value, or each value of a packed list. */
+/** Returns true if a scalar field can hold the stored value, or every value of a packed list. */
 function holds(field: DescField, { data }: Stored): boolean {
   switch (wireTypeOf(field)) {
     case WireType.Bit64:

@@ -1,7 +1,9 @@
 /**
- * Sagas: work in several steps over several actors, each with a compensation that takes it back. A saga does all its steps,
- * or takes back those that it did, whatever crashes. Its progress is a part of the state of one durable actor, the
- * coordinator; each turn that the coordinator tells itself runs one step. All SDKs do it alike: see sdks/SAGA.md.
+ * Sagas: multi-step operations across actors, in which each step can have a compensation that undoes it. Despite
+ * crashes, a saga either completes all steps or compensates the ones that ran.
+ *
+ * The progress is stored in the state of one durable actor, the coordinator. The coordinator sends itself one-way
+ * calls, each of which runs one step. All SDKs use the same protocol: see sdks/SAGA.md.
  */
 import type { Awaitable, Ctx, DeepReadonly } from "./actor.js";
 import type { Duration } from "./duration.js";
@@ -11,78 +13,91 @@ import { uuidv7 } from "./ids.js";
 import type { CallNaming } from "./turn/calls.js";
 import { TurnContext } from "./turn/context.js";
 
-/** How a saga stands. */
+/** The status of a saga. */
 export type SagaStatus = "running" | "done" | "compensating" | "compensated" | "failed";
 
 /** One step of a saga. */
 export interface SagaStep<State, Data> {
-  /** Its name, unique within the saga. It is stored. */
+  /** The step's name, unique within the saga. It is stored in the progress. */
   readonly name: string;
-  /** Names that it had before, for sagas that stand at it. */
+  /** Earlier names of this step, so that sagas in progress survive a rename. */
   readonly formerly?: readonly string[];
   /**
-   * Does the step. It may change `data` in place, or return the new one. Calls that it makes through `ctx` are applied once
-   * however often the step is run. An ActorError says that it did nothing, and that the saga is to be taken back without
-   * this step: so make one call that changes something, or take back what was done before you throw. After any other error, a crash
-   * of a called actor too, it is tried again.
+   * Runs the step. It may modify `data` in place or return a new value. Calls made through `ctx` are applied once,
+   * however often the step runs.
+   *
+   * Throwing an ActorError declares that the step changed nothing, so only the earlier steps are compensated. Therefore
+   * make only one call that changes something, or undo your changes before you throw. After any other error, including
+   * a crash of a called actor, the step is retried.
    */
   readonly action: (ctx: Ctx<State>, data: Data) => Awaitable<Data | void>;
-  /** Takes the step back, and is content with finding nothing to take back. */
+  /**
+   * Undoes the step. It also runs for a step that used up its attempts and may never have taken effect, so it must
+   * check that there is something to undo.
+   */
   readonly compensate?: (ctx: Ctx<State>, data: Data) => Awaitable<Data | void>;
 }
 
-/** What is stored of a saga. */
+/** The stored progress of a saga. */
 export interface SagaProgress<Data> {
-  /** Names the saga. */
+  /** The saga's id. */
   id: string;
-  /** How it stands. */
+  /** The saga's status. */
   status: SagaStatus;
-  /** The step that runs, or is compensated, next; the last one when the saga is over. */
+  /** The step to run or compensate next. When the saga has finished, the last step that was processed. */
   step: string;
-  /** Counts the turns that were handed out. */
+  /** The sequence number of the most recently scheduled turn. */
   turn: number;
-  /** Counts the failures of the present step or compensation. */
+  /** The number of failed attempts of the current step or compensation. */
   attempt: number;
-  /** 0, but for sagas that an earlier version of the SDK took back. */
+  /** Always 0, except in sagas that an earlier SDK version started to compensate. */
   refused: number;
-  /** The calls of the present step that need a new id, by their number, and how often they needed one. */
+  /**
+   * The calls of the current step that need a new request id on retry: maps the call's index to the number of new ids
+   * so far.
+   */
   again?: Record<string, number>;
-  /** The saga's own value. */
+  /** The application data that the steps share. */
   data: Data;
-  /** Why the saga is taken back, or the newest failure of the present step. */
+  /** The error that caused the compensation, or the latest failure of the current step. */
   error: { step: string; reason: string; message: string } | null;
 }
 
-/** What the coordinator tells itself: to run a step, or to look whether a turn vanished. */
+/**
+ * The argument of the calls that the coordinator sends to itself: run a step (`turn`), or check for a lost turn
+ * (`watch`).
+ */
 export interface SagaTurn {
   readonly saga: string;
   readonly turn?: number;
   readonly watch?: number;
 }
 
-/** What makes a saga. */
+/** The definition of a saga. */
 export interface SagaSpec<State, Data> {
-  /** At least one. */
+  /** The steps, in order. At least one is required. */
   readonly steps: readonly SagaStep<State, Data>[];
   /** Reads the progress from the coordinator's state. */
   readonly load: (state: State) => SagaProgress<Data> | undefined;
-  /** Puts the progress into the coordinator's state. */
+  /** Writes the progress to the coordinator's state. */
   readonly save: (state: State, progress: SagaProgress<Data>) => void;
-  /** The coordinator's action that calls `turn`, by wire name. Default "saga". */
+  /** The wire name of the coordinator's action that calls `turn`. Default "saga". */
   readonly action?: string;
-  /** How often a step or a compensation is tried. Default 10. */
+  /** The maximum number of attempts of a step or compensation. Default 10. */
   readonly attempts?: number;
-  /** When a turn that vanished is handed out again; longer than the type's turn timeout. Default 1 minute. */
+  /** How long to wait before a lost turn is scheduled again. Must exceed the type's turn timeout. Default 1 minute. */
   readonly watch?: Duration;
 }
 
 const ATTEMPTS = 10;
 const WATCH: Duration = "1m";
-/** Ten attempts outlast a bad deploy of a minute. */
+/** The first retry delay. With doubling, ten attempts outlast a faulty deploy of one minute. */
 const RETRY_BASE_MS = 200;
 const ACTION = "saga";
 
-/** What Callboard refuses before anybody can run it. After any other error of its own nobody knows what was done. */
+/**
+ * Reasons for which Callboard rejects a call before it runs. After any other Callboard error, the call may have run.
+ */
 const REFUSALS: ReadonlySet<string> = new Set([
   "INVALID_ARGUMENT",
   "INVALID_ACTOR_KEY",
@@ -95,13 +110,13 @@ const REFUSALS: ReadonlySet<string> = new Set([
 /**
  * Defines a saga.
  *
- * @throws TypeError if it has no steps, or two of one name.
+ * @throws TypeError if it has no steps, or two steps have the same name.
  */
 export function defineSaga<State, Data>(spec: SagaSpec<State, Data>): Saga<State, Data> {
   return new Saga(spec);
 }
 
-/** A saga, for actors with this state. */
+/** A saga whose coordinator has the state type `State`. Create one with `defineSaga`. */
 export class Saga<State, Data> {
   readonly #spec: SagaSpec<State, Data>;
   readonly #places: ReadonlyMap<string, number>;
@@ -112,15 +127,15 @@ export class Saga<State, Data> {
     const names = spec.steps.flatMap(({ name, formerly = [] }, place) => [name, ...formerly].map((each) => [each, place] as const));
     this.#places = new Map(names);
     if (spec.steps.length === 0 || this.#places.size !== names.length) {
-      throw new TypeError("A saga has at least one step, and no two of one name.");
+      throw new TypeError("A saga needs at least one step, and its step names must be unique.");
     }
   }
 
   /**
-   * Starts the saga in the coordinator's present turn; the steps run once it has committed.
+   * Starts the saga in the coordinator's current turn. The steps run after the turn commits.
    *
    * @returns The saga's id.
-   * @throws ActorError SAGA_RUNNING while an earlier one is not at its end.
+   * @throws ActorError SAGA_RUNNING if the coordinator's previous saga has not finished.
    */
   start(ctx: Ctx<State>, data: Data): string {
     const status = this.status(ctx.state);
@@ -128,7 +143,7 @@ export class Saga<State, Data> {
       throw new ActorError(
         Code.FAILED_PRECONDITION,
         "SAGA_RUNNING",
-        "A saga of this actor is not at its end. Nothing was started; wait for it, or use another key.",
+        "This actor's previous saga has not finished. No saga was started; wait for it to finish, or use another key.",
       );
     }
     const id = uuidv7();
@@ -140,15 +155,15 @@ export class Saga<State, Data> {
     return id;
   }
 
-  /** How the saga of a coordinator stands; undefined before the first start. */
+  /** Returns the status of the coordinator's saga, or undefined if none was ever started. */
   status(state: State | DeepReadonly<State>): SagaStatus | undefined {
     return this.#spec.load(state as State)?.status;
   }
 
   /**
-   * Goes on with a failed saga, with its attempts counted anew.
+   * Resumes the compensation of a failed saga, and resets its attempt count.
    *
-   * @throws ActorError SAGA_NOT_FAILED if it is not.
+   * @throws ActorError SAGA_NOT_FAILED if the saga's status is not "failed".
    */
   resume(ctx: Ctx<State>): void {
     const progress = this.#load(ctx);
@@ -159,14 +174,14 @@ export class Saga<State, Data> {
     this.#watch(ctx, { ...progress, turn: progress.turn + 1 });
   }
 
-  /** Runs what the coordinator told itself: all that its action for that does. */
+  /** Handles a call that the coordinator sent to itself. The coordinator's saga action should only call this method. */
   async turn(ctx: Ctx<State>, told: SagaTurn): Promise<void> {
     const progress = this.#load(ctx);
     if (progress === undefined || progress.id !== told.saga || !isUnderWay(progress)) {
       return;
     }
     if (!this.#places.has(progress.step)) {
-      ctx.log.error("a saga stands at a step that this host does not know; run code that does, or name it in formerly", {
+      ctx.log.error("saga is at a step that this host does not define; deploy code with that step, or list its name in formerly", {
         saga: progress.id,
         step: progress.step,
       });
@@ -197,7 +212,7 @@ export class Saga<State, Data> {
       const data = (await inner(ctx).named(naming, () => run?.(ctx, progress.data))) as Data;
       inner(ctx).nextOf(undefined);
       this.#moveOn(ctx, { ...progress, data: data ?? progress.data });
-      // Data that cannot be stored is the step's mistake, and no reason to stand still.
+      // Encode the state here, so that data that cannot be stored fails the step instead of stalling the saga.
       inner(ctx).writtenState();
     } catch (error) {
       if (inner(ctx).isOver) {
@@ -205,7 +220,7 @@ export class Saga<State, Data> {
       }
       inner(ctx).undo();
       const next = Object.fromEntries([...naming.useless].map((call) => [call, (again[call] ?? 0) + 1]));
-      // What the step did to the progress that it was given is undone like the rest.
+      // Reload the progress, because the step may have modified it before the rollback.
       this.#failed(ctx, { ...(this.#load(ctx) ?? progress), again: { ...naming.again, ...next } }, error);
     }
   }
@@ -228,25 +243,28 @@ export class Saga<State, Data> {
     const attempt = progress.attempt + 1;
     const reason = isCallboardError(error) ? error.reason : "ACTION_ERROR";
     const message = isCallboardError(error) && !hasExceptionText(error) ? error.message : unexpected(progress.id);
-    // Why the saga is taken back stays, unless its compensation is given up.
+    // Keep the error that caused the compensation, unless the compensation itself has used up its attempts.
     const told = progress.status === "running" || attempt >= (this.#spec.attempts ?? ATTEMPTS);
     const why = told ? { step: progress.step, reason, message } : progress.error;
     const failed = { ...progress, attempt, error: why };
-    // Of errors that are meant for callers the stack is of no interest.
+    // Log a stack trace only for unexpected exceptions.
     const facts = isCallboardError(error) ? { reason, error: error.message } : { error };
-    ctx.log.warn("a step of a saga failed", { saga: progress.id, step: progress.step, attempt, ...facts });
+    ctx.log.warn("saga step failed", { saga: progress.id, step: progress.step, attempt, ...facts });
     if (progress.status === "running" && isRefusal(error)) {
       this.#takeBack(ctx, failed, this.#place(progress) - 1);
       return;
     }
     const askedMs = isCallboardError(error) ? error.retryAfterMs : 0;
-    // The watch must not take a turn that waits for one that vanished.
+    // Keep the pause below the watchdog interval, so that a delayed retry is not mistaken for a lost turn.
     const longestMs = toMillis(this.#spec.watch ?? WATCH) / 2;
     const pauseMs = Math.min(longestMs, Math.max(askedMs, RETRY_BASE_MS * 2 ** (attempt - 1)));
     this.#tryAgain(ctx, failed, delayMs ?? Math.round(pauseMs));
   }
 
-  /** Hands the present step out again, or gives it up: nobody knows what it did. */
+  /**
+   * Retries the current step or compensation. After the last attempt, a step is compensated too, because it may have
+   * taken effect, and a compensation fails the saga.
+   */
   #tryAgain(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {
     if (progress.attempt < (this.#spec.attempts ?? ATTEMPTS)) {
       this.#again(ctx, progress, delayMs);
@@ -257,7 +275,7 @@ export class Saga<State, Data> {
     }
   }
 
-  /** Begins to compensate, from this step on backwards. */
+  /** Starts compensating, from the given step backwards. */
   #takeBack(ctx: Ctx<State>, progress: SagaProgress<Data>, from: number): void {
     let place = from;
     while (place >= 0 && this.#step(place).compensate === undefined) {
@@ -273,7 +291,7 @@ export class Saga<State, Data> {
 
   #look(ctx: Ctx<State>, progress: SagaProgress<Data>, watched: number): void {
     if (progress.turn === watched) {
-      const error = new CallboardError(Code.UNKNOWN, "TURN_VANISHED", "A turn of the saga did not end.", {
+      const error = new CallboardError(Code.UNKNOWN, "TURN_VANISHED", "A turn of the saga did not complete.", {
         retry: "same-id",
       });
       this.#failed(ctx, progress, error, 0);
@@ -284,7 +302,7 @@ export class Saga<State, Data> {
     }
   }
 
-  /** Hands out the next turn. */
+  /** Schedules the saga's next turn. */
   #again(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {
     const turn = progress.turn + 1;
     this.#spec.save(ctx.state, { ...progress, turn });
@@ -316,7 +334,7 @@ function isUnderWay({ status }: SagaProgress<unknown>): boolean {
   return status === "running" || status === "compensating";
 }
 
-/** True if the error says that nothing was done, and that trying again is of no use. */
+/** Returns true if the error means that the step had no effect and that a retry cannot help. */
 function isRefusal(error: unknown): boolean {
   if (!isCallboardError(error) || isCrashOf(error)) {
     return false;
@@ -324,25 +342,28 @@ function isRefusal(error: unknown): boolean {
   return error.fromActor ? error.retry === "never" : REFUSALS.has(error.reason);
 }
 
-/** True if a called actor's code, or its host, ended without an answer, which is the stored outcome of the call. */
+/** Returns true if a called actor or its host crashed. The crash is stored as that call's result. */
 function isCrashOf({ crashed, reason }: CallboardError): boolean {
   return crashed || reason === "ACTION_ERROR" || reason === "TURN_CRASHED_HOST";
 }
 
-/** True for the errors whose text a node hides from callers. It can contain addresses, SQL or secrets. */
+/** Returns true for errors whose text a node hides from callers, because it can contain addresses, SQL or secrets. */
 function hasExceptionText({ crashed, reason }: CallboardError): boolean {
   return crashed || ["ACTION_ERROR", "INIT_FAILED", "STATE_UNREADABLE"].includes(reason);
 }
 
-/** Replaces an exception's text in the progress, which coordinators often return to their callers. */
+/**
+ * Returns the message that replaces an exception's text in the progress, which coordinators often return to their
+ * callers.
+ */
 function unexpected(saga: string): string {
   return `The step failed with an unexpected error. An operator can find the cause in the host's log by the saga id ${saga}.`;
 }
 
-/** The context as the SDK made it. */
+/** Casts the public context to the SDK's `TurnContext`. */
 function inner(ctx: object): TurnContext {
   if (!(ctx instanceof TurnContext)) {
-    throw new TypeError("A saga needs the context that the action was given.");
+    throw new TypeError("A saga needs the original context object that was passed to the action.");
   }
   return ctx;
 }

@@ -1,6 +1,6 @@
 /**
- * Schemas for the state, arguments and replies of JSON actors. Any library that implements Standard Schema will do, such as Zod and
- * Valibot. The SDK depends on none of them.
+ * Schemas for the state, arguments and replies of JSON actors. Works with any library that implements Standard Schema,
+ * such as Zod and Valibot. The SDK depends on none of them.
  */
 import { isDeepStrictEqual } from "node:util";
 
@@ -8,7 +8,7 @@ import type { Codec, ValueCodec } from "./codec.js";
 import { jsonCodec } from "./codec.js";
 import { badArgument, messageOf } from "./errors.js";
 
-/** What the SDK uses of version 1 of Standard Schema. */
+/** The part of the Standard Schema interface, version 1, that the SDK uses. */
 export interface Schema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly version: 1;
@@ -26,29 +26,29 @@ interface Issue {
 
 /** The schemas of one action. */
 export interface ActionSchemas {
-  /** An argument that it refuses fails with INVALID_ARGUMENT_PAYLOAD, and the action does not run. */
+  /** Validates the argument. An invalid argument fails with INVALID_ARGUMENT_PAYLOAD, and the action does not run. */
   readonly argument?: Schema;
-  /** For the reply, or for each message of a streaming action. A reply that it refuses fails the turn. */
+  /** Validates the reply, or each message of a streaming action. An invalid reply fails the turn. */
   readonly reply?: Schema;
 }
 
 /** The schemas of a JSON actor. */
 export interface ActorSchemas {
-  /** Checked when a state is read, and before it is committed. */
+  /** Validates the state when it is read, and before it is committed. */
   readonly state?: Schema;
-  /** By action name. */
+  /** The schemas of each action, keyed by action name. */
   readonly actions?: Readonly<Record<string, ActionSchemas>>;
 }
 
-/** What a schema accepts. */
+/** The input type of a schema. */
 export type InputOf<S> = S extends Schema ? NonNullable<S["~standard"]["types"]>["input"] : never;
-/** What a schema makes of it. */
+/** The output type of a schema. */
 export type OutputOf<S> = S extends Schema ? NonNullable<S["~standard"]["types"]>["output"] : never;
 
-/** An error names at most this many issues. */
+/** The maximum number of issues in an error message. */
 const ISSUES_SHOWN_MAX = 5;
 
-/** A schema threw an exception or is asynchronous. That is a fault of the program, and not of the value. */
+/** Thrown if a schema throws or is asynchronous. It indicates a bug in the program, not an invalid value. */
 export class BrokenSchemaError extends TypeError {}
 
 /** @throws TypeError for a misspelt or misplaced schema, which would otherwise check nothing. */
@@ -80,12 +80,15 @@ function isSchema(value: unknown): boolean {
   return typeof (value as Partial<Schema> | null)?.["~standard"]?.validate === "function";
 }
 
-/** The codec of a state. It refuses a value that the schema would change, for example by dropping a field that it does not declare. */
+/**
+ * Returns the codec for a state schema. It rejects a value that the schema would change, for example by dropping an
+ * undeclared field.
+ */
 export function stateCodec(schema: Schema): ValueCodec<unknown> {
   return { encode: (value) => unchanged(schema, value, "state"), decode: (json) => validated(schema, json, "state") };
 }
 
-/** The codec of a reply. Callers get what the schema makes of it, so a schema can keep fields from them. */
+/** Returns the codec for a reply schema. Callers receive the schema's output, so a schema can hide fields from them. */
 export function replyCodec(schema: Schema): Codec<unknown> {
   const plain = jsonCodec<unknown>("reply");
   return {
@@ -99,7 +102,7 @@ export function replyCodec(schema: Schema): Codec<unknown> {
   };
 }
 
-/** The JSON to send for a valid reply. Callers validate it again, and must get the same output. */
+/** Returns the JSON to send for a valid reply. Callers validate it again, and must get the same output. */
 function replyInput(schema: Schema, output: unknown): unknown {
   try {
     return unchanged(schema, output, "reply");
@@ -112,7 +115,7 @@ function replyInput(schema: Schema, output: unknown): unknown {
   }
 }
 
-/** The codec of an argument. The schema's defaults and transformations apply once, in the host. */
+/** Returns the codec for an argument schema. The schema's defaults and transformations apply once, in the host. */
 export function argumentCodec(schema: Schema, action: string): Codec<unknown> {
   const plain = jsonCodec<unknown>("argument");
   return {
@@ -120,7 +123,7 @@ export function argumentCodec(schema: Schema, action: string): Codec<unknown> {
     encode(value) {
       const input = inputFor(schema, value);
       try {
-        // The caller finds out at once, also about a call that nobody waits for.
+        // Validate in the caller too, so that even a one-way call fails immediately.
         validatedArgument(schema, input);
       } catch (error) {
         throw error instanceof BrokenSchemaError ? error : badArgument(action, messageOf(error), error);
@@ -131,14 +134,17 @@ export function argumentCodec(schema: Schema, action: string): Codec<unknown> {
   };
 }
 
-/** A node passes an empty HTTP body as null, so a null that the schema refuses counts as an omitted argument. */
+/**
+ * Validates an argument. A node passes an empty HTTP body as null, so a null that the schema rejects counts as an
+ * omitted argument.
+ */
 function validatedArgument(schema: Schema, value: unknown): unknown {
   const result = resultOf(schema, value, "argument");
   const omitted = value === null && result.issues !== undefined ? resultOf(schema, undefined, "argument") : undefined;
   return omitted !== undefined && omitted.issues === undefined ? omitted.value : outputOf(result, "argument");
 }
 
-/** @throws BrokenSchemaError if the schema gives no result. */
+/** @throws BrokenSchemaError if the schema throws or is asynchronous. */
 function resultOf(schema: Schema, value: unknown, name: string): Validation {
   let cause: unknown;
   try {
@@ -147,7 +153,7 @@ function resultOf(schema: Schema, value: unknown, name: string): Validation {
       return result;
     }
     result.catch(() => undefined);
-    // Zod also returns a promise when a refinement throws. Its own method throws that exception.
+    // Zod also returns a promise when a refinement throws. Its `safeParse` method throws the original exception.
     (schema as { safeParse?(value: unknown): unknown }).safeParse?.(value);
   } catch (error) {
     cause = error;
@@ -160,7 +166,7 @@ function validated(schema: Schema, value: unknown, name: string): unknown {
   return outputOf(resultOf(schema, value, name), name);
 }
 
-/** @throws TypeError that names the issues, if there are any. */
+/** @throws TypeError that lists the validation issues, if there are any. */
 function outputOf(result: Validation, name: string): unknown {
   if (result.issues === undefined) {
     return result.value;
@@ -177,7 +183,10 @@ function stepText(key: PropertyKey): string {
   return typeof key === "number" ? `[${key}]` : `.${String(key)}`;
 }
 
-/** Zod 4 can convert backwards, a `Date` to its text for example. For other schemas, and other values, the value is the input. */
+/**
+ * Converts a value back to the schema's input, for example a `Date` to a string. Only Zod 4 supports this; otherwise
+ * the value is returned unchanged.
+ */
 function inputFor(schema: Schema, value: unknown): unknown {
   const { encode } = schema as Partial<ValueCodec<unknown>>;
   try {
@@ -187,17 +196,20 @@ function inputFor(schema: Schema, value: unknown): unknown {
   }
 }
 
-/** The input from which the schema makes this very value again. */
+/** Returns the input that the schema parses to exactly this value. Throws if the schema would change the value. */
 function unchanged(schema: Schema, value: unknown, name: string): unknown {
   const input = inputFor(schema, value);
   const path = firstChange(value, validated(schema, input, name));
   if (path !== undefined) {
-    throw new TypeError(`${name}${path} would come back changed by its schema: declare the field, and do not transform it there`);
+    throw new TypeError(`${name}${path} would be changed by its schema: declare the field in the schema, without a transformation`);
   }
   return input;
 }
 
-/** The path of the first difference; undefined if there is none. A field that is undefined equals a missing one, as in JSON. */
+/**
+ * Returns the path of the first difference, or undefined if there is none. As in JSON, an undefined field equals a
+ * missing one.
+ */
 function firstChange(before: unknown, after: unknown): string | undefined {
   if (Object.is(before, after)) {
     return undefined;

@@ -1,23 +1,24 @@
-/**
- * Errors as text, for the log and for the operators of a node.
- */
+/** Formats stack traces for the log and for the failure records that nodes keep. */
 import { inspect } from "node:util";
 
 import { messageOf } from "./errors.js";
 
-/** How many causes of an error are written. */
+/** The maximum number of causes to include. */
 const CAUSES_MAX = 5;
-/** What a node keeps of a stack trace. */
+/** The maximum size of a stack trace that a node stores. */
 const TRACE_BYTES_MAX = 8 * 1024;
 const CAUSED_BY = "\ncaused by ";
 const CUT = " [...]";
 
-/** The stack of an error and those of its causes: "fetch failed" alone says nothing. */
+/** Returns the stack traces of an error and its causes. A message like "fetch failed" is useless without its cause. */
 export function stackOf(error: Error): string {
   return stacksOf(error).join(CAUSED_BY);
 }
 
-/** The same within what a node keeps: where that is too little, each cause keeps its message and its innermost frames. */
+/**
+ * Like `stackOf`, but limited to TRACE_BYTES_MAX. When truncated, each cause keeps its message and its innermost
+ * frames.
+ */
 export function stackTrace(thrown: unknown): string {
   try {
     const stacks = stacksOf(thrown);
@@ -28,18 +29,21 @@ export function stackTrace(thrown: unknown): string {
     const share = Math.floor(TRACE_BYTES_MAX / stacks.length) - CAUSED_BY.length;
     return stacks.map((stack) => shortened(stack, share)).join(CAUSED_BY);
   } catch {
-    // Getters of an error are the user's code, and the turn has its answer without this.
+    // An error's getters are user code and may throw. The turn's result does not depend on the trace.
     return "";
   }
 }
 
-/** Not `inspect`, which shows an error's members too: those of HTTP clients hold their requests, tokens included. */
+/**
+ * Returns one stack trace per cause. Avoids `inspect` for errors, because it prints their properties, and errors from
+ * HTTP clients contain requests with tokens.
+ */
 function stacksOf(thrown: unknown): string[] {
   const texts: string[] = [];
   let next = thrown;
   for (; next !== undefined && texts.length <= CAUSES_MAX; next = next instanceof Error ? next.cause : undefined) {
     const text = next instanceof Error ? (next.stack ?? next.message) : inspect(next, { depth: 1 });
-    // Where several addresses were tried, the error itself says nothing.
+    // An AggregateError, such as from connecting to several addresses, has no useful message of its own.
     const several = next instanceof AggregateError ? next.errors.slice(0, CAUSES_MAX).map((one) => `\n  ${messageOf(one)}`) : [];
     texts.push(text + several.join(""));
   }
@@ -55,7 +59,10 @@ function shortened(stack: string, bytes: number): string {
   return message + head(stack.slice(frames), bytes - Buffer.byteLength(message));
 }
 
-/** The beginning of a text in whole characters. Halves of surrogate pairs, which no protobuf string holds, are replaced. */
+/**
+ * Truncates a string to a byte limit at a character boundary. Replaces lone surrogates, which protobuf strings cannot
+ * hold.
+ */
 function head(text: string, bytes: number): string {
   const encoded = Buffer.from(text.slice(0, bytes + 1));
   return encoded.length <= bytes

@@ -1,6 +1,6 @@
 /**
- * What `callboard types check` looks for in a state that could be parsed: data that this code would misread or ignore. Turns keep
- * unknown fields, because a newer host may have added them.
+ * Implements the part of `callboard types check` that finds data in a parseable state that this code would misread or
+ * ignore. Ordinary turns preserve unknown fields instead, because a newer host may have added them.
  */
 import type { Binding } from "./binding.js";
 import { isNothing, jsonText } from "./codec.js";
@@ -40,7 +40,7 @@ function unreadInJson({ form, value }: ReadState, binding: Binding): string[] {
   return [...dropped(stored, jsonOf(() => value, binding)), ...renamed(stored, initial)];
 }
 
-/** The JSON that a state is written as; undefined if it cannot be written, which is for a turn to report. */
+/** Returns the JSON that a state encodes to, or undefined if encoding fails. A real turn would report that failure. */
 function jsonOf(state: () => unknown, binding: Binding): unknown {
   try {
     const written = binding.state.write(state(), undefined)?.payload;
@@ -50,7 +50,7 @@ function jsonOf(state: () => unknown, binding: Binding): unknown {
   }
 }
 
-/** The stored fields that a schema or codec left out when it read them. */
+/** Returns the stored fields that a schema or codec dropped when decoding. */
 function dropped(stored: unknown, known: unknown): string[] {
   if (Array.isArray(stored) && Array.isArray(known) && stored.length === known.length) {
     return stored.flatMap((element, index) => dropped(element, known[index]));
@@ -62,8 +62,8 @@ function dropped(stored: unknown, known: unknown): string[] {
 }
 
 /**
- * Without a schema, only `initial` shows the fields, and it leaves out optional ones. So an extra field counts only if the stored
- * object also lacks an initial field that could hold its value.
+ * Returns the stored fields that were probably renamed. Without a schema, only `initial` shows the fields, and it omits
+ * optional ones. So an extra field counts only if the stored object also lacks an initial field of the same type.
  */
 function renamed(stored: unknown, initial: unknown): string[] {
   if (!isMembers(stored) || !isMembers(initial)) {

@@ -1,6 +1,4 @@
-/**
- * How the state of a type is kept: its form, its version, and what becomes of states that another version of the code wrote.
- */
+/** Encodes and decodes actor state, including state versions, migrations and fields that another code version wrote. */
 import type { DescMessage, Message } from "@bufbuild/protobuf";
 import { clone, create, fromBinary, isMessage, toBinary, toJson } from "@bufbuild/protobuf";
 
@@ -31,70 +29,73 @@ import { ProtoFit } from "./proto-fit.js";
 import { stateCodec } from "./schema.js";
 import { carryUnknownFields } from "./unknown-fields.js";
 
-/** A state as it was read. `Form` is what it says in the form in which it is written, after all migrations. */
+/** A decoded state. `Form` is its encoded representation: JSON text or protobuf bytes. */
 export interface ReadState<Form = unknown> {
-  /** What the actor works with. */
+  /** The decoded value that the action receives. */
   readonly value: unknown;
-  /** What was stored. */
+  /** The encoded state, after any migration. */
   readonly form: Form;
-  /** The objects that `value` was made of, where those that a turn changed have to be told from new ones. */
+  /**
+   * The object identities in `value`, used to distinguish modified objects from new ones. Set only if the state has a
+   * codec.
+   */
   readonly parts?: Part | undefined;
 }
 
-/** A state that was written. */
+/** An encoded state, ready to commit. */
 export interface WrittenState {
-  /** Undefined if the actor has none any longer. */
+  /** The encoded state; undefined if the action cleared it. */
   readonly payload: Payload | undefined;
-  /** The lists and objects in which something was lost that this version of the code does not know; undefined for none. */
+  /** The paths of arrays and objects whose unknown fields could not be preserved; undefined if there are none. */
   readonly lost?: readonly string[];
 }
 
 /** Reads and writes the states of one type. */
 export interface StateFormat {
   /**
-   * Reads a stored state, an older one by way of `migrate`.
+   * Decodes a stored state, and migrates it if it has an older version.
    *
-   * @throws Error with a sentence that says why it cannot be read.
+   * @throws Error that explains why the state cannot be read.
    */
   read(stored: Payload): ReadState;
   /**
-   * Writes a state, with what this version of the code does not know of the one that was read.
+   * Encodes a state, preserving the unknown fields of the state that was read.
    *
-   * @param before What was read; undefined if the actor had none.
-   * @returns Undefined if it says the same as before.
-   * @throws TypeError if it could not be read again as it is.
+   * @param before The state that was read; undefined if the actor had none.
+   * @returns Undefined if the state is unchanged.
+   * @throws TypeError if the state would not survive a round trip.
    */
   write(value: unknown, before: ReadState | undefined): WrittenState | undefined;
-  /** What a state says, as JSON without any codec, to compare it; undefined if it cannot be written. */
+  /** Returns a state as plain JSON, for comparison, or undefined if it cannot be encoded. */
   show(value: unknown): unknown;
 }
 
-/** The form in which values of a type are written: text for JSON, bytes for protobuf. */
+/** An encoding of states: text for JSON, or bytes for protobuf. */
 interface Form<Written> {
   readonly contentType: string;
   readonly typeUrl: string;
-  /** The message; undefined for JSON. */
+  /** The protobuf message type; undefined for JSON. */
   readonly schema?: DescMessage;
-  /** What a payload of this form says; undefined if it is of another one. */
+  /** Returns the encoded state in a payload. Throws if the payload has another type. */
   open(stored: Payload): Written;
   read(written: Written): unknown;
-  /** Undefined is "no value". */
+  /** Encodes a value. Returns undefined for "no value". */
   write(value: unknown): Written | undefined;
-  /** The same for what `migrate` made, which a codec has not read yet. */
+  /** Encodes the result of `migrate`, which has not passed through the codec. */
   writeMigrated(made: unknown): Written | undefined;
-  /** What has to be remembered of a value that was read; undefined for nothing. */
+  /** Returns the object identities that `carry` needs, if any. */
   partsOf?(value: unknown): Part | undefined;
-  /** The same with what was stored and is not known here, and the lists and objects in which some of that was lost. */
+  /** Adds the stored state's unknown fields to the new state. Also returns the paths at which such fields were lost. */
   carry(now: Written, before: ReadState<Written>, value: unknown): { readonly written: Written; readonly lost?: readonly string[] };
   bytes(written: Written): Uint8Array;
-  /** What was written, as plain JSON. */
+  /** Converts an encoded state to plain JSON. */
   show(written: Written): unknown;
 }
 
 /**
- * The format of a type's states.
+ * Returns the format of a type's states.
  *
- * @param unversioned The version that a host or client knows whose type names none.
+ * @param unversioned The version to assume if the type sets no `stateVersion`.
  */
 export function stateFormat(def: Pick<ActorDef, "state" | "settings">, unversioned = 0): StateFormat {
   const settings = def.settings ?? {};
@@ -104,9 +105,7 @@ export function stateFormat(def: Pick<ActorDef, "state" | "settings">, unversion
     : new VersionedFormat(new MessageForm(def.state), settings, unversioned);
 }
 
-/**
- * What a new actor begins with: a value of its own, though `initial` may give one constant to all.
- */
+/** Returns a private copy of the initial state, because `initial` may return the same object for every actor. */
 export function firstState(def: Pick<ActorDef, "state" | "settings">, format: StateFormat, initial: unknown): unknown {
   const schema = def.state;
   if (schema !== undefined) {
@@ -119,15 +118,15 @@ export function firstState(def: Pick<ActorDef, "state" | "settings">, format: St
     const stored = format.write(initial, undefined)?.payload;
     return stored === undefined ? initial : format.read(stored).value;
   } catch {
-    // The action may yet make it one that can be stored; if not, the turn's end says what is wrong.
+    // The action may still make the state storable. If it does not, the turn fails with the encoding error.
     return initial;
   }
 }
 
 /**
- * A committed state for somebody outside, who may know less of the type than its hosts.
+ * Decodes a committed state for a client, whose definition of the type may be less complete than the host's.
  *
- * @throws CallboardError STATE_UNREADABLE if it is not what the definition says.
+ * @throws CallboardError STATE_UNREADABLE if the state does not match the definition.
  */
 export function readState(def: Pick<ActorDef, "type" | "state" | "settings">, stored: Payload | undefined): unknown {
   try {
@@ -137,7 +136,7 @@ export function readState(def: Pick<ActorDef, "type" | "state" | "settings">, st
   }
 }
 
-/** A state as a host of some version stored it. @internal */
+/** Encodes a state as a host with the given state version would have stored it. @internal */
 export function storedPayload(state: unknown, version: number, schema: DescMessage | undefined): Payload | undefined {
   if (schema !== undefined && state instanceof Uint8Array) {
     return payload(withVersion(PROTOBUF_TYPE, version), schema.typeName, state);
@@ -148,9 +147,9 @@ export function storedPayload(state: unknown, version: number, schema: DescMessa
 }
 
 /**
- * Refuses bytes that would be parsed as something else than was written.
+ * Throws if the schema would misread the bytes.
  *
- * @param what How the bytes came about, for the error.
+ * @param what The origin of the bytes, for the error message.
  */
 export function requireFit(schema: DescMessage, bytes: Uint8Array, what: string): void {
   const { problem } = new ProtoFit(schema, bytes);
@@ -202,7 +201,8 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     if (isSame(now, before.form)) {
       return undefined;
     }
-    // Another language writes the same state in other words, with blanks for example.
+    // Compare with the re-encoded old state too: another SDK may format the same state differently, for example with
+    // spaces.
     const known = this.#form.write(this.#form.read(before.form));
     if (isSame(now, known)) {
       return undefined;
@@ -222,7 +222,7 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
 
   #migrated(stored: Payload, version: number): Written {
     const [migrate, migrateBytes, { schema }] = [this.#migrate, this.#migrateBytes, this.#form];
-    // With both, JSON goes to migrate: such a type was JSON before it was a message.
+    // If both are set, JSON goes to `migrate`, because the type stored JSON before it switched to protobuf.
     if (migrateBytes !== undefined && (migrate === undefined || mediaType(stored.contentType) !== JSON_TYPE)) {
       const made = this.#resultOf("migrateBytes", version, () => migrateBytes(stored.data, version));
       if (schema !== undefined) {
@@ -230,7 +230,7 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
       }
       return made;
     }
-    // A client that knows no version reads states of all versions, and newer ones have fields that it lacks.
+    // A client without a state version reads all versions, and newer ones have fields that it lacks, so skip the check.
     const isOlder = Number.isFinite(this.#version);
     if (schema !== undefined && isOlder && (migrate === undefined || stored.typeUrl === schema.typeName)) {
       requireFit(schema, messageBytes(schema, stored), `it has version ${version}`);
@@ -265,12 +265,12 @@ function isSame(a: string | Uint8Array, b: string | Uint8Array | undefined): boo
   return typeof a === "string" || typeof b === "string" || b === undefined ? a === b : Buffer.compare(a, b) === 0;
 }
 
-/** The version that stands in a content type; 0 if none does. */
+/** Returns the version parameter of a payload's content type, or 0 if it has none. */
 function versionOf({ contentType }: Payload): number {
   return Number(/;\s*version="?(\d+)/i.exec(contentType)?.[1] ?? 0);
 }
 
-/** What `migrate` gets: JSON as it was stored, a message of the present type, or the bytes of anything else. */
+/** Returns the input of `migrate`: the stored JSON, a message of the current type, or otherwise the raw bytes. */
 function rawOf<Written>(stored: Payload, form: Form<Written>): unknown {
   return form.typeUrl !== "" && stored.typeUrl === form.typeUrl ? form.read(form.open(stored)) : decodeLoosely(stored);
 }
@@ -347,7 +347,7 @@ class MessageForm implements Form<Uint8Array> {
   }
 
   writeMigrated(made: unknown): Uint8Array {
-    // `create` would make an empty message of bytes, and so lose the state.
+    // Pass bytes through: `create` would turn them into an empty message and lose the state.
     return made instanceof Uint8Array ? made : this.write(made);
   }
 

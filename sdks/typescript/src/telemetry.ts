@@ -1,8 +1,8 @@
 /**
- * Joins the OpenTelemetry set-up of the program, if it has one.
+ * Integrates with the program's OpenTelemetry setup, if it has one.
  *
- * Nothing of OpenTelemetry is imported. Every copy of its API 1.x keeps what is registered under one global symbol, so that
- * copies find each other; reading that works the same in bundles, under CommonJS and where the SDK is linked by path.
+ * This module imports nothing from OpenTelemetry. Every copy of API 1.x stores its registrations under one global
+ * symbol. Reading that symbol works in bundles, under CommonJS, and when the SDK is linked by path.
  */
 import type { Context, ContextManager, Span, SpanContext, TextMapPropagator, TracerProvider } from "@opentelemetry/api";
 
@@ -21,9 +21,9 @@ interface Registered {
 export interface TurnSpan {
   /** Runs the action with the span as the active one. */
   around<T>(action: () => T): T;
-  /** The trace context for what the action calls now: that of the active span, else of this one. */
+  /** Returns the trace context for outgoing calls: that of the active span, or else that of this span. */
   entries(): Metadata | undefined;
-  /** Ends the span, once; without an end the host lost the turn. */
+  /** Ends the span. Call it once. `end` is undefined if the host lost its session during the turn. */
   end(end: TurnEnd | undefined, thrown?: unknown): void;
 }
 
@@ -37,13 +37,13 @@ function registered(): Registered | undefined {
   return (globalThis as { [API]?: Registered })[API];
 }
 
-/** The metadata of a client's call with the active trace context, unless it has one. */
+/** Adds the active trace context to a call's metadata, unless the metadata already has one. */
 export function withActiveTrace(metadata: Record<string, string>): Record<string, string> {
   const active = activeEntries();
   return active === undefined || "traceparent" in metadata ? metadata : { ...active, ...metadata };
 }
 
-/** Begins the span of a turn; undefined if the program traces nothing. */
+/** Starts the span of a turn. Returns undefined if no tracer provider is registered. */
 export function beginSpan(spec: TurnSpec): TurnSpan | undefined {
   const api = registered();
   const provider = api?.trace;
@@ -86,7 +86,7 @@ function endSpan(span: Span, end: TurnEnd | undefined, thrown: unknown): void {
   span.end();
 }
 
-/** Samplers and processors are the user's code: what they throw costs a span and not a turn. */
+/** Ignores exceptions. Samplers and processors are user code, and their failures must not fail a turn. */
 function unfailing<T>(run: () => T): T | undefined {
   try {
     return run();
@@ -100,7 +100,7 @@ function activeEntries(): Metadata | undefined {
   return span && entriesOf(span.spanContext());
 }
 
-/** Always the W3C form, which nodes read, whatever propagator the program has. */
+/** Returns a span's context in W3C format, which nodes read, regardless of the program's propagator. */
 function entriesOf({ traceId, spanId, traceFlags, traceState }: SpanContext): Metadata | undefined {
   if (/^0*$/.test(traceId) || /^0*$/.test(spanId)) {
     return undefined;
@@ -110,7 +110,10 @@ function entriesOf({ traceId, spanId, traceFlags, traceState }: SpanContext): Me
   return tracestate ? { traceparent, tracestate } : { traceparent };
 }
 
-/** What the turn's span hangs under. Not the active context: that is whatever woke the host. */
+/**
+ * Returns the parent context of a turn's span. The active context is not used, because it belongs to an unrelated event
+ * that woke the host.
+ */
 function parentOf(metadata: Metadata, propagator: TextMapPropagator | undefined): Context {
   const getter = { keys: Object.keys, get: (carrier: Metadata, key: string) => carrier[key] };
   const extracted = propagator?.extract(NO_CONTEXT, metadata, getter) ?? NO_CONTEXT;
@@ -118,7 +121,7 @@ function parentOf(metadata: Metadata, propagator: TextMapPropagator | undefined)
   if (traceId === undefined || (extracted.getValue(SPAN) as Span | undefined)?.spanContext().spanId === spanId) {
     return extracted;
   }
-  // The program's propagator reads another form.
+  // The program's propagator does not read the W3C format, so set the parent directly.
   const remote = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true };
   return extracted.setValue(SPAN, { spanContext: () => remote, isRecording: () => false });
 }

@@ -1,12 +1,10 @@
-/**
- * Tags and metadata are text, and JavaScript may give anything.
- */
+/** Converts tag and metadata values to strings, because JavaScript callers can pass any value. */
 
 /**
- * The same entries as text. What is undefined is left out.
+ * Returns the entries with their values as strings. Omits undefined values.
  *
- * @param name What they are, for errors: "tags".
- * @throws TypeError if one is neither text nor a number or a boolean: nobody could make it again out of its text.
+ * @param name The name of the entries in error messages, such as "tags".
+ * @throws TypeError if a value is not a string, number or boolean, because its string form would lose information.
  */
 export function textsOf(entries: Readonly<Record<string, unknown>>, name: string): Record<string, string> {
   const texts: Record<string, string> = {};
@@ -14,7 +12,7 @@ export function textsOf(entries: Readonly<Record<string, unknown>>, name: string
     if (typeof value === "string" || typeof value === "boolean" || typeof value === "bigint" || Number.isFinite(value)) {
       texts[key] = String(value);
     } else if (value !== undefined) {
-      throw new TypeError(`${name}.${key} is ${String(value)}, and must be text.`);
+      throw new TypeError(`${name}.${key} is ${String(value)}, but must be a string.`);
     }
   }
   return texts;

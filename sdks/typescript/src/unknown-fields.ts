@@ -1,12 +1,12 @@
 /**
- * Fields that a newer version of a proto has and this one does not know. Messages keep them when they are changed in place;
- * this is for those that an action made anew.
+ * Preserves protobuf fields from a newer schema version. A message that is modified in place keeps them anyway; this
+ * module handles messages that an action replaced.
  */
 import type { DescField, DescMessage, Message } from "@bufbuild/protobuf";
 import type { ReflectMessage } from "@bufbuild/protobuf/reflect";
 import { isReflectMessage, reflect } from "@bufbuild/protobuf/reflect";
 
-/** Gives a message the unknown fields that the one in its place had. Changes `now`. */
+/** Copies the unknown fields of `before` into the message `now` that replaced it. */
 export function carryUnknownFields(schema: DescMessage, before: Message, now: Message): void {
   carry(reflect(schema, before), reflect(schema, now));
 }

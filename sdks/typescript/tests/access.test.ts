@@ -1,6 +1,4 @@
-/**
- * How clients and hosts reach nodes that encrypt and ask who comes.
- */
+/** Tests TLS and authentication for clients and hosts. */
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -43,7 +41,7 @@ function answer(batch: InvokeStreamRequest): InvokeStreamResponse {
   return create(InvokeStreamResponseSchema, { replies });
 }
 
-/** A node that encrypts and tells who came, and how to write its address. */
+/** Starts a node that uses TLS and records its callers. Also returns its address. */
 async function start(door: Door = {}): Promise<{ node: FakeNode; server: string; visitors: Visitor[] }> {
   const visitors: Visitor[] = [];
   const refuses = (visitor: Visitor): number | undefined => {
@@ -226,12 +224,12 @@ test("files that are no certificates are refused by their names, and nothing of 
   refused({ server: "127.0.0.1:1", certKey: ofNode.certKey }, /needs its key/);
   refused({ cert: ofNode.cert, certKey: ofNode.cert }, /node\.pem, which certKey names, .*no private key/);
   refused({ cert: ofNode.cert, certKey: authority.certKey }, /authority\.key \(certKey\) cannot be used together/);
-  refused({ cert: ofNode.cert, certKey: key }, /^certKey is the path of a file/);
+  refused({ cert: ofNode.cert, certKey: key }, /^certKey must be the path of a file/);
 });
 
 test("a token that no header can hold is refused without being told", async () => {
   for (const token of ["sesame\nopen", "sesame\u0007", "sésame", 17 as unknown as string]) {
-    const isSilent = (error: Error): boolean => /^token is no token/.test(error.message) && !/s.same/.test(inspect(error));
+    const isSilent = (error: Error): boolean => /^token is not a valid token/.test(error.message) && !/s.same/.test(inspect(error));
     assert.throws(() => connect({ token }), isSilent);
   }
   const { server } = await start();
@@ -244,8 +242,8 @@ test("a token goes in the clear only to this machine, or where somebody wrote ht
   const node = await FakeNode.start(answer);
   nodes.push(node);
   assert.equal(await say(client({ server: node.address, token: "t" })), "hello");
-  assert.throws(() => new Access({ server: "callboard.example:7070", token: "t" }), /Write https:/);
-  assert.throws(() => new Access({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /Write https:/);
+  assert.throws(() => new Access({ server: "callboard.example:7070", token: "t" }), /Prefix the address with https:/);
+  assert.throws(() => new Access({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /Prefix the address with https:/);
   new Access({ server: "http://callboard.example:7070", token: "t" });
   new Access({ server: "callboard.example:7070", token: "t", ca });
 });
@@ -255,14 +253,14 @@ test("where only one side encrypts, or one does not trust the other, the error s
   const plain = await FakeNode.start(answer);
   nodes.push(plain);
   const cases = [
-    [{ server: node.address }, /write https:/],
-    [{ server: `https://${plain.address}`, ca }, /write http:/],
+    [{ server: node.address }, /prefix its address with https:/],
+    [{ server: `https://${plain.address}`, ca }, /prefix its address with http:/],
     [{ server }, /set ca, or CALLBOARD_CA/],
     [{ server: asking.server, ca }, /set cert and certKey/],
   ] as const;
   for (const [options, message] of cases) {
     const ask = (): Promise<string> => client(options).ref(echo, "k").say("hello", { retry: false, timeout: "2m" });
-    // A machine that stands still for as long as a client waits for a connection has told nothing of the node.
+    // Retry if the machine stalled for the whole connection timeout, because that result proves nothing about the node.
     const refused = ask().catch((error: Error) => (/before the deadline/.test(error.message) ? ask() : Promise.reject(error)));
     await assert.rejects(refused, { reason: "CONNECTION_LOST", message });
   }

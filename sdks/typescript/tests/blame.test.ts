@@ -1,6 +1,4 @@
-/**
- * Who is blamed for an invalid argument: the caller for its own, and the action for one that it sends to another actor.
- */
+/** Tests that an invalid argument is attributed to its sender: the caller, or the action that calls another actor. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 

@@ -1,5 +1,6 @@
 /**
- * The order of one client's calls to one actor: the queue by itself, and a client of a real node with a small mailbox.
+ * Tests the order of one client's calls to one actor: the queue in isolation, and against a real node with a small
+ * mailbox.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +14,9 @@ import { StreamTransport } from "#sdk/client/stream";
 import { UnaryTransport } from "#sdk/client/unary";
 import { realNode, until } from "./support/real-node.js";
 
-/** A queue with a call for each letter. `sent` returns the sends since the last time, as "b<a" for b after a. */
+/**
+ * Creates a queue with one call per character. `sent` returns the sends since its last call, as "b<a" for b after a.
+ */
 function queueOf(ids: string) {
   let now = 0;
   let timer: { task: () => void; at: number } | undefined;

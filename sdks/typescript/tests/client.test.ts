@@ -24,7 +24,7 @@ after(() => {
   nodes.forEach((node) => node.stop());
 });
 
-/** A gateway that answers every call with its own argument, and a client for it. */
+/** Starts a gateway that echoes each call's argument, and a client for it. */
 async function start(seen: InvokeStreamRequest[] = []): Promise<Client> {
   const node = await FakeNode.start((batch) => {
     seen.push(batch);
@@ -116,7 +116,7 @@ test("a call too large for the stream is refused alone", async () => {
   const large = { code: Code.INVALID_ARGUMENT, reason: "PAYLOAD_TOO_LARGE", retry: "never" };
   await assert.rejects(ref.say("x".repeat(5 << 20)), large);
   assert.equal(await small, "small");
-  // No node is there: it is refused before anything is sent.
+  // No node is needed, because the call is rejected before it is sent.
   const unary = connect({ server: (await startFront()).address, transport: "unary" });
   await assert.rejects(unary.ref(echo, "k").say("x".repeat(5 << 20)), large);
   await assert.rejects(unary.publish("news", "x".repeat(5 << 20)), large);
@@ -148,7 +148,7 @@ test("what the node says when the caller's time is over is what the caller hears
     say = done;
     return () => undefined;
   };
-  // On a clock of the test's own: the client's patience is shorter than what a busy machine may take to connect.
+  // Use a mock clock: a busy machine may take longer to connect than the client's grace period.
   t.mock.timers.enable({ apis: ["setTimeout", "Date"] });
   const call = runCall({ createdAtMs: Date.now(), requestId: "", attempt }, { timeoutMs: 100, retry: true, signal: undefined });
   t.mock.timers.tick(100);

@@ -1,6 +1,4 @@
-/**
- * Values that JSON has no form for, kept by codecs: the ready-made ones, and those of zod.
- */
+/** Tests the built-in codecs and Zod codecs for values that JSON cannot represent. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -71,21 +69,21 @@ test("a date is the same point in time wherever it is read", () => {
 test("what is no such value is refused with its place", () => {
   const json = eventCodec.encode(event) as Record<string, unknown>;
   for (const [wrong, why] of [
-    [{ at: "soon" }, /^\.at: "soon" is not a point in time/],
+    [{ at: "soon" }, /^\.at: "soon" is not a valid timestamp/],
     [{ at: 5 }, /^\.at: 5 is not/],
-    [{ at: "2026-12-24T19:00" }, /^\.at: "2026-12-24T19:00" is not a point in time: it has no zone, write "Z"/],
-    [{ at: "Dec 24, 2026" }, /it has no zone/],
+    [{ at: "2026-12-24T19:00" }, /^\.at: "2026-12-24T19:00" is not a valid timestamp: it has no time zone; append "Z"/],
+    [{ at: "Dec 24, 2026" }, /it has no time zone/],
     [{ seats: { a1: { since: "x" } } }, /^\.seats\.a1\.since: "x"/],
     [{ days: ["x"] }, /^\.days\[0\]: "x"/],
     [{ marks: "x" }, /^\.marks: "x" is not a list/],
     [{ photo: "%" }, /^\.photo: "%" is not base64/],
-    [{ cents: 2.7 }, /^\.cents: 2.7 is not a whole number/],
-    [{ price: "5 EUR" }, /^\.price: "5 EUR" is no number/],
+    [{ cents: 2.7 }, /^\.cents: 2.7 is not an integer/],
+    [{ price: "5 EUR" }, /^\.price: "5 EUR" is not a valid JSON number/],
     [{ rows: { x: "" } }, /^\.rows\.x: "x" is not a number/],
   ] as const) {
     assert.throws(() => eventCodec.decode({ ...json, ...wrong }), { message: why });
   }
-  assert.throws(() => eventCodec.encode({ ...event, at: new Date(Number.NaN) }), /\.at: Invalid Date is not a point in time/);
+  assert.throws(() => eventCodec.encode({ ...event, at: new Date(Number.NaN) }), /\.at: Invalid Date is not a valid timestamp/);
 });
 
 const isoDate = z.codec(z.iso.datetime(), z.date(), {
@@ -140,12 +138,12 @@ test("an error names the whole path, and what belongs there", async () => {
 });
 
 test("keys of a map come back as they were, or are refused", () => {
-  assert.throws(() => codecs.map().encode(new Map([[7, "seven"]]) as never), /^TypeError: 7 is not text, as keys are without a codec/);
-  assert.throws(() => codecs.map().encode(new Map([["a", undefined]])), /^TypeError: \.a: undefined is not a value: write null/);
+  assert.throws(() => codecs.map().encode(new Map([[7, "seven"]]) as never), /^TypeError: 7 is not a string, and other map keys need a codec/);
+  assert.throws(() => codecs.map().encode(new Map([["a", undefined]])), /^TypeError: \.a: undefined is not a JSON value: use null/);
   const days = codecs.map({ keys: codecs.date });
   const first = new Map([[new Date(0), 1]]);
   assert.deepEqual(days.decode(days.encode(first)), first);
-  assert.throws(() => days.encode(new Map([...first, [new Date(0), 2]])), /Two keys of the map have the same text/);
+  assert.throws(() => days.encode(new Map([...first, [new Date(0), 2]])), /Two keys of the map encode to the same string/);
 });
 
 test("a channel can have a codec", () => {

@@ -41,7 +41,7 @@ test("dead letters are listed, retried and dropped by a filter, over several bat
   await client.ref(source, "s").flood(110);
   await until(() => all(letters.list()), (found) => found.length === 220);
   assert.equal((await all(letters.list({ action: "take", targetType: "Sink", diedSince: new Date(1), timeout: "1m" }))).length, 110);
-  await assert.rejects(letters.dropAll({ acton: "spoil" } as never), /no field "acton"/);
+  await assert.rejects(letters.dropAll({ acton: "spoil" } as never), /Unknown field "acton"/);
   for (const filter of [{ diedBefore: new Date(0) }, { sourceType: "Other" }, { reason: "OTHER" }, { channel: "other" }]) {
     assert.equal((await letters.dropAll(filter)).dropped, 0);
   }

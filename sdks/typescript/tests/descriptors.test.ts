@@ -1,6 +1,4 @@
-/**
- * Generated code as it runs: features of editions, and HTTP rules.
- */
+/** Tests generated code at run time: edition features and HTTP rules. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 

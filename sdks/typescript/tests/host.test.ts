@@ -59,7 +59,7 @@ test("the log says of an action named setup that it runs by itself, and nothing 
   const setup = defineActor({ type: "Hall", actions: { setup() {} } });
   const init = defineActor({ type: "House", init() {}, actions: {} });
   await startHost({ actors: [setup, init], logger });
-  assert.equal(lines.filter((line) => /^warn: the action "\w+" runs by itself/.test(line)).length, 1, lines.join("\n"));
+  assert.equal(lines.filter((line) => /^warn: the action "\w+" runs automatically/.test(line)).length, 1, lines.join("\n"));
 });
 
 test("a reply or state over the node's limits is an error, and the state stays as it was", async () => {
@@ -106,7 +106,7 @@ test("a turn that ignores its time limit counts as not run, and the actor's next
 
 test("results of one moment share a message", async (t) => {
   const { session } = await start();
-  // However long a busy machine takes for it, it is one moment.
+  // Freeze the clock, so that the result does not depend on machine load.
   const now = Date.now();
   t.mock.method(Date, "now", () => now);
   const before = session.messages;
@@ -137,7 +137,7 @@ test("turns still running after the drain timeout are left to the server", async
   const { host, session } = await start({ drainTimeout: 50 });
   session.send(run("k", [[1n, "deaf"]]));
   const [signal] = (await once(events, "begun")) as [AbortSignal];
-  // Not awaited: on a busy machine the time is over before the host has said that it leaves.
+  // Not awaited: on a busy machine, the timeout may expire before the host has sent its Drain frame.
   void session.next("drain").then(() => session.send({ case: "drained", value: { $typeName: "callboard.host.v1.Drained" } }));
   await host.stop();
   assert.equal(signal.aborted, true);
@@ -176,7 +176,7 @@ test("every node of the cluster is served, with a share of the turns, and lost a
   first.send(run("k", [[1n, "grow", 4]]));
   assert.equal(reply(await first.next("result")), 4);
   assert.equal(host.connected, true);
-  // It would go on asking at the lost node's port, which a node of a later test may get.
+  // Otherwise the host would keep reconnecting to the lost node's port, which a later test may reuse.
   one.stop();
   await host.stop();
 });

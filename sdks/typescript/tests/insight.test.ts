@@ -1,6 +1,4 @@
-/**
- * What a client sees of a real node, and of pages and breaks that only a large or a failing cluster has.
- */
+/** Tests the client's inspection APIs against a real node, and their paging and stream failures against a fake one. */
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { after, test } from "node:test";
@@ -65,7 +63,7 @@ test("actors are listed by prefix, tag and size", async () => {
   assert.deepEqual(await keys(client, { prefix: "l-" }), ["l-a", "l-b", "l-c"]);
   assert.deepEqual(await keys(client, { prefix: "l-", tags: { size: "large" } }), ["l-a", "l-c"]);
   assert.deepEqual(await keys(client, { prefix: "l-", largest: "state", limit: 2 }), ["l-c", "l-a"]);
-  await assert.rejects(keys(client, { only: "idle" as "busy" }), /only is one of busy, stuck, failing/);
+  await assert.rejects(keys(client, { only: "idle" as "busy" }), /only must be one of busy, stuck, failing/);
   await assert.rejects(keys(client, { largest: "state", limit: 1_001 }), RangeError);
 });
 
@@ -74,7 +72,7 @@ test("a type may be given by its name, and what is no type does not pass for all
   assert.deepEqual((await all(client.actors.list("Shelf", { prefix: "named" }))).map(({ actor }) => actor.key), ["named"]);
   assert.equal((await client.actors.get("Shelf", "named")).revision, 1n);
   assert.deepEqual((await client.activity("Shelf")).types.map(({ type }) => type), ["Shelf"]);
-  await assert.rejects(client.failures({ name: "Shelf" } as never), /by its name or its definition/);
+  await assert.rejects(client.failures({ name: "Shelf" } as never), /actor type name or definition/);
 });
 
 test("a busy actor tells which call runs on which host, and what waits", async () => {
@@ -139,7 +137,7 @@ test("whoever waits for a turn is let go when the trace is closed or aborted", a
   await assert.rejects(aborted, { reason: "CANCELLED" });
 });
 
-/** A client of a server that has one method. On the wire a unary call is a stream of one message. */
+/** Creates a client of a server with one method. On the wire, a unary call is a stream of one message. */
 async function scripted<M extends DescMethod>(
   method: M,
   answer: (call: ServerWritableStream<any, MessageInitShape<M["output"]>>) => void,

@@ -1,6 +1,4 @@
-/**
- * JSON values come back as they were, or are refused with their path.
- */
+/** Tests that JSON values survive a round trip, or are rejected with their path. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -32,7 +30,7 @@ test("numbers of other languages keep all digits", () => {
     assert.equal(exactJson.parse(text), number, text);
   }
   assert.throws(() => exactJson.parse("[1, 012345678901234567890]"), SyntaxError);
-  assert.throws(() => new ExactNumber("1,5"), /is no number/);
+  assert.throws(() => new ExactNumber("1,5"), /is not a valid JSON number/);
 });
 
 class Seat {
@@ -59,7 +57,7 @@ const REFUSED: readonly [unknown, RegExp][] = [
   [Promise.resolve(), /is a promise.*await/],
   [Number.NaN, /is NaN/],
   [-Infinity, /is -Infinity/],
-  [5n, /the bigint 5n.*write a number/],
+  [5n, /the bigint 5n.*use a number/],
   [() => 1, /is a function/],
   [Symbol("s"), /is a symbol/],
   [[1, undefined], /is undefined.*null/],

@@ -1,6 +1,4 @@
-/**
- * What stands in the log of a host, whoever reads it.
- */
+/** Tests the host's log output, with the default logger and with custom ones. */
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 
@@ -26,7 +24,7 @@ const till = defineActor({
   },
 });
 
-/** The lines that actions write. */
+/** Returns the log lines that actions write. */
 async function logOf(run: () => Promise<unknown>): Promise<string[]> {
   const written: string[] = [];
   const write = mock.method(process.stderr, "write", (text: string) => written.push(text) > 0);

@@ -44,7 +44,7 @@ function item(state: DescMessage, settings: ActorSettings): AnyActor {
   return { def: { type: "Item", state, actions: { look: jsonAction("look") } }, settings, create: () => new Item() };
 }
 
-/** Runs an action on a stored state, and gives the state as it was read. */
+/** Runs an action on a stored state, and returns the state as it was decoded. */
 async function run(actor: AnyActor, state: unknown, action = "look"): Promise<any> {
   const kit = TestKit.of(actor, "a", { stored: { state } });
   await kit.invoke(kit.self, jsonAction(action), undefined);
@@ -130,6 +130,6 @@ test("a check names a JSON field that was renamed without a migration", async ()
 });
 
 test("a subclass of Map or Set is refused, because it would come back without its behaviour", () => {
-  assert.throws(() => codecs.map().encode(new (class Recent extends Map<string, unknown> {})()), /Recent would come back as a plain Map/);
-  assert.throws(() => codecs.set().encode(new (class Few extends Set<string> {})()), /Few would come back as a plain Set/);
+  assert.throws(() => codecs.map().encode(new (class Recent extends Map<string, unknown> {})()), /Recent would be decoded as a plain Map/);
+  assert.throws(() => codecs.set().encode(new (class Few extends Set<string> {})()), /Few would be decoded as a plain Set/);
 });

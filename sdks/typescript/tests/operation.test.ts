@@ -89,7 +89,7 @@ test("grpc-js finds Node's modules in an ES module bundle", () => {
   const read = (path: string): string => readFileSync(new URL(path, dist), "utf8");
   const files = readdirSync(dist, { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".js") && !path.startsWith("cjs"));
   assert.deepEqual(files.filter((path) => read(path).includes('from "@grpc/grpc-js"')), ["wire/grpc.js"]);
-  // A bundler's stand-in for `require`, which works only if there is a global one when it is called.
+  // Imitates a bundler's `require` shim, which works only if a global `require` exists when it is called.
   const bundle = `const require = (name) => globalThis.require(name);\n${read("wire/bundled-require.js")}\nconsole.log(require("os").EOL.length > 0);`;
   assert.equal(execFileSync(process.execPath, ["--input-type=module"], { input: bundle, encoding: "utf8" }), "true\n");
 });

@@ -1,6 +1,4 @@
-/**
- * What `npm pack` makes of a fresh checkout.
- */
+/** Tests the package that `npm pack` builds from a fresh checkout. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";

@@ -1,6 +1,4 @@
-/**
- * The test kit plays what the command line recorded at a real node.
- */
+/** Tests that the test kit replays a recording that the CLI made on a real node. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,7 +13,7 @@ import { callboard, realNode } from "./support/real-node.js";
 const folder = mkdtempSync(join(tmpdir(), "callboard-play-"));
 after(() => rmSync(folder, { recursive: true }));
 
-/** With `changed` it is the version that has a mistake in each action. */
+/** Defines the actor. With `changed`, each action has a bug. */
 function tillOf(changed: boolean) {
   return defineActor({
     type: "Till",
@@ -31,7 +29,7 @@ function tillOf(changed: boolean) {
       leave: (ctx) => ctx.delete(),
     },
     reads: {
-      // Right only on the recorded state.
+      // This result is correct only on the recorded state.
       price: (ctx) => ({ price: ctx.state.lines[0]?.price, ...(changed && { tax: 1 }) }),
       large: () => "x".repeat(500),
     },
@@ -46,7 +44,7 @@ class Page extends PageActor {
 const till = tillOf(false);
 const { server, client } = await realNode(till, Page);
 
-/** Makes the calls of a round until the recorder has one of each: nobody knows with which it begins. */
+/** Repeats a round of calls until the recorder has one of each, because the recording may start at any call. */
 async function record(type: string, round: (() => Promise<unknown>)[]): Promise<string> {
   const file = join(folder, `${type}.jsonl`);
   const limits = ["--count", String(round.length), "--rate", "1000", "--for", "10m", "--value-bytes", "200"];
@@ -114,7 +112,7 @@ test("a turn whose host was lost is not played", async () => {
 
 test("what is no recording of the type is refused, and no test passes on it", async () => {
   const kit = TestKit.of(till);
-  await assert.rejects(kit.playRecording(edited([lines[0], "{", lines[1]].join("\n"))), /Line 2 of .*edited.jsonl is no turn/);
+  await assert.rejects(kit.playRecording(edited([lines[0], "{", lines[1]].join("\n"))), /Line 2 of .*edited.jsonl is not a turn/);
   await assert.rejects(kit.playRecording(edited(`${lines[0]}\n{"kind":"Actor"}`)), /Line 2 of .* no "Turn"/);
   await assert.rejects(kit.playRecording(edited("")), /has no turn of "Till"/);
   await assert.rejects(TestKit.of(Page).playRecording(file), /has no turn of "Page"/);

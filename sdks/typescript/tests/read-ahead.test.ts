@@ -1,6 +1,4 @@
-/**
- * Readers that are behind their streams.
- */
+/** Tests readers that lag behind their streams. */
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";

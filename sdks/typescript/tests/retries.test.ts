@@ -1,6 +1,4 @@
-/**
- * Calls that nobody waits for, in the test kit: what becomes of them when their action fails.
- */
+/** Tests how the test kit retries one-way calls whose action fails. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -9,7 +7,7 @@ import { TestKit } from "@callboard/sdk/testing";
 
 const self = { type: "Mailer", actions: { send: jsonAction<string>("send"), note: jsonAction<string>("note") } };
 
-/** Tries so far, in seconds after the start of the test. */
+/** The times of the attempts so far, in seconds after the start of the test. */
 let tries: number[] = [];
 let fail: () => void = () => undefined;
 

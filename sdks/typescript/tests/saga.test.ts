@@ -1,6 +1,4 @@
-/**
- * Sagas: whatever fails and whenever something crashes, all steps are done or none is left.
- */
+/** Tests that a saga either completes or compensates all of its steps, under any failure or crash. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -25,7 +23,7 @@ const counter = {
   actions: { add: jsonAction<number, number>("add"), take: jsonAction<number, number>("take") },
 };
 
-/** What goes wrong, asked for by tests. */
+/** The failures that a test injects. */
 let trouble: (step: Step, undo: boolean) => void = () => undefined;
 
 const travel = defineSaga<Travel, Trip>({
@@ -59,12 +57,12 @@ const traveller = defineActor({
   reads: { status: (ctx) => travel.status(ctx.state) ?? null },
 });
 
-/** Counters that apply each request id once, as durable actors do, and remember what they were asked. */
+/** Counters that apply each request id once, as durable actors do, and record their calls. */
 class Counters {
   readonly totals: Record<string, number> = {};
   readonly ids: string[] = [];
   readonly #outcomes = new Map<string, () => number>();
-  /** What goes wrong with a call that was applied, or before it is. */
+  /** Injects a failure before or after a call is applied. */
   fault: (action: "add" | "take", key: string, when: "before" | "after") => void = () => undefined;
 
   stubs() {
@@ -86,7 +84,7 @@ class Counters {
     try {
       this.fault(action, key, "before");
     } catch (error) {
-      // What the actor's code ended with is an outcome, kept like any other; what Callboard says of a call is none.
+      // An error from the actor's code is stored as the call's outcome. An error from Callboard is not.
       if (error instanceof ActorError ? error.retry === "never" : !(error instanceof CallboardError)) {
         return () => {
           throw error;
@@ -110,7 +108,7 @@ function staged(counters = new Counters()) {
 type Kit = ReturnType<typeof staged>["kit"];
 type Fault = "before-commit" | "after-commit" | undefined;
 
-/** Lets everything happen that the coordinator told itself, with a fault in each turn. */
+/** Delivers all of the coordinator's calls to itself, with a fault in each turn. */
 async function settle(kit: Kit, fault: Fault): Promise<string | null> {
   for (let seconds = 0; seconds < 150; seconds += 1) {
     await kit.deliver(fault === undefined ? {} : { fault });
@@ -136,7 +134,7 @@ const unknown = (): never => {
   throw new CallboardError(Code.UNAVAILABLE, "OUTCOME_UNKNOWN", "Nobody knows.", { retry: "same-id" });
 };
 
-/** Throws the first so many times. */
+/** Throws on the first few calls. */
 function times(count: number, error: () => never): () => void {
   let left = count;
   return () => {
@@ -205,7 +203,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
       assert.equal(await settle(kit, fault), "compensated");
       assert.deepEqual(counters.totals, Object.fromEntries(STEPS.slice(0, place + 1).map((name) => [name, 0])));
       assert.equal(kit.state.saga?.error?.reason, "ACTION_ERROR");
-      // Nothing of the tries that failed is left, but what the called actor did, which was taken back.
+      // The failed attempts leave no changes, except for the called actor's, which were compensated.
       assert.deepEqual(Object.keys(kit.tags), STEPS.slice(0, place));
       assert.equal(kit.state.saga?.data.notes.length, place);
       assert.equal(kit.effects.filter(({ action }) => action === "note").length, place);
@@ -289,7 +287,7 @@ test("a step ends with its calls: a refusal that it did not await takes the saga
       {
         name: "bank",
         action(ctx) {
-          // Only the forgotten await is of interest here: an error that nobody handles would end the test.
+          // Only the missing await matters here. An unhandled rejection would end the test.
           ctx.ref(counter, "bank").add(500).catch(() => undefined);
         },
       },
@@ -303,7 +301,7 @@ test("a step ends with its calls: a refusal that it did not await takes the saga
   const kit = TestKit.of(payer, "p");
   kit.stub(counter, {
     async add() {
-      // As every other actor, it answers after the step's function has returned.
+      // Like a real actor, the stub replies after the step's function has returned.
       await new Promise(setImmediate);
       throw new ActorError(Code.FAILED_PRECONDITION, "DECLINED", "No money.");
     },
@@ -327,7 +325,7 @@ test("a late turn and a repeated one do nothing", async () => {
 test("a turn that vanished is handed out again by the watch", async () => {
   const { kit, counters } = staged();
   await kit.book(1);
-  // The turn is over for its host before its action ends: nothing of it is kept, and its delivery counts.
+  // The turn times out before its action ends: its changes are discarded, but its delivery is consumed.
   const hang = new Promise<never>(() => undefined);
   const stubs = counters.stubs();
   let hung = 0;
@@ -335,7 +333,7 @@ test("a turn that vanished is handed out again by the watch", async () => {
     ...stubs,
     add: (amount, target, call) => {
       const total = stubs.add(amount, target, call);
-      // A node gives a turn up after three attempts.
+      // A node abandons a turn after three attempts.
       if (hung < 3) {
         hung += 1;
         return hang;
@@ -373,7 +371,7 @@ test("a saga without steps, or with two of one name, is refused", () => {
   assert.throws(() => defineSaga<Travel, Trip>({ load, save, steps: [step, step] }), TypeError);
 });
 
-/** A coordinator of another version of the code, which has these steps. */
+/** Creates a coordinator from another code version with the given steps. */
 function version(steps: readonly { name: string; formerly?: string[] }[], add: (ctx: Ctx<Travel>, name: string) => unknown) {
   const saga = defineSaga<Travel, Trip>({
     load: (state) => state.saga,

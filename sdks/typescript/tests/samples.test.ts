@@ -1,6 +1,4 @@
-/**
- * The samples of the README that have no test of their own there.
- */
+/** Tests the README samples that the README shows no test for. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 

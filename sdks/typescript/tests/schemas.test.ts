@@ -12,7 +12,7 @@ import { TestKit } from "@callboard/sdk/testing";
 
 import { wallet } from "../samples/wallet.js";
 
-/** Only the standard interface of a schema, with path segments as objects, as Valibot has them. */
+/** Reduces a schema to the Standard Schema interface, with path segments as objects, as in Valibot. */
 function standard<I, O>(schema: z.ZodType<O, I>): Schema<I, O> {
   const validate = (value: unknown) => {
     const { data, error } = schema.safeParse(value);
@@ -80,8 +80,8 @@ test("a state that its schema refuses or would change is not committed", async (
     });
     const kit = TestKit.of(counter, "c");
     await assert.rejects(kit.set({ total: "05" }), /state\.total: /);
-    await assert.rejects(kit.set({ extra: 1 }), /state\.extra would come back changed/);
-    await assert.rejects(kit.set({ name: " a" }), /state\.name would come back changed/);
+    await assert.rejects(kit.set({ extra: 1 }), /state\.extra would be changed/);
+    await assert.rejects(kit.set({ name: " a" }), /state\.name would be changed/);
     assert.equal(kit.revision, 0n);
     const broken = TestKit.of(counter, "c", { stored: { state: { total: "05", name: "" } } });
     await assert.rejects(broken.set({}), { reason: "STATE_UNREADABLE", message: /state\.total: / });
@@ -129,7 +129,7 @@ test("a Zod codec converts in both directions", async () => {
 
 test("schemas that cannot work are refused", async () => {
   const actions = { add() {} };
-  assert.throws(() => defineActor({ type: "T", schemas: { actions: { ad: {} } }, actions }), /schemas names the action "ad"/);
+  assert.throws(() => defineActor({ type: "T", schemas: { actions: { ad: {} } }, actions }), /schemas refers to the action "ad"/);
   assert.throws(() => defineActor({ type: "T", schemas: { state: z.any() }, codec: z.any(), actions }), /a schema and a codec/);
   const misplaced: [unknown, RegExp][] = [
     [{ add: { argument: z.number() } }, /schemas has a field "add"/],

@@ -16,10 +16,10 @@ import { Code, ServiceClient } from "@callboard/sdk";
 import { Gauge } from "./gen/explicit_pb.js";
 import { Page, RenderRequestSchema, Search } from "./gen/routes_pb.js";
 
-/** A client of a server, and what tells that one of its streams is over. */
+/** Starts a server and returns a client, and a way to wait for the end of a stream. */
 async function served(t: TestContext): Promise<{ client: ServiceClient; events: EventEmitter }> {
   const [server, events] = [new Server(), new EventEmitter()];
-  // Each of the messages has a text as its first field.
+  // The first field of each message is a string.
   const write = (name: string): Buffer => Buffer.from(toBinary(RenderRequestSchema, create(RenderRequestSchema, { name })));
   const read = (bytes: Buffer): string[] => fromBinary(RenderRequestSchema, bytes).name.split(" ");
   const render: handleUnaryCall<string[], string> = (call, done) =>

@@ -1,6 +1,4 @@
-/**
- * How a host's process ends.
- */
+/** Tests how a host process shuts down. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -15,7 +13,7 @@ test("after SIGTERM a host stays connected until the web server beside it has fi
   const program = fileURLToPath(new URL("support/beside-web.js", import.meta.url));
   const child = fork(program, { env: { ...process.env, CALLBOARD_SERVER: node.address } });
   t.after(() => child.kill("SIGKILL"));
-  // It may be gone before its page is read.
+  // The process may exit before its response is read.
   const exit = once(child, "exit");
   const session = await node.session();
   await session.accept();
@@ -49,5 +47,5 @@ test("a process that has to end though a web server goes on says so", async (t) 
   child.kill("SIGTERM");
   assert.deepEqual(await once(child, "close"), [0, null]);
   await page;
-  assert.match(log, /the process ends though something in it goes on/);
+  assert.match(log, /shutdown timed out; exiting/);
 });

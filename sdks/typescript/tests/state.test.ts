@@ -1,6 +1,4 @@
-/**
- * States outlive the code that wrote them: other versions, other languages, values with codecs.
- */
+/** Tests reading states that other code wrote: other versions, other languages, and values with codecs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -40,7 +38,7 @@ interface StoredEvent {
   tags: string[];
 }
 
-/** As strict ones do, it drops what it does not know. */
+/** A codec that drops unknown fields, as strict schemas do. */
 const eventCodec: ValueCodec<Event> = {
   encode: ({ at, seats, tags }) => ({ at: at.toISOString(), seats: Object.fromEntries(seats), tags: [...tags] }),
   decode(json) {
@@ -97,7 +95,7 @@ test("a state that its own codec cannot read back is not committed", async () =>
     },
   });
   const kit = TestKit.of(broken, "b");
-  await assert.rejects(kit.touch(), /The codec of the state cannot read what it wrote/);
+  await assert.rejects(kit.touch(), /The codec of the state cannot decode its own output/);
   assert.equal(kit.revision, 0n);
 });
 
@@ -371,7 +369,7 @@ test("an action that fails for want of a new member says so, and so does a check
     },
   });
   const old = () => TestKit.of(counter, "c", { stored: { state: { total: 5 } }, logger });
-  await assert.rejects(old().mark("x"), /TypeError: Cannot read .* The stored state lacks visits, marks: .* add it in a migrate/);
+  await assert.rejects(old().mark("x"), /TypeError: Cannot read .* The stored state lacks visits, marks: .* add it in migrate/);
   await assert.rejects(old().visit(), /state\.visits is NaN, .* The stored state lacks visits, marks/);
   await assert.rejects(TestKit.of(counter, "new").fail(), { message: /^(?!.*lacks).*no luck with 0/ });
   lines.splice(0);

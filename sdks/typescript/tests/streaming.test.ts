@@ -73,7 +73,7 @@ test("leaving an endless stream cleans up, and the next call finds the state as 
   const ticker = new TickerClient(TestKit.of(Ticker, "endless")).ref("endless");
   for await (const { n } of ticker.count({ n: -1 })) {
     if (n === 5) {
-      // Longer than a stream keeps the thread, so that it is about to give it back.
+      // Block for longer than a stream's time slice, so that the stream is about to yield to the event loop.
       await setTimeout(20);
       break;
     }
@@ -96,7 +96,7 @@ test("errors carry reply metadata, and mistakes with streams say what to write",
   });
   const kit = TestKit.of(actor, "m");
   await assert.rejects(kit.refuse(), { reason: "STALE", replyMetadata: { etag: "7" } });
-  await assert.rejects(kit.wrapped(), /make it an async generator itself/);
+  await assert.rejects(kit.wrapped(), /make it an async generator, or/);
   await assert.rejects(kit.nested(), /a turn cannot read a stream/);
 });
 

@@ -1,6 +1,4 @@
-/**
- * How subscriptions end, and what they make of messages; the conformance suite plays how they go on.
- */
+/** Tests how subscriptions end and decode messages. The conformance suite tests how they resume. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
@@ -17,7 +15,7 @@ import { LoneSchema } from "../typetests/gen/unpackaged_pb.js";
 
 type Stream = ServerWritableStream<SubscribeRequest, SubscribeResponse>;
 
-/** A gateway that hands its subscriptions to `serve`, and a client for it. */
+/** Starts a gateway that passes its subscriptions to `serve`, and a client for it. */
 async function gateway(serve: (stream: Stream) => void) {
   const server = new Server();
   const subscribe = {
@@ -113,7 +111,7 @@ test("JSON is read by the codec of its channel, also if a node of an older versi
   const { client, stop } = await gateway((stream) => {
     assert.ok(stream.request.asJsonText);
     const text = '{"at":"2026-12-18T09:30:00.123Z","cents":9007199254740993}';
-    // Whole numbers that no double holds come as text in a value.
+    // Integers that a double cannot hold arrive as strings in a protobuf `Value`.
     const json = fromJson(ValueSchema, { at: "2026-12-18T09:30:00.123Z", cents: "9007199254740993" });
     for (const body of [{ case: "jsonText", value: text }, { case: "json", value: json }] as const) {
       const value = { channel: "c", id: "m1", body };

@@ -1,6 +1,4 @@
-/**
- * Hosts and clients in a program that has set OpenTelemetry up, at a real node.
- */
+/** Tests hosts and clients with OpenTelemetry enabled, against a real node. */
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { beforeEach, test } from "node:test";
@@ -50,7 +48,7 @@ const desk = defineActor({
 const { client } = await realNode(clerk, desk);
 const ref = client.ref(clerk, "c");
 
-/** As a program does it, after its host has started. */
+/** Registers OpenTelemetry after the host has started, as a program may do. */
 function register(provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })): void {
   provider.register();
 }
@@ -76,7 +74,7 @@ test("one trace goes from the caller through an action and its own spans to what
     outer.end();
   });
   await noted;
-  // Its turn comes after that of the note, whose span has ended then.
+  // This turn runs after the note's turn, so the note's span has ended by then.
   await assert.rejects(ref.crash());
   const parents = { "Desk/serve": "outer", inner: "Desk/serve", "Clerk/ask": "inner", "Clerk/note": "Desk/serve" };
   for (const [child, parent] of Object.entries(parents)) {

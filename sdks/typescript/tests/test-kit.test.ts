@@ -305,7 +305,7 @@ test("what a reading action does to its state is for its answer alone, and the l
   assert.deepEqual(await kit.doubled(), [6, 10]);
   assert.deepEqual(kit.state.all.map((score) => score.points), [3, 5]);
   assert.equal(lines.length, 1);
-  assert.match(lines[0] ?? "", /^warn: .* only reads, so its change of state\.all\[0\]\.points is dropped/);
+  assert.match(lines[0] ?? "", /^warn: a read-only action changed state\.all\[0\]\.points, and the change is dropped/);
 });
 
 test("an empty idempotency key is refused, and does not pass for none", async () => {
@@ -350,7 +350,7 @@ test("a tag is text, a number becomes it, and what is undefined is no tag", asyn
   await kit.tag();
   assert.deepEqual(kit.tags, { count: "5" });
   tags = { since: new Date(0) };
-  await assert.rejects(kit.tag(), /tags.since is .*1970.*, and must be text/);
+  await assert.rejects(kit.tag(), /tags.since is .*1970.*, but must be a string/);
   assert.deepEqual(kit.tags, { count: "5" });
 });
 
@@ -388,7 +388,7 @@ test("an initialisation that misses its argument says that it runs by itself", a
   const setup = (_ctx: unknown, { title }: { title: string }) => title;
   const hall = defineActor({ type: "Hall", actions: { setup, open() {} } } as never) as never;
   const kit = TestKit.of(hall, "h") as unknown as { open(): Promise<void> };
-  await assert.rejects(kit.open(), /"setup" runs by itself .* another name/);
+  await assert.rejects(kit.open(), /"setup" runs automatically .* another name/);
   const spared = defineActor({
     type: "Hall",
     initial: () => "",

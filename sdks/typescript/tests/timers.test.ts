@@ -110,7 +110,7 @@ test("an invalid timer fails its turn and names the cause", async () => {
     [/its own actor, T\/k, not T\/other/, (ctx) => set(ctx, "t", "other")],
     [/no action "clsoe"/, (ctx) => set(ctx, "t", "k", "clsoe")],
     [/"peek" is read-only/, (ctx) => set(ctx, "t", "k", "peek")],
-    [/not both/, (ctx) => set(ctx, "t", "k", "run", { delay: 1, at: new Date() } as never)],
+    [/cannot have both delay and at/, (ctx) => set(ctx, "t", "k", "run", { delay: 1, at: new Date() } as never)],
     [/only durable types/, set, { durability: "snapshot" }],
   ];
   for (const [message, run, settings] of cases) {

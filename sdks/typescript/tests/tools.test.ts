@@ -1,6 +1,4 @@
-/**
- * Tools of clients that the conformance suite does not play.
- */
+/** Tests the client's management APIs that the conformance suite does not cover. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -26,7 +24,7 @@ test("a call is cancelled by its id however often it takes, and the one that run
   server.addService({ cancelCall }, {
     cancelCall({ request }: { request: CancelCallRequest }, answer: (error: object | null, response?: CancelCallResponse) => void) {
       asked.push(`${request.actor?.type}/${request.actor?.key} ${request.requestId}`);
-      // The answer to the first one of each kind is lost.
+      // Drop the response to the first request of each kind.
       if (asked.length % 2 === 1) {
         answer({ code: status.UNAVAILABLE });
       } else {

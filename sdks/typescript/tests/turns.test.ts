@@ -1,6 +1,4 @@
-/**
- * What a host says of its turns: how they failed, how long they take, what it could not run.
- */
+/** Tests what a host logs about its turns: failures, timeouts, and turns that it could not run. */
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -31,7 +29,7 @@ const worker = defineActor({
       ctx.state.total += amount;
       return ctx.state.total;
     },
-    /** Takes the thread, as code does that computes, on the clock of the test. */
+    /** Simulates CPU-bound code that blocks the thread, by advancing the mock clock. */
     spin(_ctx, ms: number) {
       clockMs += ms;
     },
@@ -62,7 +60,7 @@ const worker = defineActor({
 
 function listening(): { logger: Logger; lines: (LogFields & { message: string })[] } {
   const lines: (LogFields & { message: string })[] = [];
-  // As production services write them.
+  // Errors in the style of production services.
   const log: Logger["log"] = (_level, message, fields) =>
     void lines.push(JSON.parse(JSON.stringify({ ...fields, message })) as LogFields & { message: string });
   return { logger: { log }, lines };
@@ -122,7 +120,7 @@ test("a turn that takes too long is logged with its actor, action and attempt", 
   const { session } = await startHost({ actors: [worker], logger });
   session.send(runOf("Worker", "w", [[1n, "hang", undefined, 20]]));
   await session.next("result");
-  const line = lines.find(({ message }) => message.includes("longer than it may"));
+  const line = lines.find(({ message }) => message.includes("exceeded its timeout"));
   assert.deepEqual([line?.["actor"], line?.["action"], line?.["attempt"], line?.["timeoutMs"]], ["Worker/w", "hang", 1, 20]);
 });
 
@@ -136,7 +134,7 @@ test("a turn that both the node and the host end for its time is logged once", a
   abort.abort();
   await kit.clock.advance("1s");
   await ended;
-  assert.deepEqual(lines.map(({ message }) => message), ["a turn took longer than it may and was ended"]);
+  assert.deepEqual(lines.map(({ message }) => message), ["a turn exceeded its timeout and was aborted"]);
 });
 
 test("the time of a turn begins when it does, and the node hears of those that waited long", async (t) => {
@@ -167,7 +165,7 @@ test("the result of an action that kept the thread leaves before the next one ta
   const first = await Promise.race([session.next("result"), closed.then(() => assert.fail("the result waited for the next action"))]);
   host.kill("SIGKILL");
   await closed;
-  assert.match(log, new RegExp(`longer than it may.* actor=Spinner/${first.turnId === 1n ? "a" : "b"} action=spin attempt=1 `));
+  assert.match(log, new RegExp(`exceeded its timeout.* actor=Spinner/${first.turnId === 1n ? "a" : "b"} action=spin attempt=1 `));
 });
 
 test("an action says that it is at work, at most once a second", async () => {

@@ -1,6 +1,4 @@
-/**
- * What turns set going, in the test kit: effects, broadcasts, next actors, timers.
- */
+/** Tests the side effects of turns in the test kit: tells, broadcasts, pipes, forwards and timers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -167,9 +165,9 @@ test("an actor that asks for it leaves memory", async () => {
 test("a timer or a channel of an action that there is not is refused", () => {
   const untyped = defineActor as (spec: unknown) => unknown;
   const spec = { type: "T", initial: () => 0, actions: { tick: () => undefined } };
-  assert.throws(() => untyped({ ...spec, timers: { tock: "1s" } }), /a timer names the action "tock"/);
-  assert.throws(() => untyped({ ...spec, perAction: { tock: {} } }), /perAction names the action "tock"/);
-  assert.throws(() => untyped({ ...spec, channels: { news: {} } }), /"news" names the action "receive"/);
+  assert.throws(() => untyped({ ...spec, timers: { tock: "1s" } }), /a timer refers to the action "tock"/);
+  assert.throws(() => untyped({ ...spec, perAction: { tock: {} } }), /perAction refers to the action "tock"/);
+  assert.throws(() => untyped({ ...spec, channels: { news: {} } }), /"news" refers to the action "receive"/);
 });
 
 test("a key that is missing or no text names no actor, and a number is taken as its text", async () => {
@@ -188,7 +186,7 @@ test("a key that is missing or no text names no actor, and a number is taken as 
   });
   const kit = TestKit.of(keyed, "k");
   for (const call of [kit.call, kit.tell, kit.tellAddress, kit.pipe]) {
-    await assert.rejects(call(), { reason: "INVALID_ACTOR_KEY", message: /"Seat" has an actor per key, but none was given/ });
+    await assert.rejects(call(), { reason: "INVALID_ACTOR_KEY", message: /"Seat" requires a key, but none was given/ });
   }
   await kit.number();
   assert.deepEqual(kit.effects.map(({ target }) => target.key), ["7"]);

@@ -1,6 +1,4 @@
-/**
- * What the types of generated code allow, and what they must refuse.
- */
+/** Type tests for generated code: what must compile and what must not. */
 import { create } from "@bufbuild/protobuf";
 
 import type { Ctx } from "@callboard/sdk";
@@ -181,7 +179,7 @@ export function helpers(ctx: Ctx<Entries>): void {
 
 const wide = { type: "Wide", actions: { add: jsonAction<AddRequest, string>("add") } };
 
-/** A shop that leaves its answers to others. */
+/** A shop that pipes and forwards its calls. */
 export abstract class Handing extends ShopActor {
   static readonly settings: SettingsFor<typeof ShopDef> = {
     timers: { delete: "30s" },
@@ -198,7 +196,7 @@ export abstract class Handing extends ShopActor {
   }
 }
 
-/** A shop that leaves its answers to the wrong ones. */
+/** A shop that pipes and forwards to actions with the wrong types. */
 export abstract class Mishanding extends ShopActor {
   static readonly settings: SettingsFor<typeof ShopDef> = {
     // @ts-expect-error there is no such action

@@ -1,6 +1,4 @@
-/**
- * What the types of JSON actors allow, and what they must refuse.
- */
+/** Type tests for JSON actors: what must compile and what must not. */
 import type { SagaProgress, SagaTurn } from "@callboard/sdk";
 import { codecs, connect, defineActor, defineChannel, defineSaga, jsonAction, serve, to } from "@callboard/sdk";
 import { TestKit } from "@callboard/sdk/testing";
@@ -71,7 +69,7 @@ export async function callers(): Promise<void> {
   const { state } = found;
   const items: Record<string, number> | undefined = state?.items;
   void items;
-  // Without the actor's code: the types are said by hand.
+  // Without the actor's code, the types are declared by hand.
   const contract = { type: "Basket", actions: { count: jsonAction<string, number>("count", { readOnly: true }) } };
   const other: number = await client.ref(contract, "u1").count("pear");
   void other;
@@ -259,7 +257,7 @@ const slowly = defineActor({
   actions: { later: (_ctx, _at: Date) => undefined },
 });
 
-/** The keys of a map are text, or have a codec. */
+/** The keys of a map must be strings or have a codec. */
 export const maps = [
   codecs.object<{ seats: Map<string, Date> }>({ seats: codecs.map({ values: codecs.date }) }),
   codecs.object<{ seats: Map<"a" | "b", string> }>({ seats: codecs.map() }),
@@ -268,7 +266,7 @@ export const maps = [
   codecs.object<{ seats: Map<number, string> }>({ seats: codecs.map() }),
 ];
 
-/** A migration may pass on members that its parameter does not name, and makes none that the state has not. */
+/** A migration may pass on fields that its parameter does not declare, but may not add fields that the state lacks. */
 export const migrated = [
   defineActor({
     type: "Doc",
@@ -297,7 +295,7 @@ interface Tree {
   huge: bigint | null;
 }
 
-/** Ordinary interfaces are no problem, and neither are functions that make actors for any type. */
+/** Ordinary interfaces work, and so do generic functions that create actors. */
 const tree = defineActor({ type: "Tree", initial: (): Tree | null => null, actions: { get: (ctx) => ctx.state } });
 function shelfOf<Item>(type: string) {
   return defineActor({

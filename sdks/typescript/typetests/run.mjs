@@ -11,7 +11,7 @@ const here = dirname(fileURLToPath(import.meta.url));
 const golden = join(here, "..", "..", "..", "sdk-gen", "tests", "golden", "typescript");
 const unpacked = join(here, "golden");
 
-/** Puts the golden files, which have a header of the snapshot tool, where the compiler finds them. */
+/** Copies the golden files, without their snapshot headers, to where the compiler finds them. */
 function unpack() {
   rmSync(unpacked, { recursive: true, force: true });
   for (const name of readdirSync(golden)) {

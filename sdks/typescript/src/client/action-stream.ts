@@ -1,6 +1,6 @@
 /**
- * Reads a streaming action. Up to its first item it is a call like others, with retries; after it another attempt would
- * repeat messages, so every error is the reader's.
+ * Reads the messages of a streaming action. Until the first item arrives, the call is retried like any other. After
+ * that, a retry would repeat messages, so every error is thrown to the reader.
  */
 import { create } from "@bufbuild/protobuf";
 import type { ClientReadableStream } from "@grpc/grpc-js";
@@ -20,7 +20,7 @@ import type { UnaryTransport } from "./unary.js";
 
 type Item = Exclude<StreamActionResponse["item"], { case: undefined }>;
 
-/** The messages of one call, until its turn has committed. */
+/** Yields the messages of one call, and finishes when its turn has committed. */
 export async function* readAction(
   transport: UnaryTransport,
   request: InvokeRequest,
@@ -75,7 +75,7 @@ function attemptsOf(transport: UnaryTransport, request: InvokeRequest): Attempts
   };
 }
 
-/** One attempt. */
+/** Reads the response stream of one attempt. */
 class Reader {
   readonly #stream: ClientReadableStream<StreamActionResponse>;
   readonly #responses: ReadAhead<StreamActionResponse>;

@@ -1,6 +1,4 @@
-/**
- * Tools for single actors.
- */
+/** Inspects and manages individual actors (`client.actors`). */
 import { create } from "@bufbuild/protobuf";
 
 import type { TypeOrName } from "../address.js";
@@ -17,32 +15,35 @@ import type { Control, ToolOptions } from "./control.js";
 import type { ActorInfo, ListOptions } from "./listing.js";
 import { listActors, readActor } from "./listing.js";
 
-/** A committed state that is kept. */
+/** A committed state in an actor's history. */
 export interface Revision {
-  /** Its number. */
+  /** The revision number. */
   readonly revision: bigint;
   /** When it was committed. */
   readonly committedAt: Date;
-  /** Its size. */
+  /** The size of the state in bytes. */
   readonly stateBytes: number;
 }
 
-/** A past state. */
+/** An actor's state and tags at an earlier revision. */
 export interface PastState<State> extends Revision {
   /** The state; undefined if there was none. */
   readonly state: State | undefined;
-  /** The tags of that time. */
+  /** The tags at that revision. */
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** A revision by its number, or the newest one that was committed at or before a time. */
+/** A revision number, or a time. A time selects the latest revision that was committed at or before it. */
 export type PointInHistory = bigint | number | Date;
 
 type Type = Pick<ActorDef, "type" | "settings">;
 
 const { method: methods } = ActorsService;
 
-/** Tools for the actors of a client's system. Every method throws a CallboardError if the server refuses. */
+/**
+ * Inspects and manages the actors in the client's system. Every method throws a CallboardError if the server rejects
+ * the request.
+ */
 export class ActorTools {
   readonly #control: Control;
 
@@ -51,49 +52,57 @@ export class ActorTools {
     this.#control = control;
   }
 
-  /** Lists the actors of a type by key, with one call per page: those that are stored, and those that hold calls or a state. */
+  /**
+   * Lists the actors of a type in key order, with one request per page. Includes stored actors, and actors that have
+   * calls or state in memory.
+   */
   list(def: TypeOrName, options: ListOptions = {}): AsyncGenerator<ActorInfo, void, undefined> {
     return listActors(this.#control, typeName(def), options);
   }
 
-  /** Tells what an actor is doing: which call runs and where, what waits, and what keeps it from getting on. */
+  /**
+   * Returns an actor's status: the running call and its host, the waiting calls, and any error that blocks progress.
+   */
   async get(def: Type | string, key?: string, options?: ToolOptions): Promise<ActorInfo> {
     const request = this.#actor(typeof def === "string" ? { type: def } : def, key);
     const { actor = create(ActorSchema) } = await this.#control.call(methods.getActor, request, options);
     return readActor(actor);
   }
 
-  /** Saves a snapshot actor now, and tells the revision that is saved. */
+  /** Saves a snapshot actor immediately. Returns the saved revision. */
   async checkpoint(def: Type, key?: string, options?: ToolOptions): Promise<bigint> {
     return (await this.#control.call(methods.checkpointActor, this.#actor(def, key), options)).revision;
   }
 
-  /** Takes an actor out of memory once nothing waits for it. */
+  /** Removes an actor from memory once it has no waiting calls. */
   async deactivate(def: Type, key?: string, options?: ToolOptions): Promise<void> {
     await this.#control.call(methods.deactivateActor, this.#actor(def, key), options);
   }
 
-  /** Deletes an actor's state, tags and history, and tells the revision of the deletion. Its pending effects still go. */
+  /**
+   * Deletes an actor's state, tags and history. Returns the revision of the deletion. The actor's pending tells are
+   * still delivered.
+   */
   async delete(def: Type, key?: string, options?: ToolOptions): Promise<bigint> {
     return (await this.#control.call(methods.deleteActor, this.#actor(def, key), options)).revision;
   }
 
   /**
-   * Cancels a call that waits for an actor or runs there: its action's `signal` is aborted, nothing of the turn counts, and the
-   * call does not come again.
+   * Cancels a waiting or running call to an actor. The action's `signal` is aborted, the turn's changes are discarded,
+   * and the call is not retried.
    *
-   * @param options `requestId` names the call; without it, it is the one that runs.
-   * @returns False if there is none, or no longer.
+   * @param options `requestId` selects the call. Default: the running call.
+   * @returns False if the call does not exist or has already completed.
    */
   async cancel(def: Type, key?: string, options: ToolOptions & { readonly requestId?: string } = {}): Promise<boolean> {
     const named = options.requestId !== undefined;
     const request = { ...this.#actor(def, key), requestId: named ? requestIdOf(options.requestId) : "" };
-    // Made again, it might meet the call after the one that was meant.
+    // Without a request id, a retry could cancel the next call instead of the intended one.
     const { cancelled } = await this.#control.call(methods.cancelCall, request, { ...options, retry: named });
     return cancelled;
   }
 
-  /** Lists the revisions that are kept, the newest first, with one call per page. */
+  /** Lists the retained revisions, newest first, with one request per page. */
   async *history(def: Type, key?: string, options?: ToolOptions): AsyncGenerator<Revision, void, undefined> {
     for (let below = 0n; ; ) {
       const request = { ...this.#actor(def, key), below };
@@ -123,7 +132,9 @@ export class ActorTools {
     };
   }
 
-  /** Gives an actor the state that it had at a revision or a time, as a new revision. */
+  /**
+   * Restores the state that an actor had at a revision or a time. The restored state is committed as a new revision.
+   */
   async restore(
     def: Type,
     key: string,

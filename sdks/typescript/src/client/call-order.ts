@@ -6,7 +6,7 @@ import type { ActorId } from "../gen/callboard/type/v1/type_pb.js";
 import type { QueueClock, QueuedCall } from "./call-queue.js";
 import { CallQueue, QUEUED_CALLS_MAX } from "./call-queue.js";
 
-/** A call's place among the calls to its actor. The methods are those of `CallQueue`. */
+/** A handle to one call in its actor's queue. Each method calls the `CallQueue` method of the same name. */
 export interface Place {
   refused(delayMs: number): void;
   outOfOrder(): void;
@@ -27,7 +27,7 @@ export class CallOrder {
   readonly #queues = new Map<string, CallQueue>();
 
   /**
-   * Puts a call behind the earlier calls to its actor.
+   * Appends a call to its actor's queue.
    *
    * @throws CallboardError TOO_MANY_CALLS if the actor's queue is full.
    */
@@ -36,7 +36,7 @@ export class CallOrder {
     const name = `${system || "default"}/${type}/${key || type}`;
     const queue = this.#queues.get(name) ?? new CallQueue(CLOCK);
     if (queue.size >= QUEUED_CALLS_MAX) {
-      const message = `This client has ${QUEUED_CALLS_MAX} unanswered calls to ${name}. The call was not sent; wait for some of them.`;
+      const message = `This client has ${QUEUED_CALLS_MAX} unanswered calls to ${name}. The call was not sent; wait for some of them to complete.`;
       const metadata = { limit: String(QUEUED_CALLS_MAX) };
       throw new CallboardError(Code.RESOURCE_EXHAUSTED, "TOO_MANY_CALLS", message, { retry: "safe", metadata });
     }

@@ -2,15 +2,15 @@
  * Keeps the unanswered calls of one client to one actor in order. The queue decides when each call is sent, and which
  * earlier call the node must have accepted first. It does no I/O.
  *
- * Calls are sent at once until one is refused. Then sending resumes in order, after the backoff of the oldest refused call,
- * with a window that starts at one call and grows with each answer.
+ * Calls are sent immediately until the node rejects one. Sending then resumes in order, after the backoff of the oldest
+ * rejected call, with a window that starts at one call and grows with each reply.
  */
 
-/** The most unanswered calls to one actor. No mailbox is larger. */
+/** The maximum number of unanswered calls to one actor. Equal to the largest possible mailbox. */
 export const QUEUED_CALLS_MAX = 100_000;
 /**
- * The calls that fill the window are assumed to be accepted and merely slow when no refusal comes in several times as long
- * as the last one took, within these bounds.
+ * The stall timeout is STALL_FACTOR times the latency of the last rejection, within the bounds below. If the window
+ * stays full for that long without a rejection, the queue assumes that its calls were accepted and widens the window.
  */
 const STALL_FACTOR = 4;
 const STALL_MS_MIN = 50;
@@ -19,10 +19,10 @@ const STALL_MS_MAX = 1_000;
 const PROBE_MS = 10;
 const PROBE_MS_MAX = 1_000;
 
-/** The time, as a queue needs it. */
+/** The clock and timer that a queue uses. Tests replace it. */
 export interface QueueClock {
   now(): number;
-  /** Returns a callback that cancels the task. */
+  /** Runs the task after a delay. Returns a callback that cancels it. */
   later(task: () => void, delayMs: number): () => void;
 }
 
@@ -33,15 +33,15 @@ export interface QueuedCall {
   readonly number: number;
   previous: QueuedCall | undefined;
   next: QueuedCall | undefined;
-  /** The round in which it was sent; undefined while it waits. */
+  /** The round in which the call was sent; undefined while it waits to be sent. */
   round: number | undefined;
   sends: number;
-  /** The predecessor that its last send named, and how often that one had been sent. */
+  /** The predecessor that the last send specified, and that predecessor's send count at the time. */
   after: QueuedCall | undefined;
   afterSends: number;
   sentAtMs: number;
   notBeforeMs: number;
-  /** Its current pause after OUT_OF_ORDER; 0 if its last refusal was another one. */
+  /** The current pause after OUT_OF_ORDER; 0 if the last rejection had another reason. */
   probeMs: number;
   removed: boolean;
 }
@@ -57,7 +57,8 @@ export class CallQueue {
   #waiting: QueuedCall | undefined;
   #added = 0;
   /**
-   * A refusal begins a new round. Calls of earlier rounds are either accepted or about to be refused, and fill no window.
+   * Each rejection starts a new round. Calls from earlier rounds are either accepted or about to be rejected, so they
+   * do not count toward the window.
    */
   #round = 0;
   #inFlight = 0;
@@ -102,22 +103,23 @@ export class CallQueue {
     return call;
   }
 
-  /** The call was refused, and is sent again after a delay. Later calls wait for that. */
+  /** Handles a rejection: the call is sent again after a delay, and later calls wait for it. */
   refused(call: QueuedCall, delayMs: number): void {
     call.probeMs = 0;
     this.#requeue(call, delayMs);
   }
 
   /**
-   * The node has not accepted the call's predecessor. The call is sent again when that one was sent again or has ended. It
-   * is also sent after a growing pause, because it may only have overtaken a slow predecessor on the network.
+   * Handles OUT_OF_ORDER, which means that the node has not accepted the call's predecessor. The call is sent again
+   * when the predecessor has been resent or has completed. It is also resent after a growing pause, because it may only
+   * have overtaken a slow predecessor on the network.
    */
   outOfOrder(call: QueuedCall): void {
     call.probeMs = Math.min(PROBE_MS_MAX, 2 * call.probeMs || PROBE_MS);
     this.#requeue(call, call.probeMs);
   }
 
-  /** Removes a call that has its final answer. */
+  /** Removes a call that has received its final reply. */
   answered(call: QueuedCall): void {
     if (this.#remove(call)) {
       this.#window += 1;
@@ -125,10 +127,10 @@ export class CallQueue {
     }
   }
 
-  /** Removes a call that was given up. Does nothing if it is removed already. */
+  /** Removes a call that failed, timed out or was cancelled. Does nothing if the call was already removed. */
   abandoned(call: QueuedCall): void {
     if (this.#remove(call)) {
-      // Not at once: the same signal or timeout may be about to end the next calls too.
+      // Defer sending, because the same signal or timeout may be about to cancel the next calls too.
       this.#setTimer(this.#waiting && (() => this.#sendReady()), 0);
     }
   }
@@ -204,8 +206,8 @@ export class CallQueue {
   }
 
   /**
-   * Skips repetitions of an earlier call: the node accepts them with their original, whatever became of the calls in
-   * between.
+   * Returns the call that the node must accept before this one. Skips duplicates of an earlier request id: the node
+   * accepts a duplicate together with its original, so a duplicate proves nothing about the calls in between.
    */
   #predecessorOf(call: QueuedCall): QueuedCall | undefined {
     let found = call.previous;

@@ -1,6 +1,6 @@
 /**
- * One logical call: attempts, retries and the deadline over all of them. The request id and the time of creation stay the
- * same on every attempt, which is what makes retries safe.
+ * Runs one logical call: its attempts, its retries and their common deadline. Every attempt has the same request id and
+ * creation time, which makes retries safe.
  */
 import { onAbort } from "../abort.js";
 import { callerGaveUp, CallboardError, Code } from "../errors.js";
@@ -11,35 +11,38 @@ import type { AttemptEnd } from "./transport.js";
 
 /** The first delay between attempts, in milliseconds. */
 const RETRY_BASE_MS = 50;
-/** No retry after this time: half of the window in which the server remembers outcomes. */
+/** Calls older than this are not retried. It is half of the time for which the server retains outcomes. */
 const RETRY_HORIZON_MS = 5 * 60_000;
 
 /**
- * How much longer than a caller its client waits for a node that has the call: the node knows what became of it, and says so
- * when the caller's time is over.
+ * How long past a call's deadline the client waits for an attempt that is in flight. The node reports the timeout
+ * itself, and its error is more precise about whether the action ran.
  */
 export const PATIENCE_MS = 500;
 
-/** What a call waits for. */
+/** The timeout, retry setting and abort signal of a call. */
 export interface CallLimits {
   readonly timeoutMs: number;
   readonly retry: boolean;
   readonly signal: AbortSignal | undefined;
 }
 
-/** What is called: sent again and again, until there is an outcome or the time is over. */
+/** A call that can be attempted repeatedly until it completes or times out. */
 export interface Attempts<R> {
   /** When the call was first made, in Unix milliseconds. */
   readonly createdAtMs: number;
-  /** Names the call in errors; empty if it needs no name. */
+  /** The request id to include in errors; empty if the call has none. */
   readonly requestId: string;
-  /** Sends the call once. `done` is called once, unless the returned function is called before. */
+  /**
+   * Sends one attempt and returns a function that cancels it. `done` is called once, unless the attempt is cancelled
+   * first.
+   */
   attempt(timeoutMs: number, done: (end: AttemptEnd<R>) => void, afterRequestId: string): () => void;
-  /** Puts the call into a queue, which then calls `send` for each attempt. Unset for calls that keep no order. */
+  /** Puts the call into a queue, which then calls `send` for each attempt. Unset for unordered calls. */
   readonly enqueue?: ((send: (afterRequestId: string) => void) => Place) | undefined;
 }
 
-/** Makes a call and waits for its end. */
+/** Makes a call, with retries, and returns its result. */
 export function runCall<R>(attempts: Attempts<R>, limits: CallLimits): Promise<R> {
   return new Promise((resolve, reject) => {
     new LogicalCall(attempts, limits, resolve, reject).start();
@@ -113,7 +116,8 @@ class LogicalCall<R> {
     try {
       this.#cancel = this.#attempts.attempt(leftMs, (end) => this.#onEnd(end), afterRequestId);
     } catch (error) {
-      // The request cannot be encoded. The queue is still sending this call, so the call leaves it afterwards.
+      // The request cannot be encoded. Fail in a microtask, because the queue is sending this call and is not
+      // reentrant.
       queueMicrotask(() => {
         this.#finish();
         this.#reject(error);
@@ -138,7 +142,8 @@ class LogicalCall<R> {
       return Date.now() < this.#deadline ? this.#place.outOfOrder() : this.#onDeadline();
     }
     if (error.fromActor || error.retry === "never") {
-      // An action that asks for a retry has had its turn, and may be waiting for one of the later calls.
+      // Leave the queue. An action that asks for a retry has had its turn, and may be waiting for one of the later
+      // calls.
       this.#place?.answered();
       this.#place = undefined;
     }
@@ -148,7 +153,7 @@ class LogicalCall<R> {
     const delay = error.retryAfterMs + this.#backoff.next(isAway ? RECONNECT_MAX_MS : Infinity);
     const inTime = Date.now() + delay < this.#giveUp;
     if (retryable && !inTime && error.reason === CONNECTION_LOST) {
-      // Nothing was heard from the server: what the call ends with is its deadline, not this.
+      // The server never replied, so let the call fail at its deadline instead of with this error.
       this.#lastError = error;
       this.#place?.abandoned();
       return;
@@ -172,7 +177,7 @@ class LogicalCall<R> {
     const last = this.#lastError;
     const { requestId } = this.#attempts;
     const outcome = this.#wasSent
-      ? "The action may have run; send it again only with the same id."
+      ? "The action may have run; retry only with the same idempotency key."
       : "The call was not sent: earlier calls to the same actor were still being retried.";
     this.#reject(
       new CallboardError(

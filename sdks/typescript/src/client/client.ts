@@ -1,6 +1,6 @@
 /**
- * The client: calls actors from outside. One client holds one stream to a node, shared by all of its calls, and moves to
- * the next of the nodes that it knows when that one cannot answer.
+ * The client, which calls actors from application code. All calls of a client share one stream to one node. If that
+ * node becomes unavailable, the client fails over to the next configured node.
  */
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -53,46 +53,46 @@ import { UnaryTransport } from "./unary.js";
 
 /** Settings of a client. */
 export interface ClientOptions extends ServerOptions {
-  /** The system that its references belong to. Default "default". */
+  /** The system that contains the actors to call. Default: "default". */
   readonly system?: string;
   /** Whether calls share one stream (the default) or are unary gRPC calls. */
   readonly transport?: "stream" | "unary";
-  /** How long calls wait if they do not say otherwise, retries included. Default 30 s. */
+  /** The default timeout of a call, including retries. Default: 30 s. */
   readonly timeout?: Duration;
-  /** Metadata that goes with every call. */
+  /** Metadata that is sent with every call. */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
-/** Settings of a call that nobody waits for. Without a delay and a time it is made at once. */
+/** Options of a one-way call. Without `delay` or `at`, the call runs immediately. */
 export type SendOptions = CallOptions &
   (
     | {
-        /** Makes the call this long after it was accepted. */
+        /** Runs the call this long after the server accepts it. */
         readonly delay?: Duration;
         readonly at?: never;
       }
     | {
         readonly delay?: never;
-        /** Makes the call at this time. */
+        /** Runs the call at this time. */
         readonly at: Date;
       }
   );
 
-/** What came of a publication. */
+/** The result of `client.publish`. */
 export interface Published {
   /** The publication's request id. */
   readonly requestId: string;
-  /** How many actor types listen to the channel. */
+  /** The number of actor types that subscribe to the channel. */
   readonly types: number;
 }
 
-/** The answer to an asynchronous call. */
+/** The server's acknowledgement of a one-way call. */
 export interface Accepted {
-  /** The request id that the call runs under. */
+  /** The call's request id. */
   readonly requestId: string;
-  /** True if acceptance is committed: the call survives any crash. False if it is only in memory. */
+  /** True if the call is stored durably and survives any crash. False if it is held only in memory. */
   readonly durable: boolean;
-  /** The schedule that will make the call, if it is to be made later. */
+  /** The name of the schedule that will make a delayed call; undefined for an immediate call. */
   readonly schedule: string | undefined;
 }
 
@@ -100,7 +100,7 @@ export interface Accepted {
 export interface ActorSnapshot<State> {
   /** True if the actor has ever had a committed turn. */
   readonly exists: boolean;
-  /** Its state; undefined if it has none. */
+  /** The actor's state; undefined if it has none. */
   readonly state: State | undefined;
   /** The revision of the state. */
   readonly revision: bigint;
@@ -108,12 +108,12 @@ export interface ActorSnapshot<State> {
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** Lets `exists` tell the compiler that there is a state. */
+/** A union that lets TypeScript narrow `state` by checking `exists`. */
 export type MaybeThere<State> =
   | { readonly exists: true; readonly state: State }
   | { readonly exists: false; readonly state: undefined };
 
-/** The state of the actors that a definition describes. */
+/** The state type of an actor definition. */
 export type StateOf<Def> = Def extends { readonly state: infer S extends DescMessage }
   ? MessageShape<S>
   : Def extends { readonly initial: () => infer State }
@@ -122,26 +122,26 @@ export type StateOf<Def> = Def extends { readonly state: infer S extends DescMes
 
 export const DEFAULT_TIMEOUT: Duration = "30s";
 
-/** Calls actors. */
+/** A client for calling actors. Create one with `connect`. */
 export class Client implements Invoker {
-  /** The system that references belong to. */
+  /** The system that contains the actors that this client calls. */
   readonly system: string;
-  /** Calls that are made by the clock. */
+  /** Manages schedules. */
   readonly schedules: Schedules;
-  /** Tools for single actors. */
+  /** Inspects and manages individual actors. */
   readonly actors: ActorTools;
-  /** Effects that could not be delivered. */
+  /** Manages dead letters: one-way calls and channel messages that could not be delivered. */
   readonly deadLetters: DeadLetters;
   readonly #control: Control;
   readonly #unary: UnaryTransport;
   readonly #transport: Transport;
   readonly #order = new CallOrder();
-  /** The types that this client knows to be pools, whose calls keep no order. */
+  /** The types that are known to be pooled. Calls to them are unordered. */
   readonly #pools = new Set<string>();
   readonly #timeoutMs: number;
   readonly #metadata: Readonly<Record<string, string>>;
 
-  /** @throws TypeError if the settings of the connection cannot be used. */
+  /** @throws TypeError if the connection settings are invalid. */
   constructor(options: ClientOptions = {}) {
     this.system = options.system ?? "default";
     const access = new Access(options);
@@ -157,9 +157,9 @@ export class Client implements Invoker {
   }
 
   /**
-   * A reference to an actor. For generated actors use their own client class, such as `CounterClient`.
+   * Returns a reference to an actor. For a generated actor, use its client class instead, such as `CounterClient`.
    *
-   * @param key May be left out for named and pooled types.
+   * @param key May be omitted for named and pooled types.
    */
   ref<Actions extends ActionMap>(def: Pick<ActorDef<Actions>, "type" | "actions" | "settings">, key = ""): RefTo<Actions> {
     if (def.settings?.pooled !== undefined) {
@@ -168,7 +168,7 @@ export class Client implements Invoker {
     return refTo(this, def, key);
   }
 
-  /** Calls one action and waits for its reply. References do this for you. */
+  /** Calls an action and waits for its reply. The methods of an actor reference call this method. */
   async invoke<A extends AnyAction>(
     target: ActorAddress,
     action: A,
@@ -185,7 +185,7 @@ export class Client implements Invoker {
     };
   }
 
-  /** Calls a streaming action. References do this for you. */
+  /** Calls a streaming action. The methods of an actor reference call this method. */
   async *invokeStreaming<A extends AnyAction>(
     target: ActorAddress,
     action: A,
@@ -199,9 +199,10 @@ export class Client implements Invoker {
   }
 
   /**
-   * Sends a call without waiting for it to run, at once or for later; settles when the server has accepted it.
+   * Makes a one-way call, immediately or after a delay. Resolves when the server has accepted the call, without waiting
+   * for the action to run.
    *
-   * @throws CallboardError if it was not accepted.
+   * @throws CallboardError if the call was not accepted.
    */
   async send<A extends AnyAction>(
     target: ActorRef | ActorAddress,
@@ -216,9 +217,10 @@ export class Client implements Invoker {
   }
 
   /**
-   * Says something on a channel. Settles when everybody who gets it exactly once is sure to get it.
+   * Publishes a message to a channel. Resolves when delivery is guaranteed for all subscribers with exactly-once
+   * delivery.
    *
-   * @throws CallboardError if it was not said.
+   * @throws CallboardError if the message was not published.
    */
   async publish<const C extends string | AnyChannel>(
     channel: C,
@@ -246,10 +248,11 @@ export class Client implements Invoker {
   }
 
   /**
-   * Hears what is said on channels: `for await (const item of client.subscribe(["news"]))`. Items are messages, and
-   * `missed` where some were lost. It goes on after lost connections, until the loop ends or its signal is aborted.
+   * Subscribes to channels: `for await (const item of
+   * client.subscribe(["news"]))`. Each item is a message, or a `missed` marker where messages were lost. The
+   * subscription resumes after a lost connection, and ends when you leave the loop or abort its signal.
    *
-   * @throws CallboardError while it is iterated, if the server refuses or the signal is aborted.
+   * @throws CallboardError during iteration, if the server rejects the subscription or the signal is aborted.
    */
   subscribe<const C extends string | AnyChannel>(
     channels: C | readonly C[],
@@ -288,9 +291,9 @@ export class Client implements Invoker {
   }
 
   /**
-   * Activates actors without calling an action, at most 1,000.
+   * Activates up to 1,000 actors without calling an action.
    *
-   * @throws CallboardError the first refusal, if any of them could not be activated.
+   * @throws CallboardError with the first failure, if any actor could not be activated.
    */
   async spawn(def: Pick<ActorDef, "type">, keys: readonly string[]): Promise<readonly ActorAddress[]> {
     const actors = keys.map((key) => addressToId({ system: this.system, type: def.type, key }));
@@ -303,27 +306,35 @@ export class Client implements Invoker {
     return results.map(({ actor }) => idToAddress(actor));
   }
 
-  /** The newest turns that failed, of a type or of all, with stack traces. Nodes keep a few of each action and reason, in memory. */
+  /**
+   * Returns the most recent failed turns of one type or of all types, with stack traces. Nodes keep a few in memory for
+   * each action and error reason.
+   */
   async failures(def?: TypeOrName, options: FailuresOptions = {}): Promise<Failures> {
     return failuresOf(this.#control, def === undefined ? "" : typeName(def), options);
   }
 
-  /** Counts actors, turns, their times and failures in the whole cluster, of a type or of all. */
+  /**
+   * Returns cluster-wide statistics for one type or for all types: actor counts, turn counts, latencies and failures.
+   */
   async activity(def?: TypeOrName, options?: ToolOptions): Promise<Activity> {
     return activityOf(this.#control, def === undefined ? "" : typeName(def), options);
   }
 
-  /** The host sessions of all nodes. */
+  /** Lists the host sessions of all nodes. */
   hosts(options?: ToolOptions): Promise<Hosts> {
     return hostsOf(this.#control, options);
   }
 
-  /** Follows the turns of a type as they end, until a limit is reached. Settles when the trace has begun. */
+  /**
+   * Starts a live trace, which yields a type's turns as they complete until a limit is reached. Resolves when the trace
+   * has started.
+   */
   async trace(def: TypeOrName, options: TraceOptions = {}): Promise<Trace> {
     return Trace.open(this.#unary, this.system, typeName(def), options, this.#limits(options));
   }
 
-  /** Ends the connection. Calls under way fail with CLIENT_CLOSED. */
+  /** Closes the connection. Pending calls fail with CLIENT_CLOSED. */
   close(): void {
     this.#transport.close();
     this.#unary.close();
@@ -346,7 +357,7 @@ export class Client implements Invoker {
       attempt: (leftMs, done, afterRequestId) => {
         request.afterRequestId = afterRequestId;
         request.timeoutMs = leftMs;
-        // This machine's clock may be wrong, and is so at both times.
+        // Send the call's age, which is correct even if the local clock is offset from the server's.
         request.ageMs = BigInt(Math.max(0, Date.now() - now));
         return this.#transport.attempt(request, done);
       },
@@ -389,10 +400,10 @@ export class Client implements Invoker {
 }
 
 /**
- * Opens a client. The connection is made by the first call, and again whenever it is lost.
+ * Creates a client. It connects on the first call, and reconnects whenever the connection is lost.
  *
- * @param server host:port of a node or of several, or all settings. Default: the environment variable CALLBOARD_SERVER,
- * else 127.0.0.1:7070.
+ * @param server The host:port of one or more nodes, or an options object. Default: the environment variable
+ *   CALLBOARD_SERVER, or 127.0.0.1:7070 if it is unset.
  */
 export function connect(server?: string | readonly string[] | ClientOptions): Client {
   const named = typeof server === "string" || Array.isArray(server);
@@ -406,7 +417,7 @@ function decodeReply(action: AnyAction, { reply }: InvokeResponse): unknown {
     throw new CallboardError(
       Code.INTERNAL,
       "INVALID_REPLY_PAYLOAD",
-      `The reply of "${action.name}" cannot be read: ${String(error)}. The action did run.`,
+      `The reply of "${action.name}" cannot be decoded: ${String(error)}. The action did run.`,
       { cause: error },
     );
   }

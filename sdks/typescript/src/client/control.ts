@@ -1,7 +1,4 @@
-/**
- * What the tools of a client have in common: the system that they work in, and calls of the control services that are
- * made again where that helps.
- */
+/** Shared code of the client's management APIs: calls the control services, with retries, for the client's system. */
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
 
@@ -9,11 +6,11 @@ import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 import type { UnaryMethod, UnaryTransport } from "./unary.js";
 
-/** Settings of a call of a tool. */
+/** Options of a management request. */
 export interface ToolOptions {
-  /** How long to wait, retries included. Default: the client's. */
+  /** How long to wait, including retries. Default: the client's timeout. */
   readonly timeout?: Duration;
-  /** Gives up waiting when it is aborted. */
+  /** Cancels the request when aborted. */
   readonly signal?: AbortSignal;
 }
 
@@ -30,7 +27,7 @@ export class Control {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Calls a method. */
+  /** Calls a unary method of a control service. */
   call<I extends DescMessage, O extends DescMessage>(
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
@@ -44,7 +41,7 @@ export class Control {
   }
 }
 
-/** A date from Unix milliseconds; undefined for 0, which stands for none. @internal */
+/** Converts Unix milliseconds to a date. Returns undefined for 0, which means "not set". @internal */
 export function dateOf(millis: bigint): Date | undefined {
   return millis === 0n ? undefined : new Date(Number(millis));
 }

@@ -1,6 +1,4 @@
-/**
- * Tools for dead letters: calls and messages that could not be delivered.
- */
+/** Manages dead letters (`client.deadLetters`): calls and channel messages that could not be delivered. */
 import { idToAddress } from "../address.js";
 import { decodeLoosely } from "../codec.js";
 import type { CallboardError } from "../errors.js";
@@ -11,51 +9,51 @@ import type { ActorAddress } from "../invoker.js";
 import { unixMillis } from "../turn/outputs.js";
 import type { Control, ToolOptions } from "./control.js";
 
-/** An effect that could not be delivered. */
+/** A one-way call or channel message that could not be delivered. */
 export interface DeadLetter {
-  /** Names it. */
+  /** The dead letter's id, for `retry` and `drop`. */
   readonly id: string;
-  /** The actor that told it. */
+  /** The actor that sent the call or message. */
   readonly source: ActorAddress;
-  /** The actor that it was for; without type and key if it is a message to a channel. */
+  /** The target actor. For a channel message, its type and key are empty. */
   readonly target: ActorAddress;
-  /** The action, by wire name; empty for messages. */
+  /** The action's wire name; empty for a channel message. */
   readonly action: string;
-  /** The channel that the message was for; empty for effects. */
+  /** The channel of a message; empty for a call. */
   readonly channel: string;
-  /** The argument, or what was said: the value if it is JSON, else the bytes of the message. */
+  /** The call's argument or the channel message: the decoded value if it is JSON, otherwise the raw bytes. */
   readonly argument: unknown;
   /** The request id of the call. */
   readonly requestId: string;
   /** Why it could not be delivered. */
   readonly error: CallboardError | undefined;
-  /** How often it was tried. */
+  /** The number of delivery attempts. */
   readonly attempts: number;
-  /** When its turn was committed. */
+  /** When the sender's turn was committed. */
   readonly createdAt: Date;
-  /** When it was given up. */
+  /** When it became a dead letter. */
   readonly diedAt: Date;
 }
 
-/** Selects dead letters. A letter must match every field that is set. */
+/** Selects dead letters. A dead letter must match every field that is set. */
 export interface DeadLetterFilter {
   /** The type of the actor that made the call. */
   readonly sourceType?: string;
-  /** The type of the actor that it was for. */
+  /** The type of the target actor. */
   readonly targetType?: string;
-  /** The action, by wire name. */
+  /** The action's wire name. */
   readonly action?: string;
   /** The channel of a message. */
   readonly channel?: string;
   /** The reason of the error, such as "UNKNOWN_ACTION". */
   readonly reason?: string;
-  /** Given up at or after this time. */
+  /** Matches dead letters whose `diedAt` is at or after this time. */
   readonly diedSince?: Date;
-  /** Given up before this time. */
+  /** Matches dead letters whose `diedAt` is before this time. */
   readonly diedBefore?: Date;
 }
 
-/** A dead letter that could not be retried or dropped, and is kept. */
+/** A dead letter that could not be retried or dropped. It remains stored. */
 export interface DeadLetterFailure {
   readonly id: string;
   readonly error: CallboardError | undefined;
@@ -63,7 +61,10 @@ export interface DeadLetterFailure {
 
 const { method: letters } = DeadLettersService;
 
-/** The dead letters of a client's system. Every method throws a CallboardError if the server refuses. */
+/**
+ * Manages the dead letters of the client's system. Every method throws a CallboardError if the server rejects the
+ * request.
+ */
 export class DeadLetters {
   readonly #control: Control;
 
@@ -72,7 +73,7 @@ export class DeadLetters {
     this.#control = control;
   }
 
-  /** Lists the dead letters that match, the oldest first, with one call per page. */
+  /** Lists the matching dead letters, oldest first, with one request per page. */
   async *list(options: ToolOptions & DeadLetterFilter = {}): AsyncGenerator<DeadLetter, void, undefined> {
     const { timeout: _timeout, signal: _signal, ...filter } = options;
     const selection = selectionOf(filter);
@@ -99,12 +100,14 @@ export class DeadLetters {
     } while (pageToken !== "");
   }
 
-  /** Delivers a dead letter again, under its own request id. It goes once its target accepted it. */
+  /**
+   * Delivers a dead letter again with its original request id. The dead letter is deleted once the target accepts it.
+   */
   async retry(id: string, options?: ToolOptions): Promise<void> {
     await this.#control.call(letters.retryDeadLetter, { id }, options);
   }
 
-  /** Forgets a dead letter. */
+  /** Deletes a dead letter. */
   async drop(id: string, options?: ToolOptions): Promise<void> {
     await this.#control.call(letters.dropDeadLetter, { id }, options);
   }
@@ -136,16 +139,16 @@ export class DeadLetters {
   }
 }
 
-/** @throws TypeError for a field that no filter has. Ignoring a misspelt one would select every letter. */
+/** @throws TypeError if the filter has an unknown field. Ignoring a misspelt field would select every dead letter. */
 function selectionOf(filter: DeadLetterFilter) {
   const { sourceType = "", targetType = "", action = "", channel = "", reason = "", diedSince, diedBefore, ...rest } = filter;
   const [unknown] = Object.keys(rest);
   if (unknown !== undefined) {
     const known = "sourceType, targetType, action, channel, reason, diedSince and diedBefore";
-    throw new TypeError(`A filter of dead letters has no field "${unknown}". It has ${known}.`);
+    throw new TypeError(`Unknown field "${unknown}" in a dead letter filter. The valid fields are ${known}.`);
   }
   const diedSinceMs = BigInt(diedSince === undefined ? 0 : unixMillis(diedSince));
-  // To a node, 0 means no limit.
+  // Use at least 1, because the node reads 0 as "no limit".
   const diedBeforeMs = BigInt(diedBefore === undefined ? 0 : Math.max(1, unixMillis(diedBefore)));
   return { sourceType, filter: { targetType, action, channel, reason, diedSinceMs, diedBeforeMs } };
 }

@@ -1,5 +1,6 @@
 /**
- * What is going on in a cluster: failures, counters and hosts. The node that is asked asks all others.
+ * Queries cluster-wide failures, statistics and host sessions. The node that receives a query collects the data from
+ * all other nodes.
  */
 import { HostsService } from "../gen/callboard/control/v1/control_pb.js";
 import type * as wire from "../gen/callboard/control/v1/insight_pb.js";
@@ -8,79 +9,79 @@ import type { Control, ToolOptions } from "./control.js";
 import type { EndedTurn, HostRef } from "./turns.js";
 import { millisOf, readHostRef, readTurn } from "./turns.js";
 
-/** An answer of all nodes. */
+/** A result that combines data from all nodes. */
 export interface FromCluster {
-  /** Nodes that did not answer; their share is missing. */
+  /** The ids of nodes that did not respond. Their data is missing from the result. */
   readonly silentNodes: readonly number[];
 }
 
-/** Which failures are listed. */
+/** Options of `client.failures`. */
 export interface FailuresOptions extends ToolOptions {
-  /** Only of the actor with this key. */
+  /** Lists only failures of the actor with this key. */
   readonly key?: string;
-  /** How many at most. Default 20, and 200 is the limit. */
+  /** The maximum number of failures to return, up to 200. Default: 20. */
   readonly limit?: number;
 }
 
-/** The newest turns that failed. */
+/** The most recent failed turns. */
 export interface Failures extends FromCluster {
-  /** The newest first, without values. */
+  /** The turns, newest first, without arguments, replies or states. */
   readonly turns: readonly EndedTurn[];
 }
 
-/** Counters, which only rise while a node runs: subtract two answers for rates. */
+/** Cluster statistics. Turn counters only increase while a node runs, so subtract two results to get rates. */
 export interface Activity extends FromCluster {
-  /** When they were read. */
+  /** When the statistics were read. */
   readonly at: Date;
   readonly types: readonly TypeActivity[];
-  /** The upper bounds of the buckets of every `Timing`. A last bucket has the rest. */
+  /** The upper bounds of the buckets of every `Timing`. One more bucket holds all larger values. */
   readonly boundsMs: readonly number[];
 }
 
-/** What the actors of a type do. */
+/** The statistics of one actor type. */
 export interface TypeActivity {
   readonly type: string;
-  /** Actors in memory. */
+  /** The number of actors in memory. */
   readonly active: number;
-  /** Those that hold calls. */
+  /** The number of actors with waiting or running calls. */
   readonly busy: number;
-  /** Those that hold calls and have ended none for five seconds. */
+  /** The number of busy actors that have not completed a call for five seconds. */
   readonly stuck: number;
-  /** Calls that wait in mailboxes or run. */
+  /** The number of calls that are running or waiting in mailboxes. */
   readonly mailboxCalls: number;
-  /** Accepted calls that wait in the store for room in memory. */
+  /** The number of accepted calls that wait in the state store until memory is available. */
   readonly storedCalls: number;
-  /** Host sessions that offer the type. */
+  /** The number of host sessions that serve the type. */
   readonly sessions: number;
-  /** Those that have had a turn. */
+  /** The statistics of each action that has run at least once. */
   readonly actions: readonly ActionActivity[];
 }
 
-/** The turns of an action. */
+/** The turn statistics of one action. */
 export interface ActionActivity {
-  /** "(other)" for all that a node has no room to count apart. */
+  /** The action's name. "(other)" combines all actions beyond the number that a node tracks separately. */
   readonly action: string;
-  /** From a call's arrival at its actor until its turn began. */
+  /** The time from a call's arrival at its actor to the start of its turn. */
   readonly wait: Timing;
-  /** From then until the host's answer was back. Its count is the number of turns. */
+  /** The time from the start of the turn to the arrival of the host's result. Its count is the number of turns. */
   readonly host: Timing;
-  /** From then until the turn was durable. */
+  /** The time from the host's result until the turn was durable. */
   readonly commit: Timing;
-  /** Turns that failed, by the reason of their error. */
+  /** The number of failed turns for each error reason. */
   readonly failures: Readonly<Record<string, number>>;
 }
 
-/** A histogram of times. */
+/** A histogram of durations. */
 export interface Timing {
   readonly count: number;
   readonly totalMs: number;
-  /** How many fell into each bucket, not cumulative; empty if there are none. */
+  /** The count of each bucket (not cumulative); empty if there are no samples. */
   readonly buckets: readonly number[];
 }
 
 /** The host sessions of a cluster. */
 export interface Hosts extends FromCluster {
-  /** By node. A host in cluster mode has one at each, with the same `instanceId`. */
+  /** The sessions, ordered by node. A host in cluster mode has one session per node, all with the same `instanceId`. */
   readonly sessions: readonly HostInfo[];
 }
 
@@ -88,15 +89,15 @@ export interface Hosts extends FromCluster {
 export interface HostInfo {
   readonly host: HostRef;
   readonly nodeId: number;
-  /** What it runs on. */
+  /** The host's language runtime. */
   readonly runtime: string;
-  /** The types that it offers, as "system/type". */
+  /** The types that the host serves, as "system/type". */
   readonly types: readonly string[];
-  /** Turns that it runs now. */
+  /** The number of turns that are running in this session. */
   readonly inFlight: number;
-  /** Turns that it takes at a time. */
+  /** The maximum number of concurrent turns in this session. */
   readonly credits: number;
-  /** True once it asked to leave. */
+  /** True if the host has asked to drain the session. */
   readonly draining: boolean;
   readonly connectedAt: Date;
 }

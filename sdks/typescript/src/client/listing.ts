@@ -1,6 +1,4 @@
-/**
- * Which actors there are, and what each is doing.
- */
+/** Lists actors and their status. */
 import { idToAddress } from "../address.js";
 import type { CallboardError } from "../errors.js";
 import { errorFromWire } from "../errors.js";
@@ -14,82 +12,87 @@ import { dateOf } from "./control.js";
 import type { HostRef } from "./turns.js";
 import { readHostRef } from "./turns.js";
 
-/** Which actors are listed. */
+/** Options of `client.actors.list`. */
 export interface ListOptions extends ToolOptions {
-  /** Only keys that begin with this. */
+  /** Lists only actors whose key starts with this prefix. */
   readonly prefix?: string;
-  /** Only actors that have all these tags. */
+  /** Lists only actors that have all of these tags. */
   readonly tags?: Readonly<Record<string, string>>;
-  /** Only those that hold calls; that hold calls and have ended none for five seconds; that have a trouble. */
+  /**
+   * Filters by status. "busy": the actor has waiting or running calls. "stuck": it is busy and has not completed a call
+   * for five seconds. "failing": it has an error in `trouble`.
+   */
   readonly only?: "busy" | "stuck" | "failing";
-  /** The largest first, in place of the order of keys. For "state" the node reads every key. */
+  /** Sorts by mailbox or state size, largest first, instead of by key. For "state", the node scans every key. */
   readonly largest?: "mailbox" | "state";
-  /** How many at most. Default: all; with `largest` 100, and 1,000 is the limit. */
+  /**
+   * The maximum number of actors to list. Default: all. With `largest`, the default is 100 and the maximum is 1,000.
+   */
   readonly limit?: number;
-  /** Told of nodes that did not answer for a page: what they have in memory is missing. */
+  /** Called with the ids of nodes that did not respond for a page. Their in-memory data is missing from that page. */
   readonly onSilent?: (nodes: readonly number[]) => void;
 }
 
-/** What an actor is doing, or what its next call waits for. */
+/** An actor's current activity, or the reason why its next call is waiting. */
 export type ActorCondition = "inactive" | "idle" | "running" | "loading" | "committing" | "no-host" | "queued" | "retrying" | "passed-on";
 
-/** A call that an actor holds. */
+/** A call that is running or waiting in an actor's mailbox. */
 export interface HeldCall {
   readonly action: string;
   readonly requestId: string;
-  /** When its turn began, or when it arrived if it waits. */
+  /** When the call's turn started or, for a waiting call, when it arrived. */
   readonly since: Date;
-  /** How often it has been handed to a host. */
+  /** The number of times the call has been dispatched to a host. */
   readonly attempts: number;
-  /** The host that runs it; undefined if it waits. */
+  /** The host that is running the call; undefined for a waiting call. */
   readonly host: HostRef | undefined;
 }
 
-/** A named timer, a tell or a broadcast that a turn has committed and that is not delivered yet. */
+/** A named timer, tell or broadcast that a turn has committed and that has not been delivered yet. */
 export interface PendingCall {
   /** The name of the timer; empty for a tell or a broadcast. */
   readonly timer: string;
   /** The actor to call; undefined for a broadcast. */
   readonly target: ActorAddress | undefined;
-  /** Empty for a broadcast. */
+  /** The action to call; empty for a broadcast. */
   readonly action: string;
   /** The channel of a broadcast. */
   readonly channel: string;
-  /** `actors.cancel` takes it until the call is due. */
+  /** The request id. Pass it to `actors.cancel` to cancel the call before it is due. */
   readonly requestId: string;
-  /** Undefined for at once. */
+  /** When the call is due; undefined if it has no delay. */
   readonly dueAt: Date | undefined;
-  /** When its turn ended. */
+  /** When the turn that created the call finished. */
   readonly createdAt: Date;
 }
 
-/** An actor as its node sees it. */
+/** The status of an actor, as reported by the node that owns it. */
 export interface ActorInfo {
   readonly actor: ActorAddress;
-  /** True if it is in memory. */
+  /** True if the actor is in memory. */
   readonly active: boolean;
   /** The revision of its committed state; 0 if it has none. */
   readonly revision: bigint;
-  /** The size of that state. */
+  /** The size of the committed state in bytes. */
   readonly stateBytes: number;
-  /** When it was last committed. */
+  /** When the state was last committed. */
   readonly updatedAt: Date | undefined;
-  /** The node that owns it; 0 if none does. */
+  /** The id of the node that owns the actor; 0 if it has no owner. */
   readonly nodeId: number;
-  /** How many calls wait for it or run. */
+  /** The number of waiting and running calls. */
   readonly mailbox: number;
   readonly condition: ActorCondition;
-  /** True if it holds calls and has ended none for five seconds. */
+  /** True if the actor has calls and has not completed any for five seconds. */
   readonly stuck: boolean;
-  /** The call whose turn runs. */
+  /** The call that is currently running. */
   readonly running: HeldCall | undefined;
-  /** The first 20 calls that wait; `list` leaves them out. */
+  /** The first 20 waiting calls. `list` leaves this empty. */
   readonly waiting: readonly HeldCall[];
-  /** Its first 100 timers, tells and broadcasts that are not delivered yet, by due time; `list` leaves them out. */
+  /** The first 100 undelivered timers, tells and broadcasts, ordered by due time. `list` leaves this empty. */
   readonly pending: readonly PendingCall[];
-  /** True if it has more of them. */
+  /** True if there are more undelivered calls than `pending` contains. */
   readonly morePending: boolean;
-  /** The newest error that keeps its calls waiting. */
+  /** The most recent error that prevents the actor's calls from running. */
   readonly trouble: CallboardError | undefined;
 }
 
@@ -108,7 +111,7 @@ const CONDITIONS = new Map<number, ActorCondition>([
   [Condition.PASSED_ON, "passed-on"],
 ]);
 
-/** The actors of a type. @internal */
+/** Lists the actors of a type, page by page. @internal */
 export async function* listActors(control: Control, type: string, options: ListOptions): AsyncGenerator<ActorInfo, void, undefined> {
   const { only, largest } = options;
   let left = limitOf(options);
@@ -130,7 +133,7 @@ export async function* listActors(control: Control, type: string, options: ListO
     }
     const actors = page.actors.slice(0, left).map(readActor);
     if (largest === "state") {
-      // A page has the largest of its own keys only.
+      // Each page is sorted only within its own key range, so merge the pages.
       best = [...best, ...actors].sort((a, b) => b.stateBytes - a.stateBytes).slice(0, left);
     } else {
       yield* actors;
@@ -146,15 +149,15 @@ function limitOf({ limit, largest }: ListOptions): number {
     return largest === undefined ? Infinity : LARGEST_DEFAULT;
   }
   if (!Number.isInteger(limit) || limit < 1 || (largest !== undefined && limit > PAGE_MAX)) {
-    throw new RangeError(`limit is a whole number from 1, and with largest up to ${PAGE_MAX}; not ${limit}.`);
+    throw new RangeError(`limit must be an integer of at least 1, and at most ${PAGE_MAX} with largest; got ${limit}.`);
   }
   return limit;
 }
 
-/** JavaScript may give anything, and a filter that is passed over would list everybody. */
+/** Looks up an option value, and throws if it is unknown. Ignoring a misspelt filter would list every actor. */
 function choice<T>(choices: Readonly<Record<string, T>>, given: string, name: string): T {
   if (!Object.hasOwn(choices, given)) {
-    throw new TypeError(`${name} is one of ${Object.keys(choices).join(", ")}; not "${given}".`);
+    throw new TypeError(`${name} must be one of ${Object.keys(choices).join(", ")}; got "${given}".`);
   }
   return choices[given] as T;
 }

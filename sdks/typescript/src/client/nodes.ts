@@ -1,11 +1,11 @@
 /**
- * Which node a client sends to. Any node takes any call, so a client stays with one until that one cannot answer, and then
- * goes on to the next. Clients begin at different nodes, which spreads them.
+ * Selects the node that a client sends to. Any node accepts any call, so a client uses one node until it becomes
+ * unavailable, and then fails over to the next. Each client starts at a random node, which spreads the load.
  */
 import type { CallboardError } from "../errors.js";
 import { CONNECTION_LOST } from "./status.js";
 
-/** Reasons that are the node's own: another one may well answer. */
+/** Error reasons that indicate a problem with one node, so another node may succeed. */
 const LEAVES: ReadonlySet<string> = new Set([
   CONNECTION_LOST,
   "SHUTTING_DOWN",
@@ -14,7 +14,7 @@ const LEAVES: ReadonlySet<string> = new Set([
   "STORE_UNAVAILABLE",
 ]);
 
-/** The nodes that a client knows, and the one that it uses. */
+/** The configured nodes of a client, with their connections and the node currently in use. */
 export class Nodes<T> {
   readonly #addresses: readonly string[];
   readonly #open: (address: string, failover: boolean) => T;
@@ -33,7 +33,9 @@ export class Nodes<T> {
     return this.#addresses[this.#current] as string;
   }
 
-  /** The connection to the node in use; a new one if `usable` refuses the present one. */
+  /**
+   * Returns the connection to the current node. Opens a new one if there is none, or if `usable` returns false for it.
+   */
   connection(usable: (opened: T) => boolean = () => true): T {
     const { address } = this;
     const opened = this.#opened.get(address);
@@ -45,14 +47,14 @@ export class Nodes<T> {
     return fresh;
   }
 
-  /** Forgets a connection, so that the next call opens another one. False if that has happened already. */
+  /** Discards a connection, so that the next call opens a new one. Returns false if it was already discarded. */
   forget(address: string, opened: T): boolean {
     return this.#opened.get(address) === opened && this.#opened.delete(address);
   }
 
-  /** Goes on to the next node if `error`, which came from `address`, is the node's own. */
+  /** Fails over to the next node if `error` indicates a problem with the node at `address`. */
   failed(address: string, error: CallboardError): void {
-    // Many calls fail together when a node goes; only the first of them moves the client.
+    // Many calls fail together when a node goes down. Only the first failure advances to the next node.
     if (address === this.address && !error.fromActor && LEAVES.has(error.reason)) {
       this.#current = (this.#current + 1) % this.#addresses.length;
     }

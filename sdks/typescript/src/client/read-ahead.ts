@@ -1,19 +1,19 @@
 /**
- * Takes the messages of a stream before its reader asks for them. When a call fails, grpc-js drops those that nobody has taken
- * yet, and Node's own iterator those that wait in it: a slow reader would get the error in place of its last messages.
+ * Buffers the messages of a gRPC stream ahead of its reader. When a call fails, both grpc-js and Node's stream iterator
+ * drop unread messages. Without this buffer, a slow reader would get the error instead of the last messages.
  */
 import type { DescMessage, Message, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
 import type { ClientReadableStream } from "@grpc/grpc-js";
 
-/** A reader that is further behind holds the server back. */
+/** The buffer's capacity. When it is full, flow control slows the server down. */
 const AHEAD_BYTES_MAX = 4 * 1024 * 1024;
-/** What a message takes in memory beside its bytes. */
+/** The estimated memory overhead of a message, in addition to its encoded size. */
 const MESSAGE_COST = 256;
 
 const sizes = new WeakMap<Message, number>();
 
-/** Decodes the messages of a stream that may be read ahead. */
+/** Returns a message decoder that also records each message's size for `ReadAhead`. */
 export function decoderOf<O extends DescMessage>(schema: O): (bytes: Buffer) => MessageShape<O> {
   return (bytes) => {
     const message = fromBinary(schema, bytes);
@@ -26,7 +26,9 @@ function costOf(message: Message): number {
   return (sizes.get(message) ?? 0) + MESSAGE_COST;
 }
 
-/** The messages of a stream with a `decoderOf`, and then its end. */
+/**
+ * Buffers a stream whose messages are decoded by `decoderOf`. Delivers all buffered messages before the stream's error.
+ */
 export class ReadAhead<T extends Message> {
   readonly #stream: ClientReadableStream<T>;
   readonly #taken: T[] = [];
@@ -47,9 +49,9 @@ export class ReadAhead<T extends Message> {
   }
 
   /**
-   * The next message; undefined at a good end.
+   * Returns the next message, or undefined if the stream ended normally.
    *
-   * @throws what the stream failed with, after its messages.
+   * @throws the stream's error, after all buffered messages have been returned.
    */
   async next(): Promise<T | undefined> {
     for (;;) {
@@ -69,7 +71,7 @@ export class ReadAhead<T extends Message> {
     }
   }
 
-  /** Waits for no more messages. */
+  /** Marks the stream as ended, optionally with an error. */
   end(failure?: unknown): void {
     this.#failure ??= failure;
     this.#over = true;

@@ -1,6 +1,4 @@
-/**
- * Schedules: calls that are made by the clock, whether or not anybody is there to make them.
- */
+/** Manages schedules (`client.schedules`). The server makes a schedule's calls, even if no client is running. */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { toJson } from "@bufbuild/protobuf";
 import { ValueSchema } from "@bufbuild/protobuf/wkt";
@@ -20,23 +18,29 @@ import { unixMillis } from "../turn/outputs.js";
 import type { Control, ToolOptions } from "./control.js";
 import { dateOf } from "./control.js";
 
-/** What to do when a call is due while the one before it still runs: miss it, make it afterwards, or make it at once. */
+/**
+ * What happens when a call is due while the previous one is still running: "skip" drops it, "queue" runs it after the
+ * previous one, and "allow" sends it immediately.
+ */
 export type OverlapPolicy = "skip" | "queue" | "allow";
 
-/** When a schedule fires, by one of these. */
+/** The alternative ways to specify when a schedule fires. */
 interface Times {
-  /** Once, at this time. */
+  /** Fires once, at this time. */
   readonly at: Date;
-  /** Once, this long after it was made. */
+  /** Fires once, this long after the schedule is created. */
   readonly delay: Duration;
-  /** At this interval, counted from `startsAt` or from when it was made. At least 100 ms. */
+  /** Fires at this interval, counted from `startsAt` or from the schedule's creation. At least 100 ms. */
   readonly every: Duration;
   /**
-   * Every so many calendar months, at the day and time of `startsAt` or of when it was made. A month without that day has
-   * its last one.
+   * Fires at this interval in calendar months, on the day and at the time of `startsAt` or of the schedule's creation.
+   * In a month without that day, it fires on the last day.
    */
   readonly everyMonths: number;
-  /** By a cron line with five or six fields (seconds first), or @hourly, @daily, @weekly, @monthly, @yearly. */
+  /**
+   * A cron expression with five fields, or six with seconds first. Also accepts @hourly, @daily, @weekly, @monthly and
+   * @yearly.
+   */
   readonly cron: string;
 }
 
@@ -45,60 +49,60 @@ type Only<K extends keyof Times> = Pick<Times, K> & { readonly [Other in Exclude
 /** When a schedule fires: exactly one of `at`, `delay`, `every`, `everyMonths` and `cron`. */
 export type ScheduleTimes = Only<"at"> | Only<"delay"> | Only<"every"> | Only<"everyMonths"> | Only<"cron">;
 
-/** When, whom and how a schedule calls. */
+/** The definition of a schedule: the call to make and when to make it. */
 export type ScheduleSpec = {
-  /** What it calls: `to(report, "daily").send({ to: "all" })`. */
+  /** The call to make: `to(report, "daily").send({ to: "all" })`. */
   readonly call: Call;
-  /** Text that travels with each call. */
+  /** Metadata that is sent with each call. */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Cron and months: the time zone, as "Europe/Berlin". Default UTC. */
+  /** The time zone for `cron` and `everyMonths`, such as "Europe/Berlin". Default: UTC. */
   readonly timeZone?: string;
-  /** Each call is put off by up to this much, evenly spread. Default 0. */
+  /** Delays each call by a uniformly distributed time of up to this duration. Default: 0. */
   readonly jitter?: Duration;
-  /** Default "skip". */
+  /** How to handle a call that is due while the previous one is still running. Default: "skip". */
   readonly overlap?: OverlapPolicy;
   /**
-   * Calls that are later than this are missed and not made up for. Default: the latest is made up for until the next is
-   * due, and a single one however late.
+   * How late a missed call may still start. Later calls are skipped. By default, the most recent missed call starts
+   * late unless the next one is already due, and a one-time schedule fires no matter how late.
    */
   readonly catchUp?: Duration;
-  /** No call before this time. */
+  /** The schedule does not fire before this time. */
   readonly startsAt?: Date;
-  /** No call after this time. */
+  /** The schedule does not fire after this time. */
   readonly endsAt?: Date;
-  /** Ends after this many calls. */
+  /** The schedule ends after this many calls. */
   readonly maxFirings?: number;
 } & ScheduleTimes;
 
-/** A schedule as it stands. */
+/** A schedule and its current status. */
 export interface Schedule {
-  /** Its name within the system. */
+  /** The schedule's name, which is unique within the system. */
   readonly name: string;
-  /** Whom it calls. */
+  /** The actor that the schedule calls. */
   readonly target: ActorAddress;
-  /** Which action, by wire name. */
+  /** The action's wire name. */
   readonly action: string;
-  /** With what: the value if it is JSON, else the bytes of the message. */
+  /** The call's argument: the decoded value if it is JSON, otherwise the raw bytes. */
   readonly argument: unknown;
-  /** True if it does not fire until it is resumed. */
+  /** True if the schedule is paused. */
   readonly paused: boolean;
-  /** Raised with each update. */
+  /** A counter that increases with each update. */
   readonly generation: number;
-  /** When it is due next; undefined if it has ended. */
+  /** When the schedule fires next; undefined if it has ended. */
   readonly next: Date | undefined;
-  /** How often it fired. */
+  /** The number of times the schedule has fired. */
   readonly fired: number;
-  /** How many calls were missed: too late, paused, or skipped. */
+  /** The number of calls that were not made because they were too late, the schedule was paused, or they overlapped. */
   readonly missed: number;
-  /** How many calls ended with an error. */
+  /** The number of calls that failed. */
   readonly failed: number;
-  /** When it fired last. */
+  /** When the schedule last fired. */
   readonly lastFired: Date | undefined;
-  /** Why the newest call failed; undefined if it did not. */
+  /** The error of the most recent call; undefined if it succeeded. */
   readonly lastError: string | undefined;
-  /** When it was made. */
+  /** When the schedule was created. */
   readonly createdAt: Date | undefined;
-  /** Its spec, as the protocol has it. */
+  /** The schedule's definition as a protocol message. */
   readonly spec: WireSpec | undefined;
 }
 
@@ -109,7 +113,9 @@ const OVERLAPS: Record<OverlapPolicy, Overlap> = {
   allow: Overlap.ALLOW,
 };
 
-/** The schedules of a client's system. Every method throws a CallboardError if the server refuses. */
+/**
+ * Manages the schedules of the client's system. Every method throws a CallboardError if the server rejects the request.
+ */
 export class Schedules {
   readonly #control: Control;
 
@@ -119,25 +125,26 @@ export class Schedules {
   }
 
   /**
-   * Makes a schedule. Making one again that is the same changes nothing.
+   * Creates a schedule. Creating an identical schedule again has no effect.
    *
-   * @param options `name` is made up if it is missing; `paused` to make it paused; `replace` to put it in the place of one
-   *   that has the name already, with a delay that counts from now.
+   * @param options `name` is generated if omitted. `paused` creates the schedule paused. `replace` replaces an existing
+   *   schedule with the same name; a `delay` then counts from the replacement.
    */
   async create(
     spec: ScheduleSpec,
     options: ToolOptions & { readonly name?: string; readonly paused?: boolean; readonly replace?: boolean } = {},
   ): Promise<Schedule> {
-    // Made up here, so that a retry makes no second one, even if the first has fired or was deleted since.
+    // Generate the name and request id here, so that a retry cannot create a second schedule, even if the first has
+    // already fired or been deleted.
     const { name = uuidv7(), paused = false, replace = false } = options;
     const request = { ...this.#named(name), spec: specOf(spec), paused, replace, requestId: uuidv7() };
     return read((await this.#control.call(methods.createSchedule, request, options)).schedule);
   }
 
   /**
-   * Gives a schedule another spec. It keeps its counters.
+   * Replaces a schedule's definition. The schedule keeps its counters.
    *
-   * @param options `ifGeneration` refuses unless the schedule has it.
+   * @param options With `ifGeneration`, the update fails unless the schedule has that generation.
    */
   async update(
     name: string,
@@ -149,12 +156,12 @@ export class Schedules {
     return read((await this.#control.call(methods.updateSchedule, request, options)).schedule);
   }
 
-  /** Describes a schedule. */
+  /** Returns a schedule and its status. */
   async get(name: string, options?: ToolOptions): Promise<Schedule> {
     return read((await this.#control.call(methods.getSchedule, this.#named(name), options)).schedule);
   }
 
-  /** Lists schedules by name, with one call per page. */
+  /** Lists schedules in name order, with one request per page. */
   async *list(options: ToolOptions & { readonly prefix?: string } = {}): AsyncGenerator<Schedule, void, undefined> {
     let pageToken = "";
     do {
@@ -165,29 +172,32 @@ export class Schedules {
     } while (pageToken !== "");
   }
 
-  /** Keeps a schedule from firing until it is resumed. */
+  /** Pauses a schedule until it is resumed. */
   async pause(name: string, options?: ToolOptions): Promise<Schedule> {
     return read((await this.#control.call(methods.pauseSchedule, this.#named(name), options)).schedule);
   }
 
-  /** Lets a schedule fire again; what was due meanwhile counts as missed. */
+  /** Resumes a paused schedule. Calls that were due during the pause count as missed. */
   async resume(name: string, options?: ToolOptions): Promise<Schedule> {
     return read((await this.#control.call(methods.resumeSchedule, this.#named(name), options)).schedule);
   }
 
-  /** Fires a schedule now, beside its own times; a paused one too. */
+  /** Fires a schedule immediately, in addition to its regular times. Also works for a paused schedule. */
   async trigger(name: string, options?: ToolOptions): Promise<Schedule> {
     const request = { ...this.#named(name), requestId: uuidv7() };
     return read((await this.#control.call(methods.triggerSchedule, request, options)).schedule);
   }
 
-  /** Deletes a schedule. A call that was handed to its actor still runs. */
+  /** Deletes a schedule. A call that was already delivered to its actor still runs. */
   async delete(name: string, options?: ToolOptions): Promise<void> {
     const request = { ...this.#named(name), requestId: uuidv7() };
     await this.#control.call(methods.deleteSchedule, request, options);
   }
 
-  /** Says when a spec would fire next, without making a schedule. Fewer times than asked for if it ends. */
+  /**
+   * Returns the next times at which a spec would fire, without creating a schedule. Returns fewer than `count` times if
+   * the schedule would end earlier.
+   */
   async preview(
     spec: ScheduleSpec,
     options: ToolOptions & { readonly count?: number; readonly after?: Date } = {},

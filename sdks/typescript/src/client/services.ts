@@ -1,6 +1,4 @@
-/**
- * Plain gRPC calls of any service, by its descriptor in a generated `_pb` module.
- */
+/** Makes plain gRPC calls to any service, using its descriptor from a generated `_pb` module. */
 import type { DescMessage, DescMethod, DescService, Message, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { Client as Channel, ServiceError } from "@grpc/grpc-js";
@@ -18,16 +16,16 @@ import { Nodes } from "./nodes.js";
 import { decoderOf, ReadAhead } from "./read-ahead.js";
 import { CONNECTION_LOST, errorFromStatus } from "./status.js";
 
-/** Settings of a `ServiceClient`: those of `connect`. */
+/** Settings of a `ServiceClient`. They are the same as for `connect`, except for `transport`. */
 export type ServiceClientOptions = Omit<ClientOptions, "transport">;
 
 /** Settings of one gRPC call. */
 export interface RpcOptions {
-  /** Names the actor, if no field of the request does. */
+  /** The actor's key, if no field of the request contains it. */
   readonly key?: string;
-  /** Default: the client's for a unary call, none for a stream. */
+  /** The call's timeout. Default: the client's timeout for a unary call, and none for a stream. */
   readonly timeout?: Duration;
-  /** More headers. */
+  /** Additional request headers. */
   readonly metadata?: Readonly<Record<string, string>>;
   /** Cancels the call when it is aborted. */
   readonly signal?: AbortSignal;
@@ -48,8 +46,8 @@ export type Stub<S extends DescService> = {
 };
 
 /**
- * Calls `package.Service/Method` at a node, or at any other gRPC server. A call is made once; if its node cannot answer, the
- * next call goes to another one.
+ * Calls `package.Service/Method` on a node or on any other gRPC server. Calls are not retried. If a node is
+ * unavailable, the next call goes to another node.
  */
 export class ServiceClient {
   readonly #options: ServiceClientOptions;
@@ -57,14 +55,17 @@ export class ServiceClient {
   readonly #nodes: Nodes<Channel>;
   readonly #closed = new AbortController();
 
-  /** @throws TypeError if the settings cannot be used. */
+  /** @throws TypeError if the settings are invalid. */
   constructor(options: ServiceClientOptions = {}) {
     this.#options = options;
     this.#access = new Access(options);
     this.#nodes = new Nodes(this.#access.addresses, (address, failover) => this.#access.open(address, failover));
   }
 
-  /** The methods of a service. A stream begins when it is first read, and leaving its loop cancels it. */
+  /**
+   * Returns a stub with the methods of a service. A stream starts when it is first read, and leaving its loop cancels
+   * it.
+   */
   stub<S extends DescService>(service: S): Stub<S> {
     const stub: Record<string, (request: Message, options?: RpcOptions) => unknown> = {};
     for (const method of service.methods) {
@@ -77,7 +78,7 @@ export class ServiceClient {
     return stub as unknown as Stub<S>;
   }
 
-  /** Cancels the calls that are under way, and closes the connections. */
+  /** Cancels pending calls and closes the connections. */
   close(): void {
     this.#closed.abort();
     for (const channel of this.#nodes.opened) {
@@ -85,14 +86,14 @@ export class ServiceClient {
     }
   }
 
-  /** On the wire a unary call is a stream of one message. */
+  /** Makes a unary call. On the wire, it is the same as a stream of one message. */
   async #unary(method: DescMethod, request: Message, options: RpcOptions): Promise<Message> {
     const timeout = options.timeout ?? this.#options.timeout ?? DEFAULT_TIMEOUT;
     const replies = this.#replies(method, request, { ...options, timeout });
     const [first, second] = [await replies.next(), await replies.next()];
     if (first.done === true || second.done !== true) {
       await replies.return();
-      const text = `${method.name} is unary, but the server did not answer one message. Generate from the proto that it serves.`;
+      const text = `${method.name} is unary, but the server did not return exactly one message. Regenerate the client from the server's proto.`;
       throw new CallboardError(Code.UNIMPLEMENTED, "NOT_UNARY", text);
     }
     return first.value;
@@ -101,7 +102,7 @@ export class ServiceClient {
   async *#replies(method: DescMethod, request: Message, options: RpcOptions): AsyncGenerator<Message, void> {
     const signals = [this.#closed.signal, options.signal];
     if (signals.some((signal) => signal?.aborted)) {
-      throw new CallboardError(Code.CANCELLED, "CANCELLED", "Nothing was called: the client was closed, or the signal aborted.");
+      throw new CallboardError(Code.CANCELLED, "CANCELLED", "The call was not sent: the client was closed or the signal was aborted.");
     }
     const { address } = this.#nodes;
     const channel = this.#nodes.connection();
@@ -118,7 +119,7 @@ export class ServiceClient {
     const failed = (status: ServiceError): never => {
       const error = errorFromStatus(status, address);
       this.#nodes.failed(address, error);
-      // The next channel reads the certificates again.
+      // Discard the channel, so that the next one reloads the certificate files.
       if (error.reason === CONNECTION_LOST && this.#access.isRenewed && this.#nodes.forget(address, channel)) {
         channel.close();
       }
@@ -127,7 +128,7 @@ export class ServiceClient {
     try {
       for (let reply; (reply = await replies.next().catch(failed)) !== undefined; ) {
         if (signals.some((signal) => signal?.aborted)) {
-          throw new CallboardError(Code.CANCELLED, "CANCELLED", "The client was closed, or the signal aborted.");
+          throw new CallboardError(Code.CANCELLED, "CANCELLED", "The call was cancelled: the client was closed or the signal was aborted.");
         }
         yield reply;
       }
@@ -148,7 +149,7 @@ export class ServiceClient {
   }
 }
 
-/** A header holds ASCII only. */
+/** Percent-encodes a header value, because gRPC headers allow only ASCII. */
 function percentEncoded(text: string): string {
   return text.replace(/[^!-~]+|%/g, encodeURIComponent);
 }

@@ -1,6 +1,4 @@
-/**
- * Errors of gRPC calls: reads what the server attached to a status, and recognises connections that were lost.
- */
+/** Converts gRPC errors to `CallboardError`s: decodes the status details and detects lost connections. */
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Any } from "@bufbuild/protobuf/wkt";
 import { anyUnpack } from "@bufbuild/protobuf/wkt";
@@ -10,33 +8,36 @@ import type { RetryAdvice } from "../errors.js";
 import { ActorError, CallboardError, Code } from "../errors.js";
 import { ErrorInfoSchema, RetryInfoSchema, StatusSchema } from "../gen/google/rpc/status_pb.js";
 
-/** The reason of errors that a lost connection brings about. */
+/** The error reason for a lost connection. */
 export const CONNECTION_LOST = "CONNECTION_LOST";
 
-/** The reason of errors to which the server gave none: they come from gRPC itself, or from something in between. */
+/** The reason for errors without one from the server. They come from gRPC itself or from a proxy. */
 export const UNEXPLAINED = "GRPC_ERROR";
 
-/** The reason of a node that does not know a caller. One whom it had let in before may come once more: its token has ended. */
+/**
+ * The error reason for failed authentication. A stream that was accepted earlier may be reopened once after this error,
+ * because its token has probably expired.
+ */
 export const UNKNOWN_CALLER = "UNAUTHENTICATED";
 
-/** Reasons for which a node sends callers away. */
+/** The error reasons for failed authentication or authorisation. */
 export const SENT_AWAY: ReadonlySet<string> = new Set([UNKNOWN_CALLER, "PERMISSION_DENIED"]);
 
-/** What the server's transport says, under CANCELLED, when it ends a call at its deadline by itself. */
+/** The message of the CANCELLED status that the server's transport sends when a call reaches its deadline. */
 const SERVER_TIMEOUT = "Timeout expired";
 
-/** What to change, by what gRPC says where only one side encrypts, or one does not trust the other. */
+/** Hints for TLS misconfigurations, each with a pattern that matches gRPC's error message. */
 const ADVICE: readonly (readonly [sign: RegExp, advice: string])[] = [
-  [/Last error: (Failed to connect|Protocol error)/, "if the node has TLS, write https:// before its address"],
-  [/wrong version number/, "the node has no TLS: write http:// before its address"],
-  [/unable to (verify|get)|self.signed/i, "set ca, or CALLBOARD_CA, to the file with the certificate of the node's authority"],
+  [/Last error: (Failed to connect|Protocol error)/, "if the node uses TLS, prefix its address with https://"],
+  [/wrong version number/, "the node does not use TLS: prefix its address with http://"],
+  [/unable to (verify|get)|self.signed/i, "set ca, or CALLBOARD_CA, to the certificate file of the CA that signed the node's certificate"],
   [/certificate required/, "set cert and certKey, or CALLBOARD_CERT and CALLBOARD_CERT_KEY"],
 ];
 
 const DETAILS_KEY = "grpc-status-details-bin";
 const DOMAIN = "callboard.io";
 
-/** Keys of ErrorInfo.metadata that say what CallError says in fields of their own. */
+/** The keys of ErrorInfo.metadata that correspond to fields of CallError. */
 const RETRY_KEY = "retry";
 const FROM_ACTOR_KEY = "from_actor";
 const CRASHED_KEY = "crashed";
@@ -46,7 +47,7 @@ const RETRIES: Readonly<Record<string, RetryAdvice>> = {
   RETRY_SAME_ID: "same-id",
 };
 
-/** Makes an error of gRPC what users of this SDK see. */
+/** Converts a gRPC error to a `CallboardError`. */
 export function errorFromStatus(error: ServiceError, server: string): CallboardError {
   const [bytes] = error.metadata?.get(DETAILS_KEY) ?? [];
   const details = bytes instanceof Buffer ? detailsOf(bytes) : [];
@@ -71,31 +72,31 @@ export function errorFromStatus(error: ServiceError, server: string): CallboardE
   });
 }
 
-/** The connection to the server broke, or could not be made. */
+/** Builds the error for a connection that was lost or could not be established. */
 export function connectionLost(server: string, cause?: Error): CallboardError {
   const advice = ADVICE.find(([sign]) => sign.test(cause?.message ?? ""))?.[1];
   const why = cause === undefined ? "" : ` (${cause.message}${advice === undefined ? "" : `; ${advice}`})`;
   return new CallboardError(
     Code.UNAVAILABLE,
     CONNECTION_LOST,
-    `There is no connection to ${server}${why}. The call may have run; send it again only with the same id.`,
+    `There is no connection to ${server}${why}. The call may have run; retry only with the same idempotency key.`,
     { retry: "same-id", cause },
   );
 }
 
-/** The refusal of a call that no message can hold; undefined if it fits. */
+/** Returns a PAYLOAD_TOO_LARGE error if a call exceeds the message size limit, otherwise undefined. */
 export function tooLarge(bytes: number, limit: number): CallboardError | undefined {
   return bytes <= limit
     ? undefined
     : new CallboardError(
         Code.INVALID_ARGUMENT,
         "PAYLOAD_TOO_LARGE",
-        `The call has ${bytes} bytes, the limit is ${limit}. It was not sent; make its argument smaller.`,
+        `The call is ${bytes} bytes, but the limit is ${limit}. It was not sent; make its argument smaller.`,
         { metadata: { limit: String(limit), bytes: String(bytes) } },
       );
 }
 
-/** What the server said about retries; if it said nothing, RetryInfo is advice enough for a call that keeps its id. */
+/** Parses the server's retry advice. If there is none, a RetryInfo detail permits a retry with the same request id. */
 function retryAdvice(said: string | undefined, hasDelay: boolean): RetryAdvice {
   if (said === undefined) {
     return hasDelay ? "same-id" : "never";
@@ -127,7 +128,7 @@ function detailsOf(bytes: Buffer): readonly Any[] {
   try {
     return fromBinary(StatusSchema, bytes).details;
   } catch {
-    // A proxy may cut or replace trailers; the status itself still says what happened.
+    // A proxy may truncate or replace trailers. The status code and message are still usable.
     return [];
   }
 }

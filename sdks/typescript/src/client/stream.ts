@@ -1,8 +1,9 @@
 /**
- * The stream transport: all attempts share one `InvokeStream`. Calls that are made in one turn of the event loop leave in
- * one message, which is what makes many small calls cheap. A broken stream fails the attempts on it; the next attempt
- * opens a new one, at another node if there is one. A node that only refuses calls keeps its stream for those that it
- * has taken.
+ * The stream transport: all attempts share one `InvokeStream`. Calls made in the same event loop iteration are sent in
+ * one message, which makes many small calls cheap.
+ *
+ * When the stream breaks, its attempts fail, and the next attempt opens a new stream, to another node if there is one.
+ * If a node only rejects calls, its stream stays open for the calls that it has already accepted.
  */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Client as Channel, ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
@@ -23,10 +24,10 @@ import type { AttemptEnd, Transport } from "./transport.js";
 
 const STREAM_PATH = `/${GatewayService.typeName}/${GatewayService.method.invokeStream.name}`;
 
-/** Most calls under way on one stream. */
+/** The maximum number of calls in flight on one stream. */
 const IN_FLIGHT_MAX = 65_536;
 
-/** Codes with which proxies and runtimes end streams; for the calls on it that is a lost connection like any other. */
+/** Status codes that proxies and runtimes use to end streams. They are treated as a lost connection. */
 const LOST_CODES: ReadonlySet<number> = new Set([
   Code.CANCELLED,
   Code.UNKNOWN,
@@ -64,7 +65,7 @@ export class StreamTransport implements Transport {
     try {
       connection = this.#nodes.connection(({ broken }) => !broken);
     } catch (error) {
-      // The address is none that gRPC can read; another one may be.
+      // gRPC cannot parse this address. Report a lost connection, so that the next address is tried.
       setImmediate(() => ended({ case: "error", value: connectionLost(address, error as Error) }));
       return () => undefined;
     }
@@ -79,7 +80,7 @@ export class StreamTransport implements Transport {
   }
 }
 
-/** One stream, from its opening until it breaks. */
+/** One `InvokeStream` and the attempts in flight on it. */
 class Connection {
   broken = false;
   readonly #server: string;
@@ -88,7 +89,7 @@ class Connection {
   readonly #writer: BatchWriter;
   readonly #waiting = new Map<bigint, Done>();
   #next = 0n;
-  /** True once the node has taken the stream. */
+  /** True once the node has accepted the stream. */
   #letIn = false;
 
   constructor(address: string, access: Access, failover: boolean) {
@@ -132,7 +133,7 @@ class Connection {
     return () => this.#cancel(streamId);
   }
 
-  /** Keeps one call from breaking the stream under all others. */
+  /** Returns an error if the call exceeds a limit. Sending such a call would break the stream for all other calls. */
   #refusal(bytes: number): CallboardError | undefined {
     const large = tooLarge(bytes, this.#writer.maxBytes);
     if (large !== undefined) {
@@ -142,7 +143,7 @@ class Connection {
       return new CallboardError(
         Code.RESOURCE_EXHAUSTED,
         "TOO_MANY_CALLS",
-        `This client has ${IN_FLIGHT_MAX} calls under way. The call was not sent; wait for some of them.`,
+        `This client has ${IN_FLIGHT_MAX} calls in flight. The call was not sent; wait for some of them to complete.`,
         { retry: "safe", metadata: { limit: String(IN_FLIGHT_MAX) } },
       );
     }

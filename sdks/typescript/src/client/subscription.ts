@@ -1,6 +1,6 @@
 /**
- * A subscription: what is said on channels, for as long as somebody listens. Its stream is opened again whenever it breaks,
- * at another node if that one is gone, and goes on after the newest item that it had.
+ * Subscribes to channels. When the stream breaks, it is reopened, on another node if necessary, and resumes after the
+ * last item received.
  */
 import type { ClientReadableStream } from "@grpc/grpc-js";
 import type { JsonValue } from "@bufbuild/protobuf";
@@ -23,33 +23,38 @@ import type { AnyChannel } from "../message-channel.js";
 import { Backoff, RECONNECT_MAX_MS } from "../wire/backoff.js";
 import { connectionLost, UNKNOWN_CALLER } from "./status.js";
 
-/** The first delay between streams, in milliseconds. */
+/** The initial delay before a stream is reopened, in milliseconds. */
 const REOPEN_BASE_MS = 50;
 
 /** Settings of a subscription. */
 export interface SubscribeOptions {
-  /** The newest token of an earlier subscription, to go on where it ended. Default: from now on. */
+  /**
+   * The last resume token of an earlier subscription, to continue where it stopped. Default: receive only new messages.
+   */
   readonly resumeToken?: string;
   /** Ends the subscription when it is aborted. */
   readonly signal?: AbortSignal;
-  /** Told each time that a stream holds: what is said from then on is heard. */
+  /**
+   * Called each time the subscription is established, including after a reconnect. Messages published from then on are
+   * received.
+   */
   readonly onSubscribed?: () => void;
 }
 
-/** What was said on a channel. */
+/** A message that was published to a channel. */
 export class ChannelMessage<T = unknown> {
   readonly kind = "message";
   /** The channel's name. */
   readonly channel: string;
-  /** Names the message; the same each time it is heard. */
+  /** The message's id. It stays the same if the message is delivered again. */
   readonly id: string;
-  /** Text that came with it. */
+  /** The metadata that was published with the message. */
   readonly metadata: Readonly<Record<string, string>>;
-  /** The actor that said it; undefined for messages from outside. */
+  /** The actor that published the message; undefined if an external client published it. */
   readonly source: ActorAddress | undefined;
-  /** When it was said. */
+  /** When the message was published. */
   readonly publishedAt: Date;
-  /** Where a later subscription goes on after this message. */
+  /** A token that lets a later subscription resume after this message. */
   readonly resumeToken: string;
   readonly #body: WireMessage["body"];
   readonly #channel: AnyChannel | undefined;
@@ -67,9 +72,9 @@ export class ChannelMessage<T = unknown> {
   }
 
   /**
-   * The message. On a channel that was only named: the value if it is JSON, else its bytes.
+   * The decoded message. If the channel was given only by name, this is the value for JSON and the raw bytes otherwise.
    *
-   * @throws CallboardError INVALID_MESSAGE if it is not what its channel says.
+   * @throws CallboardError INVALID_MESSAGE if the message does not match the channel's type.
    */
   get message(): T {
     const body = this.#body;
@@ -77,7 +82,7 @@ export class ChannelMessage<T = unknown> {
       switch (body.case) {
         case "jsonText":
           return this.#fromText(body.value) as T;
-        case "json": // A node of an older version has no text.
+        case "json": // Older nodes ignore `asJsonText` and send a protobuf `Value`.
           return this.#fromText(JSON.stringify(toJson(ValueSchema, body.value))) as T;
         default:
           return this.#decode(body.value) as T;
@@ -86,7 +91,7 @@ export class ChannelMessage<T = unknown> {
       throw new CallboardError(
         Code.INVALID_ARGUMENT,
         "INVALID_MESSAGE",
-        `Message ${this.id} of channel "${this.channel}" cannot be read: ${String(error)}.`,
+        `Message ${this.id} of channel "${this.channel}" cannot be decoded: ${String(error)}.`,
         { cause: error },
       );
     }
@@ -104,7 +109,7 @@ export class ChannelMessage<T = unknown> {
   }
 }
 
-/** The value with numbers that no `number` holds as strings: fields of 64 bits take them, and no other field can. */
+/** Converts bigints and `ExactNumber`s in a JSON value to strings, which ProtoJSON accepts for 64-bit fields. */
 function protoJson(value: unknown): JsonValue {
   if (typeof value === "bigint" || value instanceof ExactNumber) {
     return value.toString();
@@ -117,25 +122,25 @@ function protoJson(value: unknown): JsonValue {
     : (value as JsonValue);
 }
 
-/** Messages were lost to this subscriber, because it was too slow or came back too late. */
+/** Reports that this subscriber missed messages, because it was too slow or reconnected too late. */
 export interface MissedMessages {
   readonly kind: "missed";
-  /** How many; 0 if that is not known. */
+  /** The number of missed messages; 0 if unknown. */
   readonly messages: number;
 }
 
-/** Something of a subscription. */
+/** An item that a subscription yields: a message, or a notice of missed messages. */
 export type SubscriptionItem<T = unknown> = ChannelMessage<T> | MissedMessages;
 
-/** Opens streams, at one node after the other. @internal */
+/** Opens subscription streams, with failover between nodes. @internal */
 export interface SubscriptionSource {
-  /** Opens a stream that goes on after a token, or with what is said from now on. */
+  /** Opens a stream that resumes after the token. With an empty token, it receives only new messages. */
   open(resumeToken: string): { readonly address: string; readonly stream: ClientReadableStream<SubscribeResponse> };
-  /** What ended a stream. Moves on to another node if this one cannot answer. */
+  /** Converts a stream's error to a `CallboardError`, and fails over to another node if this one is unavailable. */
   explain(address: string, error: unknown): CallboardError;
 }
 
-/** Hears until the signal is aborted, or an error comes that no retry helps. @internal */
+/** Yields subscription items until the signal is aborted or a non-retryable error occurs. @internal */
 export async function* hear(
   source: SubscriptionSource,
   channels: ReadonlyMap<string, AnyChannel>,

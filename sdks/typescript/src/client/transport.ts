@@ -1,18 +1,21 @@
 /**
- * How attempts of calls reach the server: all over one stream (the default), or each as a unary call of its own.
+ * The interface for sending call attempts to the server: over one shared stream (the default), or as unary gRPC calls.
  */
 import type { InvokeRequest, InvokeResponse } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { CallboardError } from "../errors.js";
 
-/** What came of one attempt. */
+/** The result of one attempt. */
 export type AttemptEnd<R = InvokeResponse> =
   | { readonly case: "response"; readonly value: R }
   | { readonly case: "error"; readonly value: CallboardError };
 
 /** Sends attempts. It never retries by itself. */
 export interface Transport {
-  /** Sends one attempt. `done` is called once, unless the returned function is called before. */
+  /**
+   * Sends one attempt and returns a function that cancels it. `done` is called once, unless the attempt is cancelled
+   * first.
+   */
   attempt(request: InvokeRequest, done: (end: AttemptEnd) => void): () => void;
-  /** Ends all connections; attempts under way fail. */
+  /** Closes all connections. Attempts in flight fail. */
   close(): void;
 }

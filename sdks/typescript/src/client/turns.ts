@@ -1,6 +1,4 @@
-/**
- * Turns that have ended, and the live trace of them.
- */
+/** Records of completed turns, and the live trace that streams them. */
 import { create } from "@bufbuild/protobuf";
 import type { ClientReadableStream } from "@grpc/grpc-js";
 
@@ -22,88 +20,95 @@ import { connectionLost } from "./status.js";
 import type { AttemptEnd } from "./transport.js";
 import type { UnaryTransport } from "./unary.js";
 
-/** Names a host. */
+/** Identifies a host. */
 export interface HostRef {
-  /** Its session at the node. */
+  /** The id of the host's session on the node. */
   readonly sessionId: bigint;
-  /** The host process. */
+  /** The id of the host process. */
   readonly instanceId: string;
   /** The SDK and its version. */
   readonly sdk: string;
   readonly address: string;
-  /** The version of its code; empty if it names none. */
+  /** The version of the host's code; empty if the host did not set one. */
   readonly version: string;
 }
 
 /** An argument, a reply or a state in a trace. */
 export interface TracedValue {
-  /** Its size. */
+  /** The value's size in bytes. */
   readonly bytes: number;
-  /** True if it is larger than the trace allows; then it has neither `json` nor data. */
+  /** True if the value exceeds the trace's `valueBytes` limit. Its JSON and payload data are then omitted. */
   readonly cut: boolean;
-  /** The value as JSON, that of a protobuf message too; undefined if the node cannot read it. */
+  /** The value as JSON, also for protobuf messages; undefined if the node cannot decode it. */
   readonly json: unknown;
-  /** The value as it travelled. */
+  /** The encoded value, as it was sent. */
   readonly payload: Payload | undefined;
 }
 
-/** A turn that has ended. */
+/** A completed turn. */
 export interface EndedTurn {
   readonly actor: ActorAddress;
   readonly action: string;
   readonly requestId: string;
   /** When the call arrived at the actor. */
   readonly arrivedAt: Date;
-  /** How long it waited there. */
+  /** How long the call waited in the mailbox. */
   readonly waitMs: number;
-  /** How long the host took, the way there and back included. */
+  /** How long the host took, including the network round trip. */
   readonly hostMs: number;
-  /** How long it took from then until it was durable; 0 without a commit. */
+  /** The time from the host's result until the turn was durable; 0 if nothing was committed. */
   readonly commitMs: number;
-  /** How often the call has been handed to a host, counted from 1. */
+  /** The number of times the call has been dispatched to a host, starting at 1. */
   readonly attempt: number;
   /** The node that owns the actor. */
   readonly nodeId: number;
-  /** The host that ran it. */
+  /** The host that ran the turn. */
   readonly host: HostRef | undefined;
-  /** The actor that made the call; undefined for calls from outside. */
+  /** The actor that made the call; undefined if an external client made it. */
   readonly caller: ActorAddress | undefined;
   /** The W3C trace id of the call; empty if it has none. */
   readonly traceId: string;
-  /** What it failed with. */
+  /** The error, if the turn failed. */
   readonly error: CallboardError | undefined;
-  /** Where in the host's code it failed; empty for errors that the action declared. */
+  /** The stack trace from the host; empty for an `ActorError` that the action threw on purpose. */
   readonly stackTrace: string;
-  /** Only in a trace with `values`, and undefined for no value; like the next three. */
+  /**
+   * The argument. This field and the next three are set only in a trace with `values`, and only if there is a value.
+   */
   readonly argument: TracedValue | undefined;
   readonly reply: TracedValue | undefined;
   readonly stateBefore: TracedValue | undefined;
   readonly stateAfter: TracedValue | undefined;
 }
 
-/** Which turns are traced, and the limits. `timeout` is for the beginning of the trace, `signal` ends it too. */
+/**
+ * The filters and limits of a trace. `timeout` applies only to starting the trace. `signal` also stops a running trace.
+ */
 export interface TraceOptions extends ToolOptions {
-  /** Only of the actor with this key. */
+  /** Traces only the actor with this key. */
   readonly key?: string;
-  /** Only of this action, by wire name. */
+  /** Traces only the action with this wire name. */
   readonly action?: string;
-  /** Only those that failed. */
+  /** Traces only failed turns. */
   readonly errors?: boolean;
-  /** Only those whose wait, host and commit times add up to at least this. */
+  /** Traces only turns whose wait, host and commit times add up to at least this duration. */
   readonly slowerThan?: Duration;
-  /** With arguments, replies and states. */
+  /** Includes arguments, replies and states. */
   readonly values?: boolean;
   /** Ends after this many turns. Default 100, at most 100,000. */
   readonly count?: number;
-  /** Leaves out what comes faster than this many turns a second at a node. Default 10, at most 1,000. */
+  /** The maximum number of turns per second from each node. Further turns are dropped. Default 10, at most 1,000. */
   readonly rate?: number;
-  /** Ends after this time. Default a minute, at most an hour. */
+  /** Ends after this duration. Default one minute, at most one hour. */
   readonly lasts?: Duration;
-  /** Cuts values that are larger. Default 4 KiB, at most 256 KiB. */
+  /** Omits the content of values larger than this size. Default 4 KiB, at most 256 KiB. */
   readonly valueBytes?: number;
 }
 
-/** Turns as they end, to be read once: `for await (const turn of trace)`. Leaving the loop closes it. */
+/**
+ * A live stream of completed turns: `for await (const turn of trace)`. It can be iterated once. Leaving the loop closes
+ * it.
+ */
 export class Trace implements AsyncIterable<EndedTurn> {
   readonly #stream: ClientReadableStream<wire.TraceTurnsResponse>;
   readonly #explain: (error: unknown) => CallboardError;
@@ -130,7 +135,7 @@ export class Trace implements AsyncIterable<EndedTurn> {
     stream.on("status", () => end());
   }
 
-  /** Settles when the trace has begun, with retries up to then. @internal */
+  /** Opens a trace, with retries, and resolves when it has started. @internal */
   static async open(transport: UnaryTransport, system: string, type: string, options: TraceOptions, limits: CallLimits): Promise<Trace> {
     const request = create(TraceTurnsRequestSchema, {
       system,
@@ -177,17 +182,19 @@ export class Trace implements AsyncIterable<EndedTurn> {
     return trace;
   }
 
-  /** How many turns were left out so far: for the rate, or because the reader is slow. */
+  /** The number of turns dropped so far because of the rate limit or a slow reader. */
   get dropped(): number {
     return this.#dropped;
   }
 
-  /** Nodes whose turns are missing. */
+  /** The ids of unresponsive nodes, whose turns are missing from the trace. */
   get silentNodes(): readonly number[] {
     return [...this.#silent];
   }
 
-  /** @throws CallboardError if the trace breaks; it is not begun again, because turns would be missing unseen. */
+  /**
+   * @throws CallboardError if the stream breaks. The trace is not restarted, because that would silently skip turns.
+   */
   async *[Symbol.asyncIterator](): AsyncGenerator<EndedTurn, void, undefined> {
     try {
       do {
@@ -198,7 +205,7 @@ export class Trace implements AsyncIterable<EndedTurn> {
     }
   }
 
-  /** Ends the trace before its limits do. */
+  /** Stops the trace early. */
   close(): void {
     this.#over = true;
     this.#leaveSignal();
@@ -206,7 +213,10 @@ export class Trace implements AsyncIterable<EndedTurn> {
     this.#wake();
   }
 
-  /** Takes a message; false at the end. Not Node's own iterator: that drops what waits when an error comes behind it. */
+  /**
+   * Reads one message, and returns false at the end of the stream. Node's stream iterator is not used, because it drops
+   * buffered messages when an error follows them.
+   */
   async #read(): Promise<boolean> {
     for (;;) {
       const message = this.#stream.read() as wire.TraceTurnsResponse | null;
@@ -265,7 +275,7 @@ function readValue(from: wire.TracedValue | undefined): TracedValue | undefined 
   return from && { bytes: Number(from.bytes), cut: from.cut, json: jsonOf(from.json), payload: from.payload };
 }
 
-/** What a caller sent as JSON need not be any, and is worth tracing then. */
+/** Parses traced JSON, or returns undefined. A caller may have sent invalid JSON, and the turn must still be traced. */
 function jsonOf(text: string): unknown {
   try {
     return text === "" ? undefined : readJson(text);

@@ -1,6 +1,6 @@
 /**
- * The unary transport: each attempt is a gRPC call of its own. Dearer than the stream, but every proxy understands it.
- * Everything but calls of actors goes this way in any case.
+ * The unary transport: each attempt is a separate gRPC call. It is slower than the stream transport, but works through
+ * every proxy. Requests other than ordinary actor calls always use this transport.
  */
 import type { DescMessage, DescMethodUnary, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -19,13 +19,13 @@ import { decoderOf } from "./read-ahead.js";
 import { CONNECTION_LOST, connectionLost, errorFromStatus, tooLarge } from "./status.js";
 import type { AttemptEnd, Transport } from "./transport.js";
 
-/** A method that takes one message, with the types of its messages. */
+/** A method that takes a single request message, with its request and response types. */
 export type UnaryMethod<I extends DescMessage = DescMessage, O extends DescMessage = DescMessage> = Pick<
   DescMethodUnary<I, O>,
   "name" | "parent" | "input" | "output"
 >;
 
-/** Sends each attempt by itself. */
+/** Sends each attempt as a separate gRPC call. */
 export class UnaryTransport implements Transport {
   readonly #access: Access;
   readonly #nodes: Nodes<Channel>;
@@ -41,7 +41,7 @@ export class UnaryTransport implements Transport {
     return this.#start(GatewayService.method.invoke, request, request.timeoutMs, done);
   }
 
-  /** A call that may be made again when it fails, because nothing happens twice. */
+  /** Makes an idempotent unary call, with retries. */
   query<I extends DescMessage, O extends DescMessage>(
     method: UnaryMethod<I, O>,
     request: MessageShape<I>,
@@ -61,9 +61,9 @@ export class UnaryTransport implements Transport {
   }
 
   /**
-   * Calls a method that answers a stream.
+   * Calls a server-streaming method.
    *
-   * @throws CallboardError if it cannot even be begun.
+   * @throws CallboardError if the call cannot be started.
    */
   open<I extends DescMessage, O extends DescMessage>(
     method: UnaryMethod<I, O>,
@@ -82,7 +82,7 @@ export class UnaryTransport implements Transport {
       }
       return { address, stream: this.#open(address, method, message, deadlineMs) };
     } catch (error) {
-      // As with calls: another address may be one that grpc-js can read.
+      // grpc-js may be unable to parse this address. Report a lost connection, so that the next address is tried.
       throw this.explain(address, connectionLost(address, error as Error));
     }
   }
@@ -109,7 +109,7 @@ export class UnaryTransport implements Transport {
     return stream;
   }
 
-  /** What ended a call or a stream at a node; the next call goes to another one if that may help. */
+  /** Converts the error of a call or stream to a `CallboardError`, and fails over to another node if that may help. */
   explain(address: string, error: unknown): CallboardError {
     let explained: CallboardError;
     if (this.#closed) {
@@ -129,7 +129,9 @@ export class UnaryTransport implements Transport {
     }
   }
 
-  /** What broke may have been too old a certificate: the next channel reads the files again. */
+  /**
+   * Discards the channel after a lost connection. A certificate may have expired, and a new channel reloads the files.
+   */
   #renew(address: string, channel: Channel, { reason }: CallboardError): void {
     if (reason === CONNECTION_LOST && this.#access.isRenewed && this.#nodes.forget(address, channel)) {
       channel.close();
@@ -179,7 +181,8 @@ export class UnaryTransport implements Transport {
       });
       return () => call.cancel();
     } catch (error) {
-      // grpc-js throws if the channel is closed, or the address is none that it can read; another one may be.
+      // grpc-js throws if the channel is closed or the address cannot be parsed. In the second case, try the next
+      // address.
       const refusal = this.#closed ? clientClosed(error) : connectionLost(address, error as Error);
       setImmediate(() => {
         this.#nodes.failed(address, refusal);
@@ -194,7 +197,9 @@ function errorOf(address: string, error: unknown): CallboardError {
   return isCallboardError(error) ? error : errorFromStatus(error as ServiceError, address);
 }
 
-/** Tells if a node that is there says nothing. */
+/**
+ * Calls the callback if the channel does not connect within the timeout, for example because the node is unresponsive.
+ */
 function awaitConnection(channel: Channel, silent: (error: Error) => void): void {
   if (channel.getChannel().getConnectivityState(false) !== connectivityState.READY) {
     channel.waitForReady(Date.now() + CONNECT_TIMEOUT_MS, (error) => {

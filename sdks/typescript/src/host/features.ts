@@ -1,5 +1,6 @@
 /**
- * Features that need protocol 1.1. An older node ignores their fields, so the host refuses to use them there.
+ * Checks for features that need protocol 1.1. An older node would silently ignore their fields, so the host reports an
+ * error instead.
  */
 import { CallboardError, Code, errorToWire } from "../errors.js";
 import type { ActorTypeDefinition } from "../gen/callboard/type/v1/type_pb.js";
@@ -8,7 +9,7 @@ import type { TurnEnd } from "../turn/execution.js";
 /** The minor version that added internal actions and named timers. */
 const MINOR_NEEDED = 1;
 
-/** The error for types whose internal actions this node would let anybody call; undefined if they can be registered. */
+/** Returns an error if the types have internal actions and the node is too old to enforce them, otherwise undefined. */
 export function unsupportedTypes(types: readonly ActorTypeDefinition[], nodeMinor: number): CallboardError | undefined {
   const names = types.flatMap((type) => type.actions.filter(({ internal }) => internal).map(({ name }) => `${type.name}.${name}`));
   return nodeMinor >= MINOR_NEEDED || names.length === 0
@@ -16,7 +17,10 @@ export function unsupportedTypes(types: readonly ActorTypeDefinition[], nodeMino
     : tooOld(`internal actions (${names.join(", ")}), and would let any caller run them. Nothing was registered`);
 }
 
-/** The end of a turn, or an error in its place if this node would ignore its timers. */
+/**
+ * Returns the turn's result, or an error result if the turn changes named timers and the node is too old to support
+ * them.
+ */
 export function supportedEnd(end: TurnEnd, nodeMinor: number): TurnEnd {
   return nodeMinor >= MINOR_NEEDED || !end.workflow?.timers.length
     ? end

@@ -1,6 +1,6 @@
 /**
- * The links of one host: a session to every node of the cluster, or in sidecar mode to the one that it was given. What
- * happens to one node disturbs no session with another.
+ * Manages a host's connections: one to every node of the cluster or, in sidecar mode, one to the configured node. A
+ * failure of one node does not affect the sessions with other nodes.
  */
 import type { CallboardError } from "../errors.js";
 import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
@@ -10,39 +10,39 @@ import { Link } from "./link.js";
 import { Roster } from "./roster.js";
 import type { SessionConfig } from "./session.js";
 
-/** Which nodes a host serves: all of the cluster, or only the one that it was given. */
+/** Which nodes a host serves: all nodes of the cluster, or only the configured one. */
 export type HostMode = "cluster" | "sidecar";
 
-/** Whether a host can get turns at this moment, for a readiness probe. */
+/** Whether a host can currently receive turns. Use it for a readiness probe. */
 export interface HostHealth {
   /** True while the host has a session with at least one node. */
   readonly connected: boolean;
-  /** host:port of the nodes that it has a session with. */
+  /** The host:port of each node that the host has a session with. */
   readonly nodes: readonly string[];
-  /** Why it has no session; undefined if it is connected. */
+  /** Why the host has no session; undefined if it is connected. */
   readonly reason: string | undefined;
 }
 
-/** What a fleet needs to know. */
+/** The configuration of a `ConnectionManager`. */
 export interface FleetConfig extends SessionConfig {
   readonly access: Access;
   readonly mode: HostMode;
-  /** Most turns at a time over all sessions. */
+  /** The maximum number of concurrent turns across all sessions. */
   readonly credits: number;
   readonly drainMs: number;
 }
 
-/** Keeps a host connected. */
+/** Keeps a host connected to its nodes, and divides its credits among them. */
 export class Fleet implements LinkEvents {
-  /** Settles when the types are registered for the first time; rejects if they are refused. */
+  /** Resolves when the types are first registered. Rejects if a node rejects them. */
   readonly ready: Promise<void>;
-  /** Settles when the last session has ended. */
+  /** Resolves when the last session has ended. */
   readonly closed: Promise<void>;
 
   readonly #config: FleetConfig;
   readonly #roster: Roster;
   readonly #links = new Map<string, Link>();
-  /** Links that are wanted no more and finish their turns. */
+  /** Connections that were removed and are finishing their running turns. */
   readonly #leaving = new Set<Link>();
   #everRegistered = false;
   #stopping = false;
@@ -68,12 +68,12 @@ export class Fleet implements LinkEvents {
     this.#adjust();
   }
 
-  /** True while a node may send turns. */
+  /** True while at least one node can send turns. */
   get connected(): boolean {
     return [...this.#links.values()].some((link) => link.connected);
   }
 
-  /** The sessions at this moment. */
+  /** Returns the current connection status. */
   health(): HostHealth {
     const links = [...this.#links.values()];
     const nodes = links.filter((link) => link.connected).map(({ address }) => address);
@@ -82,7 +82,7 @@ export class Fleet implements LinkEvents {
     return { connected: nodes.length > 0, nodes, reason };
   }
 
-  /** Leaves in good order: no new turns, the running ones are answered, at most the drain timeout. */
+  /** Stops gracefully: accepts no new turns, and waits up to the drain timeout for running turns. */
   async stop(permanent: boolean): Promise<void> {
     if (!this.#stopping) {
       this.#stopping = true;
@@ -95,7 +95,7 @@ export class Fleet implements LinkEvents {
     return this.closed;
   }
 
-  // === what links tell ===
+  // === connection events ===
 
   /** @internal */
   credits(): number {
@@ -109,7 +109,7 @@ export class Fleet implements LinkEvents {
       this.#links.delete(link.address);
       this.#leaving.add(link);
     }
-    // The link learns first that it is welcome; then the others make room for it.
+    // Defer, so that the connection is marked as live before the credits are redistributed.
     queueMicrotask(() => this.#adjust());
     return serves;
   }
@@ -139,7 +139,8 @@ export class Fleet implements LinkEvents {
   /** @internal */
   refused(error: CallboardError): boolean {
     if (this.#everRegistered || this.#stopping) {
-      // Others have taken the types: this node may be older or newer, and comes round when it is replaced.
+      // The types were registered before. This node may run another version and accept them once it is replaced, so
+      // keep retrying.
       return this.#stopping;
     }
     this.#failReady(error);
@@ -153,9 +154,9 @@ export class Fleet implements LinkEvents {
     this.#closeIfDone();
   }
 
-  // === what follows from it ===
+  // === reconciliation ===
 
-  /** Opens and closes links until they are those that are wanted, and shares the credits out anew. */
+  /** Opens and closes connections to match the directory's target addresses, then redistributes the credits. */
   #adjust(): void {
     if (this.#stopping) {
       return;
@@ -193,7 +194,7 @@ export class Fleet implements LinkEvents {
 
   #closeIfDone(): void {
     if (this.#stopping && this.#leaving.size === 0) {
-      this.#failReady(new Error("The host was stopped before the server took its actor types."));
+      this.#failReady(new Error("The host was stopped before its actor types were registered."));
       this.#becomeClosed();
     }
   }

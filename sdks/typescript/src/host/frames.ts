@@ -1,5 +1,5 @@
 /**
- * Builds the host's frames and reads the node's turns: the border between protocol messages and turns.
+ * Converts between host protocol messages and the SDK's turn types: encodes outgoing frames and decodes incoming turns.
  */
 import { create, toBinary } from "@bufbuild/protobuf";
 
@@ -19,13 +19,13 @@ import { PROTOCOL, SDK_NAME, SDK_VERSION } from "../version.js";
 
 type Frame = HostFrame["frame"];
 
-/** How the host introduces itself. */
+/** The identity that the host sends in its Hello frame. */
 export interface Introduction {
   readonly instanceId: string;
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** Encodes one frame as a message that can be joined with others. */
+/** Encodes one frame as a message. Such messages can be concatenated into one batch. */
 export function encodeFrame(frame: Frame): Uint8Array {
   return toBinary(ConnectRequestSchema, {
     $typeName: "callboard.host.v1.ConnectRequest",
@@ -33,7 +33,7 @@ export function encodeFrame(frame: Frame): Uint8Array {
   });
 }
 
-/** The first frame of a session. */
+/** Encodes the Hello frame, which opens a session. */
 export function hello(who: Introduction, credits: number): Uint8Array {
   const { frame } = create(HostFrameSchema, {
     frame: {
@@ -53,7 +53,7 @@ export function hello(who: Introduction, credits: number): Uint8Array {
   return encodeFrame(frame);
 }
 
-/** Offers actor types. */
+/** Encodes a frame that registers actor types. */
 export function register(
   registerId: bigint,
   system: string,
@@ -66,27 +66,27 @@ export function register(
   return encodeFrame(frame);
 }
 
-/** Sets how many turns the host takes at a time on this session. */
+/** Encodes a frame that sets the session's maximum number of concurrent turns. */
 export function credit(turns: number): Uint8Array {
   return encodeFrame({ case: "credit", value: { $typeName: "callboard.host.v1.Credit", turns } });
 }
 
-/** Announces that the host leaves. */
+/** Encodes a frame that asks the node to stop sending turns. */
 export function drain(permanent: boolean): Uint8Array {
   return encodeFrame({ case: "drain", value: { $typeName: "callboard.host.v1.Drain", permanent } });
 }
 
-/** Answers a Ping. */
+/** Encodes the reply to a Ping. */
 export function pong(nonce: bigint): Uint8Array {
   return encodeFrame({ case: "pong", value: { $typeName: "callboard.host.v1.Pong", nonce } });
 }
 
-/** Asks for a run again, with its state in full. */
+/** Encodes a frame that asks the node to resend a run with its full state. */
 export function stateMissing(turnId: bigint): Uint8Array {
   return encodeFrame({ case: "stateMissing", value: { $typeName: "callboard.host.v1.StateMissing", turnId } });
 }
 
-/** The end of a turn. */
+/** Encodes the result of a turn. */
 export function result(turnId: bigint, end: TurnEnd, replyMetadata: Record<string, string> = {}): Uint8Array {
   const value: TurnResult = {
     $typeName: "callboard.host.v1.TurnResult",
@@ -138,7 +138,7 @@ function nextOf({ kind, target, action }: NextOut): Workflow["next"] {
   return { case: kind, value };
 }
 
-/** A call made inside a turn. */
+/** Encodes a call that a turn makes to another actor. */
 export function turnCall(turnId: bigint, call: CallRequest): Uint8Array {
   const value = create(TurnCallSchema, {
     turnId,
@@ -154,9 +154,9 @@ export function turnCall(turnId: bigint, call: CallRequest): Uint8Array {
 }
 
 /**
- * A message of a streaming action.
+ * Encodes a message of a streaming action.
  *
- * @throws CallboardError if it is over the node's limits.
+ * @throws CallboardError if the message exceeds the node's limits.
  */
 export function message(turnId: bigint, out: MessageOut, limits: Limits | undefined): Uint8Array {
   const { payload: said = nothing(), replyMetadata = {} } = out;
@@ -172,12 +172,12 @@ export function message(turnId: bigint, out: MessageOut, limits: Limits | undefi
   return frame;
 }
 
-/** Says that turns are alive. */
+/** Encodes a heartbeat for the given turns. */
 export function alive(turnIds: bigint[]): Uint8Array {
   return encodeFrame({ case: "alive", value: { $typeName: "callboard.host.v1.TurnsAlive", turnIds } });
 }
 
-/** What a turn is asked to do. */
+/** Converts a protocol turn to a `TurnSpec`. */
 export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec {
   return {
     turnId: turn.turnId,
@@ -197,7 +197,7 @@ export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec 
   };
 }
 
-/** Makes an end that is over the node's limits an error, as the node would. */
+/** Replaces a result that exceeds the node's size limits with the error that the node would report. */
 export function withinLimits(end: TurnEnd, limits: Limits | undefined): TurnEnd {
   if (limits === undefined) {
     return end;
@@ -220,7 +220,10 @@ export function withinLimits(end: TurnEnd, limits: Limits | undefined): TurnEnd 
   return end;
 }
 
-/** The frame with the result of a turn, and the end that it reports: an error if a part or the whole is over a limit. */
+/**
+ * Encodes a turn's result, replacing it with an error if it exceeds a size limit. Returns the frame and the result that
+ * it contains.
+ */
 export function resultWithin(
   turnId: bigint,
   end: TurnEnd,
@@ -237,7 +240,7 @@ export function resultWithin(
   return { sent, frame: result(turnId, sent) };
 }
 
-/** The end of a call whose argument is over the node's limit; undefined if it is not. */
+/** Returns an error if a call's argument exceeds the node's size limit, otherwise undefined. */
 export function callTooLarge(call: CallRequest, limits: Limits | undefined): CallError | undefined {
   const bytes = call.payload?.data.length ?? 0;
   const limit = limits?.payloadBytesMax ?? 0;
@@ -250,7 +253,7 @@ function tooLarge(reason: string, what: string, bytes: number, limit: number): T
   return { outcome: { case: "error", value: errorToWire(overLimit(reason, what, bytes, limit), false) } };
 }
 
-/** The error for a value that is too large. */
+/** Builds the error for a value that exceeds a size limit. */
 export function overLimit(reason: string, what: string, bytes: number, limit: number): CallboardError {
   const remedy =
     reason === "STATE_TOO_LARGE"
@@ -259,7 +262,7 @@ export function overLimit(reason: string, what: string, bytes: number, limit: nu
   return new CallboardError(
     reason === "STATE_TOO_LARGE" ? Code.FAILED_PRECONDITION : Code.INVALID_ARGUMENT,
     reason,
-    `The ${what} has ${bytes} bytes, the limit is ${limit}. State and tags are as they were. A retry cannot help: ${remedy}.`,
+    `The ${what} has ${bytes} bytes, the limit is ${limit}. State and tags are unchanged. A retry cannot help: ${remedy}.`,
     { metadata: { limit: String(limit), bytes: String(bytes) } },
   );
 }

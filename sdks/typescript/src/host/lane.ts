@@ -1,30 +1,30 @@
 /**
- * Lanes: each activation has one, and its turns run in it one after the other, each on the state that the previous one
- * left. Lanes of different activations run side by side.
+ * The turn queue of an activation. Its turns run sequentially, each on the state that the previous one produced. Queues
+ * of different activations run concurrently.
  */
 import type { ActorImage, Execution, TurnEnd } from "../turn/execution.js";
 
-/** Turns that came together, and the state that the first of them starts from. */
+/** Consecutive turns that arrived in one frame, and the state that the first of them starts from. */
 export interface Run {
   readonly image: ActorImage;
   readonly turns: readonly Execution[];
 }
 
-/** What a lane tells its owner. */
+/** The events that a turn queue reports to its session. */
 export interface LaneEvents {
-  /** A turn that was waited for has ended: the lane can be pumped again. */
+  /** An asynchronous turn has finished, so `pump` can be called again. */
   ready(lane: Lane): void;
-  /** A turn did not end at once; its time limit has to be watched. */
+  /** A turn did not finish synchronously, so it needs a timeout timer. */
   started(turn: Execution): void;
-  /** A turn ended. Gives the end as it was sent, which a limit may have made an error. */
+  /** A turn finished. Returns the result that was sent, which is an error if the original exceeded a limit. */
   finished(turn: Execution, end: TurnEnd): TurnEnd;
-  /** The lane has nothing left. */
+  /** The queue is empty. */
   idle(lane: Lane): void;
 }
 
 /** The turns of one activation, in order. */
 export class Lane {
-  /** The actor and its activation, as one text. */
+  /** Identifies the actor and its activation. */
   readonly id: string;
   readonly #events: LaneEvents;
   readonly #runs: Run[] = [];
@@ -37,17 +37,17 @@ export class Lane {
     this.#events = events;
   }
 
-  /** The turn that runs, or is the next to run. */
+  /** The running turn, or the next turn to run. */
   get head(): Execution | undefined {
     return this.#runs[0]?.turns[this.#position];
   }
 
-  /** Adds a run behind those that wait. `pump` starts it. */
+  /** Appends a run to the queue. `pump` starts it. */
   add(run: Run): void {
     this.#runs.push(run);
   }
 
-  /** Runs turns until one of them has to be waited for. False if there was no time for all of them. */
+  /** Runs turns until one is asynchronous or the queue is empty. Returns false if the time slice ran out first. */
   pump(hasTime: () => boolean): boolean {
     while (!this.#busy) {
       const run = this.#runs[0];

@@ -1,6 +1,6 @@
 /**
- * The link to one node: opens sessions one after the other, for as long as the `Fleet` wants the node. A session that
- * breaks is followed by the next one after a growing, random delay; turns of the broken one are run again by the cluster.
+ * A host's connection to one node. It keeps a session open until the `ConnectionManager` stops it. When a session
+ * breaks, it opens a new one after a randomised backoff, and the cluster reruns the interrupted turns.
  */
 import type { Client as Channel, ServiceError } from "@grpc/grpc-js";
 
@@ -14,10 +14,10 @@ import { Backoff, RECONNECT_MAX_MS, REFUSED_MAX_MS } from "../wire/backoff.js";
 import type { SessionConfig } from "./session.js";
 import { Session } from "./session.js";
 
-/** The first delay between sessions, in milliseconds. */
+/** The initial reconnect delay, in milliseconds. */
 const RECONNECT_BASE_MS = 50;
 
-/** Reasons for which the server ends a session and would end every other one too. */
+/** Error reasons for which the server would also reject a new session. */
 const REFUSALS: ReadonlySet<string> = new Set([
   "PROTOCOL_VERSION",
   "INCOMPATIBLE_TYPE",
@@ -28,21 +28,23 @@ const REFUSALS: ReadonlySet<string> = new Set([
 
 const CONNECT_PATH = `/${HostService.typeName}/${HostService.method.connect.name}`;
 
-/** What a link tells its fleet. */
+/** The callbacks from a connection to its `ConnectionManager`. */
 export interface LinkEvents {
-  /** How many turns to ask for in the Hello of a new session. */
+  /** Returns the credits to announce in the Hello of a new session. */
   credits(): number;
-  /** The node answered. False if it is not to be served over this link. */
+  /** The node sent Welcome. Returns false if another connection already serves that node. */
   welcomed(link: Link, welcome: Welcome): boolean;
-  /** The node told who belongs to the cluster. */
+  /** The node sent the cluster's current membership. */
   topology(topology: Topology): void;
-  /** The node has taken the types. */
+  /** The node has registered the types. */
   registered(link: Link): void;
-  /** No session any more; `answered` if the node had welcomed it. */
+  /** The session ended or could not be opened. `answered` is true if the node had sent Welcome. */
   lost(link: Link, answered: boolean): void;
-  /** The node refused the host for good. True if that ends the host, false to keep trying. */
+  /**
+   * The node rejected the host with a non-retryable error. Returns true if the host stops, or false to keep retrying.
+   */
   refused(error: CallboardError): boolean;
-  /** The link has ended. */
+  /** The connection has stopped permanently. */
   ended(link: Link): void;
 }
 
@@ -77,12 +79,12 @@ export class Link {
     this.#open();
   }
 
-  /** True while the node may send turns. */
+  /** True while the node can send turns. */
   get connected(): boolean {
     return this.#registered;
   }
 
-  /** True while the node has greeted the host and the session is not being left. */
+  /** True if the node has sent Welcome and the connection is not stopping. */
   get live(): boolean {
     return this.#welcomed && !this.#stopping;
   }
@@ -92,7 +94,7 @@ export class Link {
     this.#session?.setCredits(credits);
   }
 
-  /** Leaves in good order: no new turns, the running ones are answered, at most `timeoutMs`. */
+  /** Stops gracefully: accepts no new turns, and waits up to `timeoutMs` for running turns. */
   stop(timeoutMs: number, permanent: boolean): void {
     if (this.#stopping) {
       return;
@@ -104,7 +106,7 @@ export class Link {
     } else if (this.#registered) {
       this.#session.drain(permanent);
       this.#timer = setTimeout(() => {
-        this.#log("warn", "turns were still running when the drain timeout passed", {});
+        this.#log("warn", "drain timeout expired while turns were still running", {});
         this.#session?.abort(undefined);
       }, timeoutMs);
     } else {
@@ -162,12 +164,12 @@ export class Link {
 
   #onRefused(error: CallboardError): void {
     const session = this.#session;
-    this.problem = `the node refused the actor types: ${error.message}`;
+    this.problem = `the node rejected the actor types: ${error.message}`;
     if (error.retry === "never" && this.#events.refused(error)) {
       return;
     }
     const delay = Math.max(error.retryAfterMs, this.#backoff.next(error.retry === "never" ? Infinity : RECONNECT_MAX_MS));
-    this.#complain(error.retry === "never" ? "error" : "warn", "the node refused the actor types", {
+    this.#complain(error.retry === "never" ? "error" : "warn", "the node rejected the actor types", {
       reason: error.reason,
       why: error.message,
     });
@@ -198,25 +200,25 @@ export class Link {
   #again(error: Error | undefined): void {
     this.problem = error?.message ?? "the node closed the session";
     if (error === undefined) {
-      this.#log("info", "the node ended the session; connecting again", {});
+      this.#log("info", "the node closed the session; reconnecting", {});
     } else {
-      this.#complain("warn", "no session with the node; connecting again until it works", { reason: error.message });
+      this.#complain("warn", "no session with the node; retrying", { reason: error.message });
     }
     const wasRefused = error !== undefined && this.#isRefusal(error);
     this.#timer = setTimeout(() => this.#open(), this.#backoff.next(wasRefused ? Infinity : RECONNECT_MAX_MS));
   }
 
-  /** What the server said, in place of gRPC's words for it. */
+  /** Converts a gRPC status error to a `CallboardError` with the server's reason and message. */
   #explain(error: Error): Error {
     return "metadata" in error ? errorFromStatus(error as ServiceError, this.address) : error;
   }
 
-  /** True if the server itself said that another attempt cannot help. */
+  /** Returns true if the server rejected the host with a non-retryable error. */
   #isRefusal(error: Error): boolean {
     return isCallboardError(error) && error.retry === "never" && REFUSALS.has(error.reason);
   }
 
-  /** Says it aloud once, and softly until the node takes the types again. */
+  /** Logs the first failure at the given level, and later ones at debug level until the types are registered again. */
   #complain(level: "warn" | "error", message: string, facts: Readonly<Record<string, unknown>>): void {
     this.#log(this.#complained ? "debug" : level, message, facts);
     this.#complained = true;

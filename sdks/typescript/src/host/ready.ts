@@ -1,20 +1,26 @@
 /**
- * Lanes with turns to run. Node has one thread: after some time of work the event loop gets its turn, so that results leave
- * and the node is heard, and turns that have to wait meanwhile are said to be alive.
+ * Schedules the turn queues that have work. Node.js is single-threaded, so the scheduler yields to the event loop after
+ * each time slice, which lets results be sent and frames be received. It sends heartbeats for turns that are still
+ * waiting.
  */
 import type { Execution } from "../turn/execution.js";
 import type { Lane } from "./lane.js";
 
-/** How long turns are begun in one go. */
+/** How long the scheduler starts turns before it yields to the event loop. */
 const SLICE_MS = 20;
-/** A turn that waited longer begins with its whole time. */
+/** A turn that waited longer than this gets a heartbeat when it starts, which restores its full timeout. */
 const LONG_WAIT_MS = 1_000;
-/** Waiting turns are said to be alive whenever this share of the shortest of their time limits has passed, or a long wait. */
+/**
+ * Waiting turns get a heartbeat each time this fraction of their shortest timeout has passed, or LONG_WAIT_MS if that
+ * is shorter.
+ */
 const ALIVE_SHARE = 1 / 3;
-/** How many rounds of the event loop it takes until what was said is on its way: an action may then take the thread. */
+/**
+ * The number of event loop iterations to yield, so that queued frames are sent before an action can block the thread.
+ */
 const ROUNDS = 3;
 
-/** Pumps lanes, one after the other. */
+/** Runs ready turn queues in order, in time slices. */
 export class ReadyLanes {
   readonly #lanes = new Set<Lane>();
   readonly #sayAlive: (turns: readonly Execution[]) => void;
@@ -26,7 +32,7 @@ export class ReadyLanes {
     this.#sayAlive = sayAlive;
   }
 
-  /** Adds lanes behind those that wait. */
+  /** Schedules queues after the ones that are already waiting. */
   add(lanes: Iterable<Lane>): void {
     if (this.#lanes.size === 0) {
       this.#saidMs = Date.now();
@@ -39,7 +45,7 @@ export class ReadyLanes {
     }
   }
 
-  /** Forgets all lanes. */
+  /** Removes all queues. */
   clear(): void {
     this.#lanes.clear();
   }
@@ -66,7 +72,10 @@ export class ReadyLanes {
     }
   }
 
-  /** One for all that comes in one round of the event loop: many small messages must not keep it from going on. */
+  /**
+   * Starts a time slice. All work in one event loop iteration shares it, so that many small messages cannot starve the
+   * loop.
+   */
   #beginSlice(): number {
     setImmediate(() => {
       this.#sinceMs = undefined;

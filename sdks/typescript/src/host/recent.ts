@@ -4,12 +4,12 @@
 
 const GENERATION = 8_192;
 
-/** A bounded set: at least the last 8,192 members, at most twice as many. */
+/** A bounded set that retains between the last 8,192 and the last 16,384 ids. */
 export class RecentIds {
   #young = new Set<bigint>();
   #old = new Set<bigint>();
 
-  /** Adds an id. False if it is known already. */
+  /** Adds an id. Returns false if it is already in the set. */
   add(id: bigint): boolean {
     if (this.#young.has(id) || this.#old.has(id)) {
       return false;

@@ -1,40 +1,44 @@
 /**
- * Which addresses a host keeps a session with: those that it was given, and in cluster mode those that the nodes tell.
- * Only decides; the `Fleet` opens and closes. A node is served once, whatever names it has: whoever reached it first keeps
- * it, which also makes do where the addresses that nodes tell cannot be reached from here.
+ * Decides which addresses a host connects to: the configured ones and, in cluster mode, those that nodes advertise. It
+ * does no I/O; the `ConnectionManager` opens and closes the connections.
+ *
+ * A node with several addresses gets one session, through the address that reached it first. So a configured address
+ * also works when the node's advertised address is unreachable from this host.
  */
 
-/** A node as Welcome and Topology name it. */
+/** A node's entry in a Welcome or Topology frame. */
 export interface Member {
   readonly nodeId: bigint;
   readonly address: string;
 }
 
-/** The nodes that a host knows of. */
+/** Tracks the cluster's nodes and the addresses that reach them. */
 export class Roster {
   readonly #configured: readonly string[];
   readonly #discovers: boolean;
   readonly #members = new Map<bigint, string>();
-  /** Nodes that a Topology no longer named; an older Welcome must not bring them back. */
+  /** Nodes that a Topology frame removed. An older Welcome must not add them again. */
   readonly #departed = new Set<bigint>();
-  /** Who answered at an address last. */
+  /** The node that last responded at each address. */
   readonly #answered = new Map<string, bigint>();
-  /** Where a node is being served. */
+  /** The address of each node's current session. */
   readonly #held = new Map<bigint, string>();
-  /** Where a node was served last; it gets the first try when that session is lost. */
+  /** The address of each node's most recent session. It is tried first when that session is lost. */
   readonly #last = new Map<bigint, string>();
-  /** Addresses where the last try got no answer. */
+  /** Addresses at which the last connection attempt failed. */
   readonly #failing = new Set<string>();
   #live = 0;
   #version = 0n;
 
-  /** @param discovers False to stay with the configured addresses. */
+  /** @param discovers False to use only the configured addresses. */
   constructor(configured: readonly string[], discovers: boolean) {
     this.#configured = configured;
     this.#discovers = discovers;
   }
 
-  /** A node answered at an address. False if the node is served elsewhere already. */
+  /**
+   * Records a Welcome from the node at an address. Returns false if that node already has a session at another address.
+   */
   welcomed(address: string, nodeId: bigint, nodes: readonly Member[]): boolean {
     this.#failing.delete(address);
     const before = this.#answered.get(address);
@@ -47,7 +51,7 @@ export class Roster {
       return false;
     }
     if (this.#live === 0 && nodes.length > 0) {
-      // Nothing that was known before is known to hold still.
+      // With no other session open, the known membership may be stale.
       this.#members.clear();
     }
     this.#live += 1;
@@ -63,7 +67,7 @@ export class Roster {
     return true;
   }
 
-  /** The cluster's nodes as of a version of its view. Older versions than one seen before change nothing. */
+  /** Updates the membership from a version of the cluster view. Ignores versions older than the latest one seen. */
   topology(version: bigint, nodes: readonly Member[]): void {
     if (version < this.#version || nodes.length === 0) {
       return;
@@ -81,7 +85,7 @@ export class Roster {
     }
   }
 
-  /** A session that was welcomed at an address is over. */
+  /** Records the end of a session that had received a Welcome. */
   closed(address: string): void {
     this.#live -= 1;
     const nodeId = this.#answered.get(address);
@@ -89,23 +93,23 @@ export class Roster {
       this.#held.delete(nodeId);
     }
     if (this.#live === 0) {
-      // Whoever answers next may belong to a cluster that counts its views anew.
+      // The next node to respond may belong to a new cluster, whose view versions start again from the beginning.
       this.#version = 0n;
       this.#departed.clear();
     }
   }
 
-  /** No node answered at an address. */
+  /** Records a failed connection attempt. */
   failed(address: string): void {
     this.#failing.add(address);
   }
 
-  /** True if the address was given, and not told by a node. */
+  /** Returns true if the address was configured, as opposed to advertised by a node. */
   isConfigured(address: string): boolean {
     return this.#configured.includes(address);
   }
 
-  /** The addresses to keep a session with. */
+  /** Returns the addresses that should have a session. */
   wanted(): ReadonlySet<string> {
     if (!this.#discovers) {
       return new Set(this.#configured);
@@ -124,7 +128,7 @@ export class Roster {
     return wanted;
   }
 
-  /** The one address at which a node is to be served; undefined if every one may be tried. */
+  /** Returns the address to use for a node, or undefined if all of its addresses may be tried. */
   #server(nodeId: bigint | undefined, told: ReadonlySet<string>): string | undefined {
     if (nodeId === undefined || nodeId === 0n) {
       return undefined;

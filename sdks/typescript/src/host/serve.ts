@@ -1,6 +1,4 @@
-/**
- * Running actors: `serve` connects this process to the nodes of a cluster as a host of actor types.
- */
+/** Implements `serve`, which connects this process to a cluster as a host of actor types. */
 import { randomUUID } from "node:crypto";
 
 import type { AnyActor, Binding } from "../binding.js";
@@ -25,40 +23,48 @@ export interface ServeOptions extends ServerOptions {
   /** The system that the types belong to. Default "default". */
   readonly system?: string;
   /**
-   * Which nodes to serve. "cluster" (default): every node, found through those in `server`. "sidecar": only the one that
-   * `server` names, for a host that runs beside its node.
+   * Which nodes to serve. "cluster" (the default) serves every node, and discovers them through the addresses in
+   * `server`. "sidecar" serves only the node in `server`, for a host that runs next to its node.
    */
   readonly mode?: HostMode;
-  /** How many turns may run here at a time, shared out evenly among the nodes. Default 1,000. */
+  /** The maximum number of concurrent turns on this host, divided evenly among the nodes. Default 1,000. */
   readonly maxConcurrentTurns?: number;
-  /** Facts about this host that placement may use. */
+  /** Labels that describe this host. Placement may use them. */
   readonly labels?: Readonly<Record<string, string>>;
-  /** The version of this host's code, for rollouts. Default: the label "version", else the environment's CALLBOARD_HOST_VERSION. */
+  /**
+   * The version of this host's code, for rollouts. Default: the label "version", or else the environment variable
+   * CALLBOARD_HOST_VERSION.
+   */
   readonly version?: string;
   /** How long running turns may take once the host is asked to stop. Default 25 s. */
   readonly drainTimeout?: Duration;
   /**
-   * Whether SIGTERM and SIGINT stop the host and then end the process with code 0; the second signal ends it at once.
-   * Default true. The host drains after the web servers of the process have finished. If other code listens to the signal too, the
-   * process ends when that code has finished. Both together may take another `drainTimeout`. With false call `stop` yourself.
+   * Whether SIGTERM and SIGINT stop the host gracefully and then exit the process with code 0. A second signal exits
+   * immediately. Default true.
+   *
+   * The host drains after the process's web servers have finished their requests. If your code also listens for the
+   * signal, the process exits when that code has finished. These two waits together may take another `drainTimeout`.
+   *
+   * If false, call `host.stop()` yourself.
    */
   readonly handleSignals?: boolean;
-  /** Where log lines go. Default: standard error, from "info" on. */
+  /** The logger for the SDK and for `ctx.log`. Default: standard error, at level "info" and above. */
   readonly logger?: Logger;
 }
 
 /** A running host. */
 export interface Host {
-  /** True while a node may send turns. The host reconnects by itself, for ever. */
+  /** True while at least one node can send turns. The host reconnects automatically and indefinitely. */
   readonly connected: boolean;
-  /** Whether the host has a session with a node now, and if not, why. */
+  /** Returns whether the host currently has a session with a node, and the reason if it has none. */
   health(): HostHealth;
-  /** Settles when the host has ended. */
+  /** Resolves when the host has stopped. */
   readonly closed: Promise<void>;
   /**
-   * Leaves in good order: no new turns, the running ones are answered.
+   * Stops the host gracefully: it accepts no new turns and finishes the running ones.
    *
-   * @param options.permanent True if no successor is expected, so that the server need not keep calls waiting for one.
+   * @param options.permanent True if no replacement host is expected, so the server need not keep calls waiting for
+   *   one.
    */
   stop(options?: { readonly permanent?: boolean }): Promise<void>;
 }
@@ -67,10 +73,11 @@ const DEFAULT_TURNS = 1_000;
 const DEFAULT_DRAIN: Duration = "25s";
 
 /**
- * Runs actors. Waits until a node is there and has taken the types, then gives the running host.
+ * Starts a host for the given actor types. Resolves once a node is reachable and has registered the types.
  *
- * @throws CallboardError if the node refuses the types, TypeError if there is none, if two actors have the same type name, a
- * sidecar host is given several nodes, or the settings of the connection cannot be used.
+ * @throws CallboardError if the node rejects the types.
+ * @throws TypeError if `actors` is empty, two actors have the same type name, a sidecar host has several nodes, or the
+ *   connection settings are invalid.
  */
 export async function serve(options: ServeOptions): Promise<Host> {
   if (options.actors.length === 0) {
@@ -80,7 +87,7 @@ export async function serve(options: ServeOptions): Promise<Host> {
   for (const actor of options.actors) {
     const binding = bind(actor);
     if (bindings.has(binding.def.type)) {
-      throw new TypeError(`Two actors are both named "${binding.def.type}"; a type has one implementation.`);
+      throw new TypeError(`Two actors are both named "${binding.def.type}"; each type name must have exactly one implementation.`);
     }
     bindings.set(binding.def.type, binding);
   }
@@ -115,13 +122,13 @@ export async function serve(options: ServeOptions): Promise<Host> {
   };
 }
 
-/** Whoever calls an action "setup" may mean one that runs when it is called, and not at the start of each life too. */
+/** Warns about an action named "setup". Its author may not know that it also runs automatically on each activation. */
 function warnOfSetup({ def, actions }: Binding, logger: Logger): void {
   const name = INIT_NAMES.find((each) => each.toLowerCase() === "setup" && actions.has(each));
   if (name !== undefined) {
     const message =
-      `the action "${name}" runs by itself at the start of each life of an actor, before any call: name it "init" to say so, or ` +
-      "otherwise if only you shall call it";
+      `the action "${name}" runs automatically each time an actor is activated, before any call: rename it to "init" if that is ` +
+      "intended, or to another name if it should run only when called";
     logger.log("warn", message, { type: def.type });
   }
 }

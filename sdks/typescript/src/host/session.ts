@@ -1,6 +1,6 @@
 /**
- * One session: one stream to one node, from Hello to its end. It belongs to the `Link`, which opens the next one. All of
- * its work is synchronous reaction to frames; nothing in it waits.
+ * A host session: one stream to one node, from Hello until the stream closes. Its `NodeConnection` opens the next
+ * session. The session handles all frames synchronously and never awaits.
  */
 import { fromBinary } from "@bufbuild/protobuf";
 import type { ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
@@ -25,39 +25,42 @@ import { Lane } from "./lane.js";
 import { ReadyLanes } from "./ready.js";
 import { RecentIds } from "./recent.js";
 
-/** The stream of a session: encoded messages out, encoded messages in. */
+/** The gRPC stream of a session, which carries encoded messages in both directions. */
 export type SessionStream = ClientDuplexStream<Buffer, Buffer>;
 
-/** What a session needs to know. */
+/** The configuration of a session. */
 export interface SessionConfig {
   readonly who: Introduction;
   readonly system: string;
-  /** By actor type. */
+  /** The bindings, keyed by actor type name. */
   readonly bindings: ReadonlyMap<string, Binding>;
   readonly logger: Logger;
 }
 
-/** What a session tells its link. */
+/** The events that a session reports to its `NodeConnection`. */
 export interface SessionEvents {
-  /** The node answered Hello. False ends the session before it offers anything. */
+  /** The node sent Welcome. Return false to close the session before it registers any types. */
   welcomed(welcome: Welcome): boolean;
-  /** The nodes of the cluster changed. */
+  /** The cluster's membership changed. */
   topology(topology: Topology): void;
-  /** The node has taken the types: turns may come. */
+  /** The node has registered the types, and may send turns. */
   registered(): void;
-  /** The node refused the types. */
+  /** The node rejected the types. */
   refused(error: CallboardError): void;
-  /** The node is leaving and everything that it sent is answered: time for another session. */
+  /** The node is draining and all of its turns have finished, so a new session should be opened. */
   left(): void;
-  /** The stream is over, with an error unless both sides agreed. */
+  /** The stream closed. `error` is undefined after a clean shutdown. */
   closed(error: Error | undefined): void;
 }
 
-/** Longest wait for Welcome. */
+/** How long to wait for Welcome. */
 const WELCOME_TIMEOUT_MS = 10_000;
-/** How much later than the node a host ends a turn for its time: the node knows what is to become of the call. */
+/**
+ * How long after a turn's deadline the host aborts it. The node should time out first, because it decides the call's
+ * fate.
+ */
 const NODE_FIRST_MS = 100;
-/** How long the node may take to close the stream once the host did. */
+/** How long the node may take to close the stream after the host has closed its side. */
 const CLOSE_TIMEOUT_MS = 2_000;
 
 /** A host's side of one stream. */
@@ -103,12 +106,12 @@ export class Session implements LaneEvents {
     stream.on("end", () => this.#close(undefined));
     this.#writer.push(frames.hello(config.who, credits));
     this.#timeout = setTimeout(
-      () => this.abort(new Error("The server did not answer Hello within 10 s.")),
+      () => this.abort(new Error("The server did not respond to Hello within 10 s.")),
       WELCOME_TIMEOUT_MS,
     );
   }
 
-  /** Offers the types; answered by `registered` or `refused`. */
+  /** Registers the types. The result is reported through the `registered` or `refused` event. */
   register(): void {
     const defs = [...this.#config.bindings.values()].map(({ def }) => def);
     const types = defs.map(definitionOf);
@@ -121,7 +124,7 @@ export class Session implements LaneEvents {
     this.#writer.push(frames.register(this.#registerId, this.#config.system, types, descriptorSetOf(defs)));
   }
 
-  /** Sets how many turns may come at a time. */
+  /** Sets the maximum number of concurrent turns. */
   setCredits(credits: number): void {
     if (credits !== this.#credits && !this.#over) {
       this.#credits = credits;
@@ -129,7 +132,7 @@ export class Session implements LaneEvents {
     }
   }
 
-  /** Asks the node to send no more turns; the stream is closed when the last one is answered. */
+  /** Asks the node to stop sending turns. The stream is closed when the last turn has finished. */
   drain(permanent: boolean): void {
     this.#closing = true;
     if (this.#nodeLeaves) {
@@ -139,7 +142,7 @@ export class Session implements LaneEvents {
     }
   }
 
-  /** Ends the session at once: results of running turns are dropped. */
+  /** Closes the session immediately. The results of running turns are dropped. */
   abort(error: Error | undefined): void {
     if (!this.#over) {
       this.#close(error);
@@ -147,7 +150,7 @@ export class Session implements LaneEvents {
     }
   }
 
-  // === frames in ===
+  // === incoming frames ===
 
   #receive(message: Buffer): void {
     if (this.#over) {
@@ -171,7 +174,7 @@ export class Session implements LaneEvents {
         this.#control(frame);
       }
     }
-    // Only now: what the node says must be heard before actions take the thread.
+    // Start turns last, so that control frames are handled before an action can block the thread.
     this.#ready.add(touched);
   }
 
@@ -196,14 +199,14 @@ export class Session implements LaneEvents {
         this.#drained = this.#closing;
         return this.#closeIfDone();
       case "draining":
-        this.#config.logger.log("info", "the node is leaving; finishing turns, then reconnecting", {});
+        this.#config.logger.log("info", "the node is draining; finishing running turns, then reconnecting", {});
         this.#nodeLeaves = true;
         this.#drained = true;
         return this.#closeIfDone();
       case "topology":
         return this.#events.topology(frame.value);
       default:
-        // Deactivated: nothing is kept between runs. Unknown: a later minor version.
+        // Ignore "deactivated", because no state is cached between runs, and unknown frames from a later minor version.
         return;
     }
   }
@@ -251,7 +254,7 @@ export class Session implements LaneEvents {
     const binding = this.#config.bindings.get(actor.type);
     const first = run.turns[0];
     if (run.state.case === "stateToken" && first !== undefined) {
-      // Hello promised no cache of states, so no token can be known here.
+      // This host announced no state cache in Hello, so it cannot resolve a state token.
       this.#writer.push(frames.stateMissing(first.turnId));
       return undefined;
     }
@@ -283,7 +286,7 @@ export class Session implements LaneEvents {
   }
 
   #unknownType(actor: ActorAddress, { action, attempt, requestId }: Turn): TurnEnd {
-    const why = `This host does not run actors of type "${actor.type}". Nothing was run.`;
+    const why = `This host does not serve actors of type "${actor.type}". The action did not run.`;
     const error = new CallboardError(Code.NOT_FOUND, "UNKNOWN_ACTION", why);
     const facts = { actor: addressText(actor), action, attempt, requestId, reason: error.reason, why };
     this.#config.logger.log("error", "a turn could not be run", facts);
@@ -340,7 +343,10 @@ export class Session implements LaneEvents {
     }
   }
 
-  /** Gives a timer to the turns that are still running: most end before one is needed. */
+  /**
+   * Starts timeout timers for the turns that are still running. This is deferred because most turns finish before they
+   * need one.
+   */
   #watchTurns(): void {
     const started = this.#unwatched;
     this.#unwatched = [];
@@ -355,7 +361,7 @@ export class Session implements LaneEvents {
     }
   }
 
-  // === the end ===
+  // === shutdown ===
 
   #closeIfDone(): void {
     if (this.#drained && this.#turns.size === 0 && !this.#over && !this.#halfClosed) {

@@ -1,17 +1,17 @@
 /**
- * Ends a host and its process on SIGTERM and SIGINT: first the web servers finish, then the host drains.
+ * Shuts down a host and its process on SIGTERM and SIGINT: waits for the web servers to finish, then drains the host.
  */
 import type { Logger } from "../logger.js";
 import type { Fleet } from "./fleet.js";
 import { WebServers } from "./web-servers.js";
 
-/** Conventional exit code of a process that a signal ended: 128 + its number. */
+/** The conventional exit codes of a process that a signal terminated: 128 + the signal number. */
 const SIGNALS = { SIGTERM: 143, SIGINT: 130 } as const;
 
 /**
- * Listens to the signals until the returned function is called.
+ * Installs the signal handlers. Returns a function that removes them.
  *
- * @param timeoutMs How long the rest of the process may take to finish, before and after the drain together.
+ * @param timeoutMs The total time that the rest of the process may take to finish, before and after the drain.
  */
 export function stopOnSignals(fleet: Fleet, timeoutMs: number, logger: Logger): () => void {
   const servers = new WebServers();
@@ -20,16 +20,16 @@ export function stopOnSignals(fleet: Fleet, timeoutMs: number, logger: Logger): 
   const stop = async (othersListen: boolean): Promise<void> => {
     const beganMs = performance.now();
     if (!(await servers.finished(othersListen, timeoutMs))) {
-      logger.log("warn", "a web server has not finished in time; draining the host", { waitedMs: timeoutMs });
+      logger.log("warn", "a web server did not finish in time; draining the host", { waitedMs: timeoutMs });
     }
     const leftMs = Math.max(0, timeoutMs - (performance.now() - beganMs));
     await fleet.stop(false);
     if (!othersListen) {
       process.exit(0);
     }
-    // The other listeners have something to finish as well. Nothing of the host keeps the process alive now.
+    // The other signal listeners may still have work to finish. At this point the host does not keep the process alive.
     setTimeout(() => {
-      logger.log("warn", "the process ends though something in it goes on: connections of a web server, for example", {
+      logger.log("warn", "shutdown timed out; exiting although work is pending, such as open web server connections", {
         waitedMs: timeoutMs,
       });
       process.exit(0);
@@ -44,7 +44,7 @@ export function stopOnSignals(fleet: Fleet, timeoutMs: number, logger: Logger): 
       stopping = true;
       void stop(process.listenerCount(signal) > 1);
     };
-    // First, so that it still counts listeners that were added with `once`, and sees servers before they are closed.
+    // Run before other listeners, in order to count those added with `once` and to see servers before they are closed.
     process.prependListener(signal, listener);
     return [signal, listener] as const;
   });

@@ -1,20 +1,27 @@
 /**
- * Finds out when the web servers of this process have finished. Their last requests may still call actors, so the host drains after
- * them. Node's diagnostics channels report the connections and requests of every server, whatever framework made it.
+ * Detects when the web servers of this process have finished. Their last requests may still call actors, so the host
+ * drains after them. Node's diagnostics channels report the connections and requests of every server, regardless of
+ * framework.
  */
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { ServerResponse } from "node:http";
 import type { Server, Socket } from "node:net";
 import { setTimeout } from "node:timers/promises";
 
-/** How long a server may take to stop listening. One that takes longer, such as a metrics endpoint, is not shutting down. */
+/**
+ * How long to wait for a server to stop listening. A server that takes longer, such as a metrics endpoint, is assumed
+ * not to be shutting down.
+ */
 const STOP_LISTENING_MS_MAX = 5_000;
 const POLL_MS = 25;
 
-/** Watches the servers of this process, from its creation until `close`. */
+/** Tracks the connections and requests of this process's servers, from construction until `close`. */
 export class WebServers {
   readonly #sockets = new Set<Socket & { readonly server?: Server }>();
-  /** By connection, because a pipelined response gets no "close" event if its connection ends first. */
+  /**
+   * The open responses, grouped by connection, because a pipelined response gets no "close" event if its connection
+   * ends first.
+   */
   readonly #responses = new Map<Socket, Set<ServerResponse>>();
   readonly #channels = Object.entries({
     "net.server.socket": (message: unknown) => keepWhileOpen(this.#sockets, (message as { socket: Socket }).socket),
@@ -26,14 +33,14 @@ export class WebServers {
   }
 
   /**
-   * Waits for the requests that are unanswered now, and for the servers that the program closes. False if that took too long. Call it
-   * before the program's own signal listeners run.
+   * Waits for the currently unanswered requests, and for the servers that the program closes. Returns false on timeout.
+   * Call it before the program's own signal listeners run.
    *
-   * @param mayClose True if the program listens to the signal, and so may close its servers.
+   * @param mayClose True if the program listens for the signal, and so may close its servers.
    */
   async finished(mayClose: boolean, timeoutMs: number): Promise<boolean> {
     const listening = listeningServers();
-    // A response that has begun may be a live feed, which only the closing of its server ends.
+    // Skip responses that have started: they may be live feeds, which end only when their server is closed.
     const unanswered = new Set(this.#openResponses().filter(({ headersSent }) => !headersSent));
     const beganMs = performance.now();
     const isBusy = (waitedMs: number): boolean =>
@@ -49,7 +56,7 @@ export class WebServers {
     return true;
   }
 
-  /** Stops watching. */
+  /** Stops tracking. */
   close(): void {
     this.#channels.forEach(([name, listener]) => unsubscribe(name, listener));
   }

@@ -1,30 +1,33 @@
 /**
- * Carries what a version of the code does not know. A codec may drop members that it has no place for; while hosts of two
- * versions run side by side, those belong to the newer one and must outlive a turn on the older.
+ * Preserves state fields that this version of the code does not know. A codec may drop such fields when it decodes.
+ * During a rolling deploy they belong to the newer version, and must survive a turn on an older host.
  */
 import { dropsAny, isMembers, originsOf, textOf } from "./elements.js";
 import type { Part } from "./parts.js";
 
-/** A value before and after a turn, as JSON and as the actor has it. */
+/** One value of the state before and after a turn, both as JSON and in decoded form. */
 interface Carried {
-  /** What was stored. */
+  /** The stored JSON. */
   readonly read: unknown;
-  /** The same after a decoding and an encoding: what the codec has a place for. */
+  /** The stored JSON after decoding and encoding it again. It has only the fields that the codec knows. */
   readonly known: unknown;
-  /** What is to be stored now. Changed in place. */
+  /** The JSON that is about to be stored. Modified in place. */
   readonly written: unknown;
-  /** The objects that the codec made of what was stored; undefined where it made something else. */
+  /**
+   * The identities of the decoded objects before the turn; undefined if the decoded value is not a plain object or
+   * array.
+   */
   readonly was: Part | undefined;
-  /** What the actor has there now. */
+  /** The decoded value after the turn. */
   readonly is: unknown;
 }
 
 /**
- * Adds to `written` what `read` had and the codec dropped.
+ * Copies the fields that the codec dropped from `read` into `written`.
  *
- * @param place Where this is, for the answer.
- * @returns The lists and objects that had members of which nobody can tell whose they are now. Those are lost: at another element
- * or object they would be wrong.
+ * @param place The path of this value, for the result.
+ * @returns The paths of arrays and objects whose unknown fields were lost, because their owner could not be identified
+ *   after the turn. Attaching them to the wrong element would corrupt the state.
  */
 export function carryUnknown(value: Carried, place: string): string[] {
   const { read, known, written, was, is } = value;
@@ -64,7 +67,8 @@ function carryElements(
     const inner = { read: read[origin], known: known[origin], written: element, was: was?.inner[origin], is: memberOf(is, index) };
     return carryUnknown(inner, `${place}[${index}]`);
   });
-  // An element that is gone took its members with it, unless it may be one of those that nobody recognised.
+  // The unknown fields of a removed element are not a loss. Report one only if an unmatched element might be that
+  // element.
   const mayBeThere = !sure && origins.some((origin, index) => origin === undefined && isMembers(written[index]));
   const left = mayBeThere && read.some((element, index) => !origins.includes(index) && dropsAny(element, known[index]));
   return left ? [...lost, place] : lost;
@@ -74,14 +78,14 @@ function memberOf(value: unknown, name: string | number): unknown {
   return typeof value === "object" && value !== null ? (value as Record<string | number, unknown>)[name] : undefined;
 }
 
-/** True if an object took the place of another one, which its id shows. */
+/** Returns true if the two objects have different ids, which means that one replaced the other. */
 function isAnother(before: Readonly<Record<string, unknown>>, after: Readonly<Record<string, unknown>>): boolean {
   return before["id"] !== undefined && after["id"] !== undefined && before["id"] !== after["id"];
 }
 
 /**
- * True if an object may be another one than that which was read there: it is a new one, and nothing in it that says something is as
- * before. A changed copy, `{ ...card, name }`, has kept something.
+ * Returns true if the object may have been replaced with an unrelated one: it is a new instance, and shares no
+ * distinctive field value with the old one. A modified copy, such as `{ ...card, name }`, does share one.
  */
 function isReplaced({ known, written, was, is }: Carried): boolean {
   if (was === undefined || was.value === is || !isMembers(known) || !isMembers(written)) {
@@ -91,7 +95,9 @@ function isReplaced({ known, written, was, is }: Carried): boolean {
   return textOf(known) !== textOf(written) && !Object.entries(known).some(hasKept);
 }
 
-/** False for what many things have: two that are equal in it may be two things. */
+/**
+ * Returns false for values too common to identify an object: booleans, zero, null, and empty strings and collections.
+ */
 function saysSomething(value: unknown): boolean {
   return typeof value === "object" && value !== null ? Object.keys(value).length > 0 : Boolean(value) && value !== true;
 }

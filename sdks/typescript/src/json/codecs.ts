@@ -1,23 +1,21 @@
-/**
- * Codecs for the usual values that JSON has no form for, in the form that all SDKs share (sdks/JSON.md).
- */
+/** Codecs for common types that JSON cannot represent. They use the encoding that all SDKs share (sdks/JSON.md). */
 import type { ValueCodec } from "../codec.js";
 import { messageOf } from "../errors.js";
 import { ExactNumber } from "./exact-number.js";
 
 type Members = Readonly<Record<string, unknown>>;
 
-/** What the values in a collection are, if they need codecs themselves. */
+/** The codecs of a map's keys and values. */
 interface MapCodecs<K, V> {
-  /** Default: text. */
+  /** The codec of the keys. Default: keys must be strings. */
   readonly keys?: ValueCodec<K>;
-  /** Default: what JSON has. */
+  /** The codec of the values. Default: values must be JSON-compatible. */
   readonly values?: ValueCodec<V>;
 }
 
 /**
- * A `Map`, as an object: `codecs.map({ keys: codecs.number, values: codecs.date })`. Keys that are no text need a
- * codec. Those that are whole numbers come first, in their order, when it comes back.
+ * Encodes a `Map` as an object: `codecs.map({ keys: codecs.number, values: codecs.date })`. Keys that are not strings
+ * need a codec. After decoding, integer keys come first, in ascending order.
  */
 function mapCodec<K extends string = string, V = unknown>(how?: MapCodecs<K, V>): ValueCodec<Map<K, V>>;
 function mapCodec<K, V = unknown>(how: MapCodecs<K, V> & { readonly keys: ValueCodec<K> }): ValueCodec<Map<K, V>>;
@@ -31,7 +29,7 @@ function mapCodec<K, V>({ keys, values }: MapCodecs<K, V> = {}): ValueCodec<Map<
         }),
       );
       if (members.size < map.size) {
-        throw new TypeError("Two keys of the map have the same text.");
+        throw new TypeError("Two keys of the map encode to the same string.");
       }
       return Object.fromEntries(members);
     },
@@ -49,23 +47,23 @@ function mapCodec<K, V>({ keys, values }: MapCodecs<K, V> = {}): ValueCodec<Map<
 
 /** Ready-made codecs, for `codec`, `perAction` and `defineChannel`. */
 export const codecs = {
-  /** A `Date`, as `"2026-12-18T09:30:00.123Z"`. */
+  /** Encodes a `Date` as an ISO 8601 string, such as `"2026-12-18T09:30:00.123Z"`. */
   date: {
     encode(date: Date): string {
       if (typeof (date as Partial<Date> | null | undefined)?.toISOString !== "function") {
         return unlike(date, "a Date");
       }
-      return Number.isNaN(date.valueOf()) ? unlike(date, "a point in time") : date.toISOString();
+      return Number.isNaN(date.valueOf()) ? unlike(date, "a valid timestamp") : date.toISOString();
     },
     decode(json: unknown): Date {
       const date = new Date(typeof json === "string" ? json : Number.NaN);
       if (Number.isNaN(date.getTime())) {
-        return unlike(json, "a point in time");
+        return unlike(json, "a valid timestamp");
       }
-      return ZONED.test(json as string) ? date : unlike(json, 'a point in time: it has no zone, write "Z" or "+01:00" behind it');
+      return ZONED.test(json as string) ? date : unlike(json, 'a valid timestamp: it has no time zone; append "Z" or an offset such as "+01:00"');
     },
   },
-  /** A `Uint8Array`, as base64. */
+  /** Encodes a `Uint8Array` as base64. */
   bytes: {
     encode: (bytes: Uint8Array) => Buffer.from(bytes).toString("base64"),
     decode: (json: unknown): Uint8Array =>
@@ -73,15 +71,15 @@ export const codecs = {
         ? new Uint8Array(Buffer.from(json, "base64"))
         : unlike(json, "base64"),
   },
-  /** A `bigint` of any size, as a whole number. */
+  /** Encodes a `bigint` of any size as a JSON integer. */
   bigint: {
     encode: (value: bigint) => (Number.isSafeInteger(Number(value)) ? Number(value) : value),
     decode: (json: unknown): bigint =>
       typeof json === "bigint" || Number.isInteger(json) || (typeof json === "string" && /^-?\d+$/.test(json))
         ? BigInt(json as number)
-        : unlike(json, "a whole number"),
+        : unlike(json, "an integer"),
   },
-  /** A decimal with all its digits, as text: `"12.50"`. Others may have written it as a number. */
+  /** Encodes a decimal as a string with all its digits, such as `"12.50"`. Also decodes JSON numbers. */
   decimal: {
     encode: (text: string) => new ExactNumber(text).toString(),
     decode: (json: unknown): string =>
@@ -89,7 +87,7 @@ export const codecs = {
         ? new ExactNumber(String(json)).toString()
         : unlike(json, "a decimal"),
   },
-  /** A `number`, for the keys of a map. */
+  /** Converts a `number`. Use it for numeric map keys. */
   number: {
     encode: (value: number) => value,
     decode(json: unknown): number {
@@ -97,20 +95,20 @@ export const codecs = {
       return Number.isFinite(value) ? value : unlike(json, "a number");
     },
   },
-  /** An array whose elements need a codec. */
+  /** Encodes an array whose elements need a codec. */
   list: <T>(elements: ValueCodec<T>): ValueCodec<T[]> => ({
     encode: (list) => Array.from(list, (element, index) => at(`[${index}]`, () => elements.encode(element))),
     decode: (json) => arrayOf(json).map((element, index) => at(`[${index}]`, () => elements.decode(element))),
   }),
-  /** A `Set`, as an array. */
+  /** Encodes a `Set` as an array. */
   set: <T = string>(elements?: ValueCodec<T>): ValueCodec<Set<T>> => ({
     encode: (set) => [...plain(set, "Set")].map((element) => (elements === undefined ? element : elements.encode(element))),
     decode: (json) => new Set(elements === undefined ? (arrayOf(json) as T[]) : codecs.list(elements).decode(json)),
   }),
   map: mapCodec,
   /**
-   * An object with members that need codecs: `codecs.object<Event>({ at: codecs.date })`. The others stay as they are, and so
-   * do members that this version of the code does not know.
+   * Encodes an object in which some fields need codecs: `codecs.object<Event>({ at: codecs.date })`. All other fields
+   * are passed through, including those that this version of the code does not know.
    */
   object: <T extends object>(members: { readonly [K in keyof T]?: ValueCodec<NonNullable<T[K]>> }): ValueCodec<T> => {
     const convert = (from: Members, how: "encode" | "decode"): Members => {
@@ -130,28 +128,35 @@ export const codecs = {
   },
 } as const;
 
-/** Refuses a subclass, such as a bounded cache. By name, because a test runner may have its own `Map` and `Set`. */
+/**
+ * Rejects subclasses of `Map` and `Set`, such as a bounded cache. Compares names, because a test runner may have its
+ * own `Map` and `Set` classes.
+ */
 function plain<T extends object>(collection: T, name: "Map" | "Set"): T {
   const own = collection.constructor.name;
   if (own !== name && Object.prototype.toString.call(collection) === `[object ${name}]`) {
-    throw new TypeError(`a ${own} would come back as a plain ${name}; write a codec for it`);
+    throw new TypeError(`a ${own} would be decoded as a plain ${name}; write a codec for it`);
   }
   return collection;
 }
 
-/** JSON has no place for it, and the key would be gone. */
+/** Rejects an undefined map value, because JSON would drop its key. */
 function valueOf(value: unknown): unknown {
-  return value === undefined ? unlike(value, "a value: write null, or delete the key") : value;
+  return value === undefined ? unlike(value, "a JSON value: use null, or delete the key") : value;
 }
 
-/** A number would come back as text, if no codec makes it a number again. */
+/**
+ * Converts a map key to a string. Rejects other key types without a codec, because they would be decoded as strings.
+ */
 function keyText(key: unknown, hasCodec: boolean): string {
   return typeof key === "string" || hasCodec
     ? String(key)
-    : unlike(key, "text, as keys are without a codec: write codecs.map({ keys: codecs.number })");
+    : unlike(key, "a string, and other map keys need a codec: use codecs.map({ keys: codecs.number })");
 }
 
-/** Texts that are the same point in time on every machine: a day in ISO 8601 begins in UTC, a time of day needs a zone. */
+/**
+ * Matches timestamps that do not depend on the local time zone: a date alone (UTC in ISO 8601), or a time with a zone.
+ */
 const ZONED = /^\d{4}(?:-\d{2}){0,2}$|:\d{2}.*(?:Z|UTC?|GMT|[ECMP][SD]T|[+-]\d{2}(?::?\d{2})?$)/i;
 const BASE64 = /^[\w+/-]*={0,2}$/;
 
@@ -167,13 +172,13 @@ function membersOf(json: unknown): Members {
   return typeof json === "object" && json !== null && !Array.isArray(json) ? (json as Members) : unlike(json, "an object");
 }
 
-/** Adds the place to what is wrong. */
+/** Runs a conversion, and prefixes the message of any error with the path. */
 function at<T>(place: string, convert: () => T): T {
   try {
     return convert();
   } catch (error) {
     const why = messageOf(error);
-    // What is wrong further inside begins with its own place.
+    // An error from a nested value already starts with its own path.
     throw new TypeError(`${place}${/^[.[]/.test(why) ? "" : ": "}${why}`, { cause: error });
   }
 }

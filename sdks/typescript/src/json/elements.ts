@@ -1,5 +1,6 @@
 /**
- * Recognises the elements of a list after a turn by what they say, and only where that is sure.
+ * Matches the elements of an array after a turn to the elements before it, by content. Ambiguous elements stay
+ * unmatched.
  */
 import { writeJson } from "./write.js";
 
@@ -7,19 +8,22 @@ type Members = Readonly<Record<string, unknown>>;
 type List = readonly unknown[];
 type Place = number | undefined;
 
-/** What names an element, if all have it and no two the same. A `Map` is often stored as a list of its entries. */
+/**
+ * The fields that can identify an element, if every element has a unique value. The last one covers a `Map` that is
+ * stored as an array of entries.
+ */
 const NAMES = ["id", "_id", "uuid", "key", "sku", "name", "first of an entry"] as const;
 type Name = (typeof NAMES)[number];
 
-/** Where elements were before. */
+/** The positions that an array's elements had before the turn. */
 export interface Origins {
-  /** For each element its earlier place; undefined for a new one, and for one that may be any. */
+  /** The previous index of each element; undefined if the element is new or ambiguous. */
   readonly origins: readonly Place[];
-  /** True if those without an earlier place are new. */
+  /** True if every element without a previous index is known to be new. */
   readonly sure: boolean;
 }
 
-/** Finds the earlier places of a list's elements. */
+/** Finds the previous index of each element of an array. */
 export function originsOf(before: List, after: List): Origins {
   const name = NAMES.find((each) => areNamedBy(before, each) && areNamedBy(after, each));
   if (name !== undefined) {
@@ -39,7 +43,10 @@ export function originsOf(before: List, after: List): Origins {
   return { origins, sure: false };
 }
 
-/** Elements that say the same as before, wherever they are. Of several that are alike, nobody knows which one is gone. */
+/**
+ * Matches elements whose JSON is unchanged, at any position. Identical elements are matched only if their count is
+ * unchanged, because otherwise it is unknown which one was removed.
+ */
 function unchanged(said: readonly string[], says: readonly string[]): Place[] {
   const origins: Place[] = says.map(() => undefined);
   const earlier = placesOf(said);
@@ -52,7 +59,10 @@ function unchanged(said: readonly string[], says: readonly string[]): Place[] {
   return origins;
 }
 
-/** Adds those that are still in their place, with words that no other element has: only their numbers were changed, say. */
+/**
+ * Also matches elements that kept their index and have a unique, unchanged set of string fields, for example because
+ * only their numbers changed.
+ */
 function stayed(before: List, after: List, origins: readonly Place[]): Place[] {
   const earlier = placesOf(before.map(wordsOf));
   const now = placesOf(after.map(wordsOf));
@@ -65,7 +75,7 @@ function stayed(before: List, after: List, origins: readonly Place[]): Place[] {
 
 function nameOf(element: unknown, name: Name): unknown {
   if (name === "first of an entry") {
-    // A number there may be a rank, which others take over.
+    // A numeric first item may be a rank that moves between elements, so it does not identify one.
     return Array.isArray(element) && typeof element[0] === "string" ? element[0] : undefined;
   }
   return isMembers(element) ? element[name] : undefined;
@@ -89,12 +99,12 @@ function placesOf(texts: readonly string[]): Map<string, number[]> {
   return places;
 }
 
-/** What a value says, to compare it. */
+/** Returns a value's JSON text, for comparison. */
 export function textOf(element: unknown): string {
   return writeJson(element, "") ?? "";
 }
 
-/** An element's members that are text, or how an entry begins: what people tell it by. */
+/** Returns a signature of an element: its string fields or, for an entry, its key. */
 function wordsOf(element: unknown): string {
   if (Array.isArray(element)) {
     return beginOf(element);
@@ -103,12 +113,15 @@ function wordsOf(element: unknown): string {
   return words.length === 0 ? "" : JSON.stringify(words);
 }
 
-/** The key of an entry; empty for a list that is none. */
+/** Returns the key of a [key, value] entry, or "" if the array is not an entry. */
 function beginOf([first]: List): string {
   return typeof first === "object" ? "" : textOf(first);
 }
 
-/** False if another element was put in the place: one without a word of the earlier one that no other element has. */
+/**
+ * Returns false if the element at an index was replaced, that is, if it kept none of the old element's unique string
+ * fields.
+ */
 function keepsWords(place: number, listBefore: List, listAfter: List): boolean {
   const before = listBefore[place];
   const after = listAfter[place];
@@ -128,7 +141,7 @@ function keepsWords(place: number, listBefore: List, listAfter: List): boolean {
   );
 }
 
-/** True if a codec dropped members of a value. */
+/** Returns true if a codec dropped any field of a value. */
 export function dropsAny(read: unknown, known: unknown): boolean {
   if (Array.isArray(read)) {
     return !Array.isArray(known) || read.some((element, place) => dropsAny(element, known[place]));
@@ -139,7 +152,7 @@ export function dropsAny(read: unknown, known: unknown): boolean {
   );
 }
 
-/** True for what JSON calls an object. */
+/** Returns true if the value is a JSON object. */
 export function isMembers(value: unknown): value is Members {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }

@@ -1,33 +1,33 @@
-/**
- * Numbers that no JavaScript number can hold.
- */
+/** Represents JSON numbers that a JavaScript `number` cannot hold exactly. */
 
 /**
- * A decimal with more digits than a `number` has, as another language may have written it. It is passed on with all of
- * them. Whole numbers beyond 2^53 are `bigint`s and none of these.
+ * A decimal with more digits than a `number` can hold, for example one that another language wrote. It is encoded again
+ * with all of its digits. Integers beyond 2^53 are decoded as `bigint`s instead.
  */
 export class ExactNumber {
   readonly #text: string;
 
-  /** @throws TypeError if the text is no number as JSON has them. */
+  /** @throws TypeError if the text is not a valid JSON number. */
   constructor(text: string) {
     if (!/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/.test(text)) {
-      throw new TypeError(`"${text}" is no number.`);
+      throw new TypeError(`"${text}" is not a valid JSON number.`);
     }
     this.#text = text;
   }
 
-  /** The number with all its digits. */
+  /** Returns the number with all its digits. */
   toString(): string {
     return this.#text;
   }
 
-  /** The nearest `number`, so that it can be computed with like any other. */
+  /** Returns the nearest `number`, so that the value works in arithmetic. */
   valueOf(): number {
     return Number(this.#text);
   }
 
-  /** The text, for logs; state, arguments and replies have the number itself. */
+  /**
+   * Returns the digits as a string, for `JSON.stringify` in logs. States, arguments and replies encode a JSON number.
+   */
   toJSON(): string {
     return this.#text;
   }

@@ -1,13 +1,11 @@
-/**
- * The SDK's own JSON, for values that travel as text: the saga of an actor whose state is a message, for example.
- */
+/** Exposes the SDK's JSON encoding, for values that you store as text, such as saga progress in a protobuf state. */
 import { readJson } from "./read.js";
 import { writeJson } from "./write.js";
 
-/** Like `JSON`, but it neither rounds numbers nor drops what JSON cannot hold. */
+/** Like `JSON`, but never rounds numbers, and throws instead of dropping values that JSON cannot represent. */
 export const exactJson = {
-  /** @throws SyntaxError if the text is no JSON. */
+  /** @throws SyntaxError if the text is not valid JSON. */
   parse: readJson,
-  /** @throws TypeError if a part of the value would not come back as it is; it says which. */
+  /** @throws TypeError with the path of any part of the value that would not survive a round trip. */
   stringify: (value: unknown): string | undefined => writeJson(value, "value"),
 } as const;

@@ -1,8 +1,6 @@
-/**
- * Which parts of a type JSON cannot keep, as far as the compiler can tell.
- */
+/** Compile-time detection of types that JSON cannot represent. */
 
-/** How deep the compiler looks; what is deeper is found out when it is written. */
+/** Limits the recursion depth. Deeper values are checked at run time, when they are encoded. */
 type Depth = [never, 0, 1, 2, 3, 4, 5];
 
 type Scalar = string | number | bigint | boolean | null | undefined;
@@ -18,7 +16,10 @@ type Foreign =
   | ArrayBuffer
   | ArrayBufferView;
 
-/** The types within `T` that do not come back; never if all do. `any` and `unknown` may be anything. */
+/**
+ * The types within `T` that do not survive a JSON round trip; never if there are none. `any` and `unknown` are not
+ * checked.
+ */
 export type Lost<T, D extends number = 6> = [D] extends [never]
   ? never
   : 0 extends 1 & T
@@ -33,12 +34,12 @@ export type Lost<T, D extends number = 6> = [D] extends [never]
             ? { [K in keyof T]-?: Lost<T[K], Depth[D]> }[keyof T]
             : never;
 
-/** Keeps an actor from being served that would lose something, and says what. */
+/** Causes a compile error that names the unsupported types `L` when the actor is passed to `serve` or the test kit. */
 export type Kept<L> = [L] extends [never]
   ? unknown
-  : { readonly "JSON does not keep this; give the type a codec, or the action one in perAction": L };
+  : { readonly "JSON cannot represent this type; add a codec to the actor, or to the action in perAction": L };
 
-/** What `serve` and the test kit take: an actor about which `Kept` has nothing to say. */
+/** The constraint that `serve` and the test kit use to reject actors that `JsonCheck` has marked. */
 export interface NothingLost {
-  readonly "JSON does not keep this; give the type a codec, or the action one in perAction"?: never;
+  readonly "JSON cannot represent this type; add a codec to the actor, or to the action in perAction"?: never;
 }

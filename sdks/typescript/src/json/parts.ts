@@ -1,16 +1,16 @@
 /**
- * Remembers which objects a value was made of, to tell one that was changed from another one that took its place.
+ * Records the identities of the objects in a value, to distinguish a modified object from a replacement after a turn.
  */
 import { isPlain } from "./plain.js";
 
-/** An object or list as it was read. */
+/** An object or array instance, as it was decoded. */
 export interface Part {
   readonly value: object;
-  /** The objects and lists in it, by name or index. */
+  /** The nested objects and arrays, keyed by field name or index. */
   readonly inner: Readonly<Record<string, Part>>;
 }
 
-/** What a value is made of; undefined if it is neither a plain object nor a list. */
+/** Returns the tree of object identities in a value, or undefined if it is neither a plain object nor an array. */
 export function partsOf(value: unknown, known = new Map<object, Part>()): Part | undefined {
   if (!isPlain(value) && !Array.isArray(value)) {
     return undefined;

@@ -1,8 +1,6 @@
-/**
- * Copies what JSON is made of: plain objects and arrays. Anything else in them stays as it is.
- */
+/** Deep-copies plain objects and arrays. Other values inside them are shared with the original. */
 
-/** A copy that shares no plain object and no array with the value. */
+/** Returns a copy that shares no plain object or array with the value. */
 export function copyPlain<T>(value: T, copies = new Map<unknown, unknown>()): T {
   if (!isPlain(value) && !Array.isArray(value)) {
     return value;
@@ -11,7 +9,7 @@ export function copyPlain<T>(value: T, copies = new Map<unknown, unknown>()): T 
   if (known !== undefined) {
     return known as T;
   }
-  // An array by its length: gaps are for the writer to refuse.
+  // Preserve the holes of a sparse array, so that the JSON writer can reject them.
   const copy = Array.isArray(value)
     ? new Array<unknown>(value.length)
     : (Object.create(Object.getPrototypeOf(value) as object | null) as object);
@@ -22,7 +20,10 @@ export function copyPlain<T>(value: T, copies = new Map<unknown, unknown>()): T 
   return copy as T;
 }
 
-/** True for `{…}` and for objects without a prototype, of other realms too: tests often run in one of their own. */
+/**
+ * Returns true for object literals and objects without a prototype. Also accepts objects from other realms, which test
+ * runners often use.
+ */
 export function isPlain(value: unknown): value is object {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     return false;

@@ -1,28 +1,30 @@
 /**
- * Reads JSON text without rounding: whole numbers beyond 2^53 become `bigint`s, and decimals that no `number` can hold
- * `ExactNumber`s. All others are the `number`s that they always are.
+ * Parses JSON without rounding. Integers beyond 2^53 become `bigint`s, and decimals that a `number` cannot hold become
+ * `ExactNumber`s. All other numbers are plain `number`s.
  */
 import { randomUUID } from "node:crypto";
 
 import { ExactNumber } from "./exact-number.js";
 
-/** A number of 16 digits or more, or with an exponent of three: most texts have none, and are read the fast way. */
+/**
+ * Matches a number with 16 or more digits, or with a three-digit exponent. Most JSON has none and takes the fast path.
+ */
 const SUSPICIOUS = /(?:^|[[:,\s])-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/;
 
-/** Texts, which are passed over, and numbers. */
+/** Matches strings, which are skipped, and numbers. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/gs;
 
 /**
- * Reads JSON text.
+ * Parses JSON text.
  *
- * @throws SyntaxError if it is none.
+ * @throws SyntaxError if the text is not valid JSON.
  */
 export function readJson(text: string): unknown {
   if (!SUSPICIOUS.test(text)) {
     return JSON.parse(text) as unknown;
   }
   const exact: unknown[] = [];
-  // Nobody can write a text that is taken for one of the marks.
+  // The placeholder prefix is random, so that no string in the input can be mistaken for a placeholder.
   const mark = randomUUID();
   const marked = text.replace(TOKEN, (token) => {
     const value = token.startsWith('"') ? undefined : exactly(token);
@@ -35,7 +37,10 @@ export function readJson(text: string): unknown {
       ) as unknown);
 }
 
-/** The value of a number that a `number` cannot hold; undefined for all others, and for what is no number in JSON. */
+/**
+ * Returns the exact value of a token that a `number` cannot hold. Returns undefined for other numbers and invalid
+ * tokens.
+ */
 function exactly(token: string): bigint | ExactNumber | undefined {
   if (/^-?0\d/.test(token)) {
     return undefined;
@@ -47,7 +52,7 @@ function exactly(token: string): bigint | ExactNumber | undefined {
   return Number.isFinite(near) && digitsOf(token) === digitsOf(String(near)) ? undefined : new ExactNumber(token);
 }
 
-/** The same text for all ways to write one number. */
+/** Normalises a number's digits and exponent, so that different spellings of one number compare equal. */
 function digitsOf(number: string): string {
   const [mantissa = "", exponent = "0"] = number.replace(/^-/, "").toLowerCase().split("e");
   const [whole = "", fraction = ""] = mantissa.split(".");

@@ -1,22 +1,22 @@
 /**
- * JSON text of values that come back as they were. What JSON would drop or turn into something else is refused, with its
- * path and with what to write instead. sdks/JSON.md has the form that all SDKs share.
+ * Encodes values as JSON without loss. A value that JSON would drop or change is rejected, with its path and a
+ * suggested alternative. sdks/JSON.md specifies the encoding that all SDKs share.
  */
 import { ExactNumber } from "./exact-number.js";
 import { isPlain } from "./plain.js";
 
 /** How deep objects and arrays may be nested. */
 const DEPTH_MAX = 2_000;
-/** From this depth on it is worth looking whether a value contains itself. */
+/** The depth at which the check for circular references starts. */
 const DEPTH_SUSPICIOUS = 100;
-/** `JSON.stringify` writes whole numbers from here on with an exponent. */
+/** `JSON.stringify` writes integers of this size and above with an exponent. */
 const EXPONENT_FROM = 1e21;
 
 /**
- * Writes a value as JSON text. Undefined stands for "no value".
+ * Encodes a value as JSON text. Returns undefined for undefined, which means "no value".
  *
- * @param name What the value is, for the path in errors: "state", "argument".
- * @throws TypeError if a part of it would not come back as it is.
+ * @param name The root of the path in error messages, such as "state" or "argument".
+ * @throws TypeError if a part of the value would not survive a round trip.
  */
 export function writeJson(value: unknown, name: string): string | undefined {
   if (value === undefined) {
@@ -24,13 +24,13 @@ export function writeJson(value: unknown, name: string): string | undefined {
   }
   const check = new Check(name);
   check.visit(value);
-  // Almost all values are such that the fast way says it right.
+  // Fast path: `JSON.stringify` encodes almost all values correctly.
   return check.native ? JSON.stringify(value) : render(value);
 }
 
-/** Walks through a value and refuses what JSON cannot hold. */
+/** Walks a value and throws for anything that JSON cannot represent. */
 class Check {
-  /** True while `JSON.stringify` would write everything as it is. */
+  /** True as long as `JSON.stringify` would encode every visited value exactly. */
   native = true;
   readonly #name: string;
   readonly #path: (string | number)[] = [];
@@ -52,17 +52,17 @@ class Check {
       case "bigint":
         return this.#bigint(value);
       case "function":
-        return this.#refuse("a function", "leave it out; what an actor does belongs into its actions");
+        return this.#refuse("a function", "remove it, and put behaviour in the actor's actions");
       case "symbol":
-        return this.#refuse("a symbol", "write text");
+        return this.#refuse("a symbol", "use a string");
       default:
-        return this.#refuse("undefined", "write null, or leave it out");
+        return this.#refuse("undefined", "use null, or omit it");
     }
   }
 
   #number(value: number): void {
     if (!Number.isFinite(value)) {
-      this.#refuse(String(value), "write null, or text");
+      this.#refuse(String(value), "use null or a string");
     }
     this.native &&= !needsMark(value);
   }
@@ -71,7 +71,7 @@ class Check {
     if (Number.isSafeInteger(Number(value))) {
       this.#refuse(
         `the bigint ${value}n`,
-        "write a number: one of this size comes back as such. To have bigints of every size, give the type a codec",
+        "use a number, because an integer of this size is decoded as one. To keep bigints of any size, give the type a codec",
       );
     }
     this.native = false;
@@ -88,7 +88,7 @@ class Check {
     }
     this.#parents.push(value);
     if (Array.isArray(value)) {
-      // By index: a gap in the array is no less undefined than a member that says so.
+      // Iterate by index, so that holes in a sparse array are rejected like undefined elements.
       for (let index = 0; index < value.length; index += 1) {
         this.#path.push(index);
         this.visit(value[index]);
@@ -115,11 +115,11 @@ class Check {
     if (at >= 0) {
       const again = this.#parents.indexOf(value, at + 1);
       this.#path.length = again < 0 ? this.#path.length : again;
-      this.#refuse("an object that contains itself", "write the key of what it refers to");
+      this.#refuse("an object that contains itself", "store a key instead of the reference");
     }
     if (this.#parents.length >= DEPTH_MAX) {
       this.#path.length = 5;
-      this.#refuse(`nested more than ${DEPTH_MAX} deep`, "write a list in place of a chain");
+      this.#refuse(`nested more than ${DEPTH_MAX} deep`, "use an array instead of a linked chain");
     }
   }
 
@@ -127,52 +127,52 @@ class Check {
     const path = this.#path.map((part) =>
       typeof part === "number" ? `[${part}]` : /^[\p{L}_$][\p{L}\p{N}_$]*$/u.test(part) ? `.${part}` : `[${JSON.stringify(part)}]`,
     );
-    throw new TypeError(`${this.#name}${path.join("")} is ${what}, which JSON cannot keep: ${instead}.`);
+    throw new TypeError(`${this.#name}${path.join("")} is ${what}, which JSON cannot represent: ${instead}.`);
   }
 }
 
 const CODEC = "or give the type a codec";
 
-/** What an object is that is none for JSON, and what to write. */
+/** Returns a description of an unsupported object and a suggested alternative, for an error message. */
 function describe(value: object): [what: string, instead: string] {
   const tag = Object.prototype.toString.call(value).slice(8, -1);
   switch (tag) {
     case "Map":
-      return ["a Map", `write Object.fromEntries(map), ${CODEC}`];
+      return ["a Map", `use Object.fromEntries(map), ${CODEC}`];
     case "Set":
-      return ["a Set", `write [...set], ${CODEC}`];
+      return ["a Set", `use [...set], ${CODEC}`];
     case "Date":
-      return ["a Date", `write date.toISOString(), ${CODEC}`];
+      return ["a Date", `use date.toISOString(), ${CODEC}`];
     case "Promise":
       return ["a promise", "await it"];
     case "RegExp":
-      return ["a RegExp", "write its source"];
+      return ["a RegExp", "use its source"];
     case "Error":
-      return ["an Error", "write its message"];
+      return ["an Error", "use its message"];
     default:
       break;
   }
   if (ArrayBuffer.isView(value) || tag.endsWith("ArrayBuffer")) {
-    return [`a ${tag}`, `write its bytes as base64 text, ${CODEC}`];
+    return [`a ${tag}`, `use a base64 string, ${CODEC}`];
   }
   const { name = "" } = (value.constructor ?? {}) as { name?: string };
-  return [`an object of the class ${name || "?"}`, `write a plain object such as { ...value }, ${CODEC}`];
+  return [`an object of the class ${name || "?"}`, `use a plain object such as { ...value }, ${CODEC}`];
 }
 
-/** True if only other text than that of `JSON.stringify` comes back as the same number. */
+/** Returns true if the output of `JSON.stringify` would not be decoded as the same `number`. */
 function needsMark(value: number): boolean {
   return Number.isInteger(value)
     ? (!Number.isSafeInteger(value) && Math.abs(value) < EXPONENT_FROM) || Object.is(value, -0)
     : false;
 }
 
-/** Writes what `Check` has found good, member by member. */
+/** Encodes a validated value recursively. This is the slow path. */
 function render(value: unknown): string {
   if (typeof value === "bigint" || value instanceof ExactNumber) {
     return value.toString();
   }
   if (typeof value === "number") {
-    // All digits would come back as a bigint; with an exponent it is a real number everywhere.
+    // A large integer in plain digits would be decoded as a bigint. With an exponent, every SDK decodes it as a float.
     return needsMark(value) ? (value === 0 ? "-0" : value.toExponential()) : String(value);
   }
   if (Array.isArray(value)) {

@@ -1,13 +1,11 @@
-/**
- * The time in tests: it stands still until the test moves it.
- */
+/** The test kit's virtual clock, which moves only when the test advances it. */
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 
-/** What happens while the time moves. @internal */
+/** Runs the events that are due up to `untilMs`, and moves the clock with `setNow`. @internal */
 export type Passage = (untilMs: number, setNow: (nowMs: number) => void) => Promise<void>;
 
-/** A clock that only the test moves. */
+/** A clock that moves only when the test advances it. */
 export class VirtualClock {
   #nowMs: number;
   readonly #pass: Passage;
@@ -17,20 +15,20 @@ export class VirtualClock {
     this.#pass = pass;
   }
 
-  /** The time that actors see as `ctx.now()`. */
+  /** Returns the time that actors see as `ctx.now()`. */
   now(): Date {
     return new Date(this.#nowMs);
   }
 
   /**
-   * Lets time pass: timers and what the actor told itself for later run in the order of time, idle actors are
-   * deactivated, turns over their time limit are aborted.
+   * Advances the clock. Timers and the actor's delayed calls to itself run in time order, an idle actor is deactivated,
+   * and turns that exceed their timeout are aborted.
    */
   async advance(duration: Duration): Promise<void> {
     await this.#pass(this.#nowMs + toMillis(duration), (nowMs) => {
       this.#nowMs = nowMs;
     });
-    // Whatever the move ended gets the chance to say so before the test goes on.
+    // Let the promises of calls that just completed settle before the test continues.
     await new Promise((resolve) => setImmediate(resolve));
   }
 }

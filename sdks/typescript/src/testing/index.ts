@@ -1,6 +1,4 @@
-/**
- * Testing actors in this process, without a server.
- */
+/** The test kit, which runs actors in the test's process without a server. */
 export { VirtualClock } from "./clock.js";
 export type { PendingTimer } from "./named-timers.js";
 export type { BroadcastMade, CallMade, DeadLetterMade, Effect, NextMade } from "./outbox.js";

@@ -14,7 +14,7 @@ import type { TurnWorkflow } from "../turn/outputs.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
 import type { KitNamedTimers } from "./named-timers.js";
 
-/** The sizes that a node tells its hosts. */
+/** The size limits that a node announces to its hosts. */
 export const SIZES = { payloadBytesMax: 1 << 20, stateBytesMax: 2 << 20, messageBytesMax: 4 << 20 } as Limits;
 
 const NAME_BYTES_MAX = 128;
@@ -32,7 +32,7 @@ const DUE_MAX_MS = 253_402_300_799_999;
 
 type Texts = Readonly<Record<string, string>>;
 
-/** What a node checks of a call. */
+/** The parts of a call that a node validates. */
 export interface CheckedCall {
   readonly target: ActorAddress;
   readonly payload?: Payload | undefined;
@@ -70,7 +70,7 @@ export function checkType(def: ActorDef): void {
   }
 }
 
-/** @throws CallboardError with which a node refuses the call. */
+/** @throws CallboardError if a node would reject the call. */
 export function checkCall({ target, payload, metadata = {}, requestId = "" }: CheckedCall): void {
   checkName("system", target.system || "default");
   checkName("type", target.type);
@@ -83,14 +83,14 @@ export function checkCall({ target, payload, metadata = {}, requestId = "" }: Ch
   checkMetadata(metadata);
 }
 
-/** @throws CallboardError with which a node refuses a call that a turn makes. */
+/** @throws CallboardError if a node would reject this call from inside a turn. */
 export function checkTurnCall(call: CallRequest): void {
   ensure(call.index < TURN_CALLS_MAX, `a turn makes at most ${TURN_CALLS_MAX} calls; split the work`);
   checkAction(call.action.name);
   checkCall(call);
 }
 
-/** The end of a turn, or the error with which its host or its node discards it. */
+/** Returns a turn's result, or the error with which a host or node would discard it. */
 export function checkedEnd(end: TurnEnd, replyMetadata: Texts, timers: KitNamedTimers): TurnEnd {
   try {
     const { sent } = frames.resultWithin(0n, end, replyMetadata, SIZES, SIZES.messageBytesMax);
@@ -158,7 +158,7 @@ function checkMetadata(metadata: Texts): void {
   );
 }
 
-/** A node counts tags as it stores them: their number and each length are varints. */
+/** Returns the size of the tags as a node stores them, with varints for the count and for each length. */
 function storedSize(tags: Texts): number {
   const varint = (number: number): number => (number < 128 ? 1 : 2);
   const lengths = Object.entries(tags).flat().map((text) => Buffer.byteLength(text));

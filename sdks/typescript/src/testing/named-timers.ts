@@ -7,12 +7,12 @@ import type { TimerOut } from "../turn/outputs.js";
 
 const TIMERS_MAX = 1_024;
 
-/** A named timer that is set. */
+/** A named timer that has not run yet. */
 export interface PendingTimer {
   readonly name: string;
-  /** The action, by wire name. */
+  /** The action's wire name. */
   readonly action: string;
-  /** The argument as the action gets it. */
+  /** The decoded argument. */
   readonly argument: unknown;
   /** When it is due. */
   readonly at: Date;
@@ -51,12 +51,15 @@ export class KitNamedTimers {
     this.#byName.clear();
   }
 
-  /** False for the timer of a call that was replaced or cancelled; true for a call without a timer. */
+  /**
+   * Returns false if the timer was replaced or cancelled. Returns true for undefined, which means a call without a
+   * timer.
+   */
   isCurrent(timer: PendingTimer | undefined): boolean {
     return timer === undefined || this.#byName.get(timer.name) === timer;
   }
 
-  /** Forgets a timer whose call has ended, unless that call set the name again. */
+  /** Removes a timer whose call has completed, unless that call set a new timer with the same name. */
   ended(timer: PendingTimer | undefined): void {
     if (timer !== undefined && this.isCurrent(timer)) {
       this.cancel(timer.name);

@@ -1,6 +1,4 @@
-/**
- * The node that the test kit stands in for: activation, mailbox, commit and outcomes of one actor.
- */
+/** Simulates a node for the test kit: the activation, mailbox, commits and stored outcomes of one actor. */
 import type { Binding } from "../binding.js";
 import { samePayload } from "../codec.js";
 import type { ActionSettings, AnyAction } from "../definition.js";
@@ -33,19 +31,19 @@ export interface KitCall {
   readonly action: AnyAction;
   readonly argument: unknown;
   readonly options: KitCallOptions;
-  /** True if nobody waits for it: it is made again as its action asks for. */
+  /** True for a one-way call, which is retried according to the action's retry policy. */
   readonly told?: boolean;
-  /** False if no caller's timeout applies: for told calls and timers. */
+  /** False if no caller timeout applies, as for one-way calls and timers. */
   readonly waited?: boolean;
-  /** The argument as it was told, which must not be encoded twice. */
+  /** The already encoded argument of a one-way call. */
   readonly encoded?: Payload | undefined;
   /** The named timer that makes the call. */
   readonly timer?: PendingTimer | undefined;
-  /** Takes the messages of a streaming action. */
+  /** Receives the messages of a streaming action. */
   readonly reader?: TurnWorld["message"];
 }
 
-/** The end of a call. */
+/** The result of a successful call. */
 export interface KitReply {
   readonly reply: Payload | undefined;
   readonly requestId: string;
@@ -74,7 +72,7 @@ const BLANK: ActorImage = { state: undefined, tags: {} };
 
 /** Runs the calls of one actor, one after the other. */
 export class KitNode {
-  /** What is committed. */
+  /** The committed state and tags. */
   image: ActorImage = BLANK;
   revision = 0n;
   active = false;
@@ -109,14 +107,14 @@ export class KitNode {
     this.#outcomesMs = Math.max(toMillis(outcomes), toMillis(DEFAULT_OUTCOMES));
   }
 
-  /** Queues a call behind those before it, as an actor's mailbox does. */
+  /** Queues a call after the earlier ones, as an actor's mailbox does. */
   call(call: KitCall): Promise<KitReply> {
     const end = this.#tail.then(() => this.#serve(call));
     this.#tail = end.catch(() => undefined);
     return end;
   }
 
-  /** Runs a recorded turn by itself, on its own state and at its own time. Nothing of it is committed. */
+  /** Runs a recorded turn in isolation, with its recorded state and time. Commits nothing. */
   alone(turn: RecordedTurn): Promise<TurnEnd> {
     const { key, action, argument, requestId, arrivedAtMs, attempt, caller } = turn;
     const def = this.#binding.actions.get(action)?.def ?? { name: action, readOnly: false };
@@ -128,14 +126,14 @@ export class KitNode {
     return end;
   }
 
-  /** Loses the activation once the calls so far are done. */
+  /** Deactivates the actor after the queued calls have completed. */
   async restart(): Promise<void> {
     await this.#tail;
     this.#deactivate();
     this.#epoch += 1n;
   }
 
-  /** Runs what the actor told itself, as far as it is due, and answers how many turns that were. */
+  /** Delivers the actor's due calls to itself. Returns the number of turns that ran. */
   async deliver(fault: KitCallOptions["fault"]): Promise<number> {
     let delivered = 0;
     for (; (this.outbox.dueMs ?? Infinity) <= this.#world.now(); delivered += 1) {
@@ -144,11 +142,11 @@ export class KitNode {
     return delivered;
   }
 
-  /** Moves the time, with everything that happens on the way in its order. */
+  /** Advances the time, and runs the events that become due in order. */
   async pass(untilMs: number, setNow: (nowMs: number) => void): Promise<void> {
     const { kind } = this.#binding.def.settings ?? {};
     if (kind === "named" && !this.#timers.none && !this.#runner.busy) {
-      // It is in memory from its registration on.
+      // A named actor with timers is active as soon as its type is registered.
       await this.#activate();
     }
     while (!this.#runner.busy) {
@@ -206,11 +204,11 @@ export class KitNode {
         this.outbox.timerFailed(timer, error);
       }
     });
-    // A timer keeps nobody in memory.
+    // Timer calls do not reset the idle timeout.
     this.#lastCallMs = last;
   }
 
-  /** When the actor leaves memory if nobody calls it. */
+  /** The time at which the actor is deactivated unless it receives a call. */
   get #idleAtMs(): number {
     const { kind } = this.#binding.def.settings ?? {};
     return !this.active || (kind === "named" && !this.#timers.none) ? Infinity : this.#lastCallMs + this.#idleMs;
@@ -276,14 +274,17 @@ export class KitNode {
       throw new CallboardError(
         Code.UNAVAILABLE,
         "OUTCOME_UNKNOWN",
-        "The reply was lost. The action may have run; send it again only with the same id.",
+        "The reply was lost. The action may have run; retry only with the same idempotency key.",
         { retry: "same-id", metadata: { request_id: requestId } },
       );
     }
     return reply(outcome, requestId, this.revision, end.replyMetadata);
   }
 
-  /** What the caller gets: the answer of the next actor's stand-in, if the turn left it to that one and there is one. */
+  /**
+   * Returns the result for the caller. After a pipe or forward, it is the reply of the next actor's stub, if there is
+   * one.
+   */
   async #answered(end: TurnEnd, { requestId, argument }: TurnSpec): Promise<TurnEnd> {
     const next = end.workflow?.next;
     if (next === undefined || end.outcome.case !== "reply") {
@@ -352,7 +353,7 @@ export class KitNode {
     try {
       checkTurnCall(request);
     } catch (error) {
-      // Not before the action has got the promise for this call.
+      // Defer the rejection until the action has received the promise for this call.
       queueMicrotask(() => turn.calls.settle(request.index, { case: "error", value: errorToWire(error, false) }));
       return;
     }
@@ -388,7 +389,9 @@ export class KitNode {
     });
   }
 
-  /** True if a repetition of the call gets this error again; after others it runs. */
+  /**
+   * Returns true if the error is stored as the call's outcome, so that a retry receives it instead of running again.
+   */
   #isOutcome(error: CallboardError, action: AnyAction, told: boolean): boolean {
     if (error.reason === "TURN_CRASHED_HOST") {
       return true;

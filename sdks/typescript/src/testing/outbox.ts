@@ -1,6 +1,5 @@
 /**
- * What the committed turns of the actor under test set going: recorded for the test, and kept until it is due where the
- * actor told itself.
+ * Records the side effects of the tested actor's committed turns, and queues its calls to itself until they are due.
  */
 import type { AnyAction, RetrySettings } from "../definition.js";
 import type { CallboardError } from "../errors.js";
@@ -15,21 +14,21 @@ import { isStartFailure, pauseAfter } from "./retries.js";
 
 /** A call that the actor made inside a turn. */
 export interface CallMade {
-  /** Whom it called. */
+  /** The actor that was called. */
   readonly target: ActorAddress;
-  /** The action, by wire name. */
+  /** The action's wire name. */
   readonly action: string;
-  /** The argument as the other actor gets it. */
+  /** The argument, decoded as the target would receive it. */
   readonly argument: unknown;
 }
 
-/** A call that a committed turn told. What was not said is not there. */
+/** A one-way call that a committed turn made with `ctx.tell`. Options that were not set are absent. */
 export interface Effect extends CallMade {
-  /** How long it waits after the commit, in milliseconds. */
+  /** The delay after the commit, in milliseconds. */
   readonly delayMs?: number;
   /** When it is due. */
   readonly at?: Date;
-  /** What travels with it. */
+  /** The call's metadata. */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
@@ -37,32 +36,32 @@ export interface Effect extends CallMade {
 export interface BroadcastMade {
   /** The channel's name. */
   readonly channel: string;
-  /** The message as subscribers get it. */
+  /** The message, decoded as subscribers would receive it. */
   readonly message: unknown;
-  /** What travels with it, if anything does. */
+  /** The message's metadata, if it has any. */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
-/** Whom a committed turn left its answer to. */
+/** The pipe or forward with which a committed turn passed its call on. */
 export interface NextMade {
   readonly kind: NextOut["kind"];
-  /** Who answers. */
+  /** The actor that replies to the caller. */
   readonly target: ActorAddress;
-  /** The action, by wire name. */
+  /** The action's wire name. */
   readonly action: string;
-  /** What the other actor gets; of a pipe only. */
+  /** The argument for the other actor. Set only for a pipe. */
   readonly argument?: unknown;
 }
 
-/** A call that the actor told itself, and that was given up because its action failed too often; or a timer whose action fails. */
+/** A call from the actor to itself that used up its attempts, or a timer whose action failed. */
 export interface DeadLetterMade extends CallMade {
-  /** Why it failed the last time. */
+  /** The error of the last attempt. */
   readonly error: CallboardError;
-  /** How often it was tried. */
+  /** The number of attempts. */
   readonly attempts: number;
 }
 
-/** Something that the actor told itself. */
+/** A queued one-way call from the actor to itself. */
 export interface OwnTell {
   /** When it first became due, which decides its position in the queue. */
   readonly dueMs: number;
@@ -77,7 +76,7 @@ export interface OwnTell {
   readonly action: AnyAction;
   readonly payload: Payload | undefined;
   readonly metadata: Readonly<Record<string, string>>;
-  /** Who outside made the call that led to it. */
+  /** The principal of the external call that caused this one. */
   readonly principal: string | undefined;
   /** The named timer that makes this call. */
   readonly timer?: PendingTimer;
@@ -89,19 +88,19 @@ export class KitOutbox {
   readonly broadcasts: BroadcastMade[] = [];
   readonly deadLetters: DeadLetterMade[] = [];
   readonly timers = new KitNamedTimers();
-  /** Of the newest committed turn. */
+  /** The pipe or forward of the latest committed turn. */
   next: NextMade | undefined;
   readonly #self: ActorAddress;
   /** One queue for tells and timers, as on a node: while the head waits for a retry, the rest waits too. */
   #own: OwnTell[] = [];
-  /** One for each timer, however often it fires. */
+  /** The dead letter of each interval timer. Repeated failures update the same entry. */
   readonly #ofTimers = new Map<string, DeadLetterMade>();
 
   constructor(self: ActorAddress) {
     this.#self = self;
   }
 
-  /** Takes what a turn set going that was committed at this time. */
+  /** Records the side effects of a turn that was committed at `nowMs`. */
   commit(end: TurnEnd, nowMs: number, principal: string | undefined): void {
     const { workflow, outcome } = end;
     this.next = workflow?.next && this.#nextOf(workflow.next, outcome.case === "reply" ? outcome.value : undefined);
@@ -111,18 +110,18 @@ export class KitOutbox {
     }
   }
 
-  /** When the first of what the actor told itself is due. */
+  /** The due time of the first queued call. */
   get dueMs(): number | undefined {
     const head = this.#own[0];
     return head?.retryAtMs ?? head?.dueMs;
   }
 
-  /** The first of what the actor told itself. */
+  /** Removes and returns the first queued call. */
   shift(): OwnTell | undefined {
     return this.#own.shift();
   }
 
-  /** Keeps a call whose action failed for its next attempt, or as a dead letter. */
+  /** Requeues a failed call for its next attempt, or records it as a dead letter. */
   failed(told: OwnTell, error: CallboardError, policy: RetrySettings | undefined, nowMs: number): void {
     const failures = told.failures + 1;
     const pauseMs = pauseAfter(failures, error, policy);
@@ -137,7 +136,7 @@ export class KitOutbox {
     }
   }
 
-  /** Keeps that the action of a timer failed: nobody waits for it who would hear of that. */
+  /** Records the failure of an interval timer's action, which has no caller to report it to. */
   timerFailed({ name }: AnyAction, error: CallboardError): void {
     const place = this.deadLetters.indexOf(this.#ofTimers.get(name) as DeadLetterMade);
     const attempts = (this.deadLetters[place]?.attempts ?? 0) + 1;
@@ -149,7 +148,7 @@ export class KitOutbox {
   #keep(told: OwnTell, nowMs: number): void {
     // A time in the past counts as now, so that the call cannot overtake earlier ones.
     this.#own.push({ ...told, dueMs: Math.max(told.dueMs, nowMs) });
-    // Stable: what is due at one time keeps its order.
+    // The sort is stable, so calls with the same due time keep their order.
     this.#own.sort((a, b) => a.dueMs - b.dueMs);
   }
 

@@ -1,6 +1,4 @@
-/**
- * Plays a recording against the code of today, and tells where it does something else.
- */
+/** Replays a recording against the current code, and reports the differences. */
 import type { DescMessage } from "@bufbuild/protobuf";
 import { fromBinary, toJson } from "@bufbuild/protobuf";
 
@@ -12,31 +10,34 @@ import type { TurnEnd } from "../turn/execution.js";
 import type { RecordedTurn } from "./recording.js";
 import { readRecording } from "./recording.js";
 
-/** What came of a recording. */
+/** The result of replaying a recording. */
 export interface Played {
   /** How many turns were run. */
   readonly played: number;
-  /** How many were not: a value was cut, they never ended, or they are of another type. */
+  /**
+   * How many turns were skipped because a value was not recorded, the turn was interrupted, or it belongs to another
+   * type.
+   */
   readonly skipped: number;
-  /** In the order of the lines. */
+  /** The differences, in line order. */
   readonly differences: readonly Difference[];
-  /** The number of the last line if that is not whole; it is left out. */
+  /** The number of the last line, if it was truncated and therefore skipped. */
   readonly cutLine: number | undefined;
 }
 
-/** Where a turn does something else than was recorded. */
+/** A difference between a replayed turn and its recording. */
 export interface Difference {
-  /** Its line, counted from 1. */
+  /** The turn's line in the recording, starting at 1. */
   readonly line: number;
   readonly key: string;
   readonly action: string;
-  /** With another error, or none, reply and state are not compared. */
+  /** The part that differs. If the errors differ, the reply and state are not compared. */
   readonly what: "error" | "reply" | "state";
-  /** The first place in the value that differs, ".items[2].price"; empty for the whole. */
+  /** The path of the first difference, such as ".items[2].price"; empty for the whole value. */
   readonly path: string;
-  /** What was there, as JSON or as "REASON: message"; "nothing" if there was none. At most 1,000 characters. */
+  /** The recorded value, as JSON or as "REASON: message"; "nothing" if there was none. At most 1,000 characters. */
   readonly recorded: string;
-  /** What is there now. */
+  /** The value that the replay produced, in the same format. */
   readonly played: string;
 }
 
@@ -45,7 +46,7 @@ type Place = Pick<Difference, "path" | "recorded" | "played">;
 const NOTHING = "nothing";
 const SHOWN_CHARS_MAX = 1_000;
 
-/** Runs each turn of a recording by `run`. @internal */
+/** Replays each turn of a recording with `run`. @internal */
 export async function play(file: string | URL, binding: Binding, run: (turn: RecordedTurn) => Promise<TurnEnd>): Promise<Played> {
   const differences: Difference[] = [];
   let [played, skipped, own] = [0, 0, 0];
@@ -65,8 +66,8 @@ export async function play(file: string | URL, binding: Binding, run: (turn: Rec
     }
   }
   if (own === 0) {
-    // A test that finds no differences there would show nothing.
-    const cut = cutLine === undefined ? "" : `; line ${cutLine} is not whole`;
+    // Otherwise a test that expects no differences would pass without checking anything.
+    const cut = cutLine === undefined ? "" : `; line ${cutLine} is truncated`;
     throw new Error(`${String(file)} has no turn of "${binding.def.type}"${cut}.`);
   }
   return { played, skipped, differences, cutLine };
@@ -86,7 +87,10 @@ function compared(turn: RecordedTurn, end: TurnEnd, binding: Binding): [Differen
   ];
 }
 
-/** By value: the order of members, and of the entries of protobuf maps, is the writer's choice. */
+/**
+ * Returns the first difference between two payloads. Compares decoded values, because the order of fields and map
+ * entries is arbitrary.
+ */
 function placeOf(recorded: Payload | undefined, played: Payload | undefined, schema: DescMessage | undefined): Place | undefined {
   return samePayload(recorded, played) ? undefined : firstDifference(valueOf(recorded, schema), valueOf(played, schema), "");
 }

@@ -1,6 +1,4 @@
-/**
- * The test as the reader of a streaming action, which is never more than one message ahead of it.
- */
+/** Reads a streaming action in a test. The action is never more than one message ahead of the test. */
 import { EventEmitter, on } from "node:events";
 import { setImmediate } from "node:timers/promises";
 
@@ -13,7 +11,7 @@ import type { MessageOut } from "../turn/stream.js";
 import { costOf } from "../turn/stream.js";
 import type { KitCall, KitNode } from "./node.js";
 
-/** The messages of a call. */
+/** Yields the messages of a call. */
 export async function* readInKit(node: KitNode, call: KitCall): AsyncGenerator<Payload | undefined, void, undefined> {
   const { options } = call;
   if (options.signal?.aborted === true) {
@@ -43,7 +41,7 @@ export async function* readInKit(node: KitNode, call: KitCall): AsyncGenerator<P
   } finally {
     leaveSignal();
     left.abort();
-    // The action cleans up before the test goes on, unless it waits for something that the test has yet to do.
+    // Let the action clean up before the test continues, but do not block if the action is waiting for the test.
     await Promise.race([over, setImmediate()]);
   }
 }

@@ -1,6 +1,4 @@
-/**
- * Reads what `callboard trace --record` wrote: JSON Lines, a turn in each.
- */
+/** Reads the output of `callboard trace --record`: JSON Lines, with one turn per line. */
 import { createReadStream } from "node:fs";
 
 import { payload } from "../codec.js";
@@ -9,7 +7,7 @@ import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 
 /** A turn of a recording. */
 export interface RecordedTurn {
-  /** Its line, counted from 1. */
+  /** The turn's line number, starting at 1. */
   readonly line: number;
   readonly type: string;
   readonly key: string;
@@ -19,7 +17,7 @@ export interface RecordedTurn {
   readonly attempt: number;
   readonly caller: { readonly type: string; readonly key: string } | undefined;
   readonly error: { readonly reason: string; readonly message: string } | undefined;
-  /** False if a value was too large to be recorded, or the turn was ended from outside. */
+  /** False if a value was too large to be recorded, or the turn was interrupted. */
   readonly playable: boolean;
   readonly argument: Payload | undefined;
   readonly reply: Payload | undefined;
@@ -30,20 +28,21 @@ export interface RecordedTurn {
 type Members = Readonly<Record<string, unknown>>;
 
 const API_VERSION = "callboard.io/cli/v1";
-/** Reasons with which a turn ended that its action had no part in. */
+/** Error reasons that mean that the turn was interrupted, not that its action failed. */
 const FROM_OUTSIDE = new Set<unknown>(["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"]);
 const BASE64 = /^[A-Za-z\d+/]*={0,2}$/;
-/** Far more than four of the largest values take. */
+/** The line length limit. It is well above the size of a turn with four maximum-size values. */
 const LINE_CHARS_MAX = 16 * 1024 * 1024;
 
 /**
- * The turns of a recording; `onCut` is told of a last line that is not whole, as when the recorder was killed.
+ * Yields the turns of a recording. Calls `onCut` if the last line is truncated, for example because the recorder was
+ * killed.
  *
- * @throws Error that names any other line that is no turn.
+ * @throws Error with the line number if any other line is not a valid turn.
  */
 export async function* readRecording(file: string | URL, onCut: (line: number) => void): AsyncGenerator<RecordedTurn, void, undefined> {
   const refusal = (line: number, why: string): Error =>
-    new Error(`Line ${line} of ${String(file)} is no turn as "callboard trace --record" writes it: ${why}.`);
+    new Error(`Line ${line} of ${String(file)} is not a turn from "callboard trace --record": ${why}.`);
   let line = 0;
   let broken: number | undefined;
   for await (const whole of linesOf(file)) {
@@ -54,14 +53,14 @@ export async function* readRecording(file: string | URL, onCut: (line: number) =
       continue;
     }
     if (broken !== undefined) {
-      throw refusal(broken, "it is no JSON");
+      throw refusal(broken, "it is not JSON");
     }
     let turn: RecordedTurn;
     try {
       turn = turnOf(JSON.parse(text), line);
     } catch (error) {
       if (!(error instanceof SyntaxError && text.startsWith("{"))) {
-        throw refusal(line, error instanceof SyntaxError ? "it is no JSON" : messageOf(error));
+        throw refusal(line, error instanceof SyntaxError ? "it is not JSON" : messageOf(error));
       }
       broken = line;
       continue;
@@ -73,7 +72,10 @@ export async function* readRecording(file: string | URL, onCut: (line: number) =
   }
 }
 
-/** Not `readline`, which also ends lines at characters that JSON texts may hold. */
+/**
+ * Yields the lines of a file. `readline` is not used, because it also splits at characters that JSON strings may
+ * contain.
+ */
 async function* linesOf(file: string | URL): AsyncGenerator<string, void, undefined> {
   let rest = "";
   for await (const chunk of createReadStream(file, "utf8") as AsyncIterable<string>) {
@@ -82,7 +84,7 @@ async function* linesOf(file: string | URL): AsyncGenerator<string, void, undefi
     rest = lines.pop() as string;
     yield* lines;
     if (rest.length > LINE_CHARS_MAX) {
-      throw new Error(`${String(file)} is no recording: it has a line of more than ${LINE_CHARS_MAX} characters.`);
+      throw new Error(`${String(file)} is not a recording: it has a line of more than ${LINE_CHARS_MAX} characters.`);
     }
   }
   yield rest;
@@ -91,7 +93,7 @@ async function* linesOf(file: string | URL): AsyncGenerator<string, void, undefi
 function turnOf(json: unknown, line: number): RecordedTurn {
   const turn = objectOf(json, "it");
   if (turn["apiVersion"] !== API_VERSION || turn["kind"] !== "Turn") {
-    throw new TypeError(`it is no "Turn" of "${API_VERSION}"`);
+    throw new TypeError(`it is not a "Turn" of "${API_VERSION}"`);
   }
   let cut = false;
   const value = (name: string): Payload | undefined => {
@@ -102,7 +104,7 @@ function turnOf(json: unknown, line: number): RecordedTurn {
     cut ||= isAbsent(one["data"]);
     const data = textOf(one, "data", "");
     if (!BASE64.test(data)) {
-      throw new TypeError(`the data of ${name} is no base64`);
+      throw new TypeError(`the data of ${name} is not base64`);
     }
     return payload(textOf(one, "contentType", ""), textOf(one, "typeUrl", ""), Buffer.from(data, "base64"));
   };
@@ -130,7 +132,7 @@ function isAbsent(value: unknown): boolean {
 
 function objectOf(value: unknown, name: string): Members {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw new TypeError(`${name} is no object`);
+    throw new TypeError(`${name} is not an object`);
   }
   return value as Members;
 }
@@ -138,7 +140,7 @@ function objectOf(value: unknown, name: string): Members {
 function textOf(members: Members, name: string, absent?: string): string {
   const value = members[name] ?? absent;
   if (typeof value !== "string") {
-    throw new TypeError(`${name} is no text`);
+    throw new TypeError(`${name} is not a string`);
   }
   return value;
 }

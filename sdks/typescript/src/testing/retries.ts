@@ -1,6 +1,4 @@
-/**
- * What becomes of a call that nobody waits for when its action fails: it is tried again, or given up, as a node does it.
- */
+/** Simulates a node's retry policy for one-way calls whose action fails. */
 import type { RetrySettings } from "../definition.js";
 import { toMillis } from "../duration.js";
 import type { CallboardError } from "../errors.js";
@@ -9,10 +7,10 @@ const ATTEMPTS = 10;
 const PAUSE = "1s";
 const LONGEST_PAUSE = "1m";
 
-/** The host or its code may be better next time, however long that takes. */
+/** Error reasons that are retried without an attempt limit, because a later deploy may fix them. */
 const WAITS: ReadonlySet<string> = new Set(["STATE_UNREADABLE", "INIT_FAILED"]);
 
-/** True if an error is an answer of the action, and final. */
+/** Returns true if the error is the call's final result, and so is not retried. */
 export function isAnswer(error: CallboardError, { reasons = [] }: RetrySettings = {}): boolean {
   return error.fromActor && !error.crashed && error.retry !== "safe" && !reasons.includes(error.reason);
 }
@@ -22,7 +20,7 @@ export function isStartFailure(error: CallboardError): boolean {
   return WAITS.has(error.reason);
 }
 
-/** How long a call waits for its next attempt after so many failures, in milliseconds; undefined if it is given up. */
+/** Returns the pause before the next attempt in milliseconds, or undefined if the call becomes a dead letter. */
 export function pauseAfter(failures: number, error: CallboardError, policy: RetrySettings = {}): number | undefined {
   const waits = isStartFailure(error);
   const { attempts = ATTEMPTS, pause = PAUSE, maxPause = LONGEST_PAUSE } = policy;

@@ -1,6 +1,6 @@
 /**
- * Runs the turns of a test with a node's timeouts, attempts and limits. A turn's time is over when the kit's clock or the real one
- * says so: an action may wait for the test, or for a real timer.
+ * Runs the turns of a test with a node's timeouts, attempts and limits. A turn times out by either the kit's clock or
+ * the real clock, because an action may wait for the test or for a real timer.
  */
 import { setImmediate } from "node:timers/promises";
 
@@ -15,7 +15,7 @@ import { Execution } from "../turn/execution.js";
 import { checkedEnd, SIZES } from "./limits.js";
 import type { KitNamedTimers } from "./named-timers.js";
 
-/** How long a caller waits that names no timeout, and how long a turn may take whose type names none. */
+/** The default call timeout and the default turn timeout. */
 export const DEFAULT_TIMEOUT_MS = 30_000;
 /** How often a turn that times out is run. */
 const TURN_ATTEMPTS_MAX = 3;
@@ -24,19 +24,19 @@ const LAST_ATTEMPT_PAUSE_MS = 3_000;
 /** The longest delay that `setTimeout` takes. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** The end of a turn, with what its action attached for the caller. */
+/** The result of a turn, with its reply metadata. */
 export type KitEnd = TurnEnd & { readonly replyMetadata: Record<string, string> };
 
-/** What a turn runs on, and for whom. */
+/** The inputs of one turn. */
 export interface KitTurn {
-  /** Its `timeoutMs` is the limit of the action. */
+  /** The turn to run. Its `timeoutMs` is the action's turn timeout. */
   readonly spec: TurnSpec;
   readonly image: ActorImage;
   readonly now: () => number;
-  /** The timeout of the call; Infinity if nobody waits for it, undefined for the default. */
+  /** The call's timeout: Infinity for a one-way call, or undefined for the default. */
   readonly callerMs: number | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** Takes the messages of a streaming action. */
+  /** Receives the messages of a streaming action. */
   readonly reader?: TurnWorld["message"] | undefined;
 }
 
@@ -58,7 +58,7 @@ export class KitRunner {
     return this.#running !== undefined;
   }
 
-  /** Runs a turn, again if it times out. */
+  /** Runs a turn, and retries it if it times out. */
   async run(turn: KitTurn): Promise<KitEnd> {
     let leftMs = turn.callerMs ?? DEFAULT_TIMEOUT_MS;
     let streamed = false;
@@ -68,7 +68,8 @@ export class KitRunner {
       turn.reader?.(execution, message);
     };
     for (let earlier = 0; earlier < TURN_ATTEMPTS_MAX; earlier += 1) {
-      // The default timeout only limits the attempts: tests of long jobs and slow readers need not name one.
+      // The default timeout only limits the number of attempts, so that tests of long jobs and slow readers need not
+      // set one.
       const callerMs = turn.callerMs === undefined ? Infinity : leftMs;
       const spec = { ...turn.spec, attempt: turn.spec.attempt + earlier, timeoutMs: Math.min(turn.spec.timeoutMs, callerMs) };
       const [beganMs, realMs] = [turn.now(), performance.now()];
@@ -82,15 +83,15 @@ export class KitRunner {
       }
       leftMs = Math.ceil(leftMs) - (earlier === TURN_ATTEMPTS_MAX - 2 ? LAST_ATTEMPT_PAUSE_MS : 0);
       if (leftMs <= 0) {
-        const message = "The turn took longer than its caller waits. State and tags are as they were; raise the timeout of the call.";
+        const message = "The turn exceeded the call's timeout. State and tags are unchanged; raise the timeout of the call.";
         return failed(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, "same-id");
       }
     }
-    const message = "Each attempt of the turn timed out. State and tags are as they were; make it shorter or raise its turnTimeout.";
+    const message = "Each attempt of the turn timed out. State and tags are unchanged; make it shorter or raise its turnTimeout.";
     return failed(Code.ABORTED, "TURN_CRASHED_HOST", message, "never");
   }
 
-  /** Ends the attempts whose time is over by `untilMs`, each at its own time. */
+  /** Aborts the attempts that time out by `untilMs`, moving the clock to each deadline. */
   async pass(untilMs: number, setNow: (nowMs: number) => void): Promise<void> {
     while (this.#running !== undefined) {
       const { execution, callerDeadlineMs } = this.#running;
@@ -105,7 +106,7 @@ export class KitRunner {
     }
   }
 
-  /** Undefined if the attempt timed out. */
+  /** Runs one attempt. Returns undefined if it timed out. */
   async #attempt({ spec, image, now, callerMs = Infinity, signal, reader }: KitTurn): Promise<KitEnd | undefined> {
     const beganMs = performance.now();
     let activeMs = beganMs;

@@ -1,6 +1,4 @@
-/**
- * Stand-ins for the other actors that the actor under test calls.
- */
+/** Stubs for the other actors that the actor under test calls. */
 import type { Awaitable } from "../actor.js";
 import { addressText } from "../address.js";
 import type { ActionMap, ActorDef, AnyAction, ArgOf, ReplyInitOf } from "../definition.js";
@@ -11,15 +9,16 @@ import { Retry } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import type { CallOutcome, CallRequest } from "../turn/calls.js";
 
-/** What a stand-in is told of a call beside its argument and its target. */
+/** Information about a stubbed call, in addition to its argument and target. */
 export interface StubCall {
   /** The call's request id: the same if the turn, or the step of a saga, is run again. */
   readonly requestId: string;
 }
 
 /**
- * What stands in for the actions of a type; actions left out fail. What a stand-in throws is the other actor's error; a
- * `CallboardError` that is no `ActorError` is one of Callboard's own, and arrives as it is.
+ * Stub functions for the actions of a type. Calls to an action without a stub fail. An error that a stub throws becomes
+ * the other actor's error. To simulate an error from Callboard itself, throw a `CallboardError` that is not an
+ * `ActorError`.
  */
 export type Stubs<Actions extends ActionMap> = {
   readonly [K in keyof Actions]?: (
@@ -31,7 +30,7 @@ export type Stubs<Actions extends ActionMap> = {
 
 type Stub = (argument: unknown, target: ActorAddress, call: StubCall) => unknown;
 
-/** A call to another actor, as far as a stand-in needs to know it. @internal */
+/** The parts of an outgoing call that a stub needs. @internal */
 export type StubRequest = Pick<CallRequest, "target" | "action" | "payload" | "requestId">;
 
 interface StubbedType {
@@ -42,7 +41,7 @@ interface StubbedType {
 export class StubRegistry {
   readonly #types = new Map<string, StubbedType>();
 
-  /** Sets the stand-ins of a type, in place of earlier ones. */
+  /** Sets the stubs of a type, replacing any earlier ones. */
   set(def: Pick<ActorDef, "type" | "actions">, stubs: Readonly<Record<string, unknown>>): void {
     const actions: StubbedType["actions"] = new Map();
     for (const [name, stub] of Object.entries(stubs)) {
@@ -55,12 +54,12 @@ export class StubRegistry {
     this.#types.set(def.type, { actions });
   }
 
-  /** True if there is a stand-in for an action. */
+  /** Returns true if the action has a stub. */
   has({ target, action }: Pick<StubRequest, "target" | "action">): boolean {
     return this.#types.get(target.type)?.actions.has(action.name) ?? false;
   }
 
-  /** Answers a call. */
+  /** Runs the stub for a call and returns its result. */
   async answer(request: StubRequest): Promise<CallOutcome> {
     const { target, action } = request;
     const stubbed = this.#types.get(target.type)?.actions.get(action.name);
@@ -70,7 +69,7 @@ export class StubRegistry {
           Code.NOT_FOUND,
           this.#types.has(target.type) ? "UNKNOWN_ACTION" : "UNKNOWN_TYPE",
           `The action called "${action.name}" of ${addressText(target)}, which this test does not stub. ` +
-            "Give it a stand-in with kit.stub(…).",
+            "Add a stub with kit.stub(…).",
         ),
         false,
       );

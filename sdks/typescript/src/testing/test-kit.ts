@@ -1,6 +1,6 @@
 /**
- * The test kit: runs one actor in this process, without a server, through the same code that a host runs it with. It
- * stands in for the node: it keeps the committed state as bytes, remembers outcomes, activates and deactivates.
+ * The test kit: runs one actor in this process, without a server, using the same turn code as a host. It simulates the
+ * node: it stores the committed state as bytes, remembers outcomes, and activates and deactivates the actor.
  */
 import type { Actor } from "../actor.js";
 import type { AnyActor, Binding } from "../binding.js";
@@ -27,43 +27,43 @@ import type { Stubs } from "./stubs.js";
 export interface TestKitOptions {
   /** The system that the actor lives in. Default "default". */
   readonly system?: string;
-  /** What the clock shows at first. Default: the real time. */
+  /** The clock's initial time. Default: the real time. */
   readonly now?: Date;
-  /** Where log lines go. Default: nowhere. */
+  /** The logger. Default: no logging. */
   readonly logger?: Logger;
-  /** What an earlier version of the code left: the actor begins with it, by way of `migrate`. */
+  /** A state that an earlier version of the code stored. The actor starts with it, after `migrate`. */
   readonly stored?: StoredState;
 }
 
 /** A state as another version of the code stored it. */
 export interface StoredState {
-  /** JSON, a protobuf message of today's schema, or the bytes of one of any schema. */
+  /** A JSON value, a protobuf message of the current schema, or the encoded bytes of a message of any schema. */
   readonly state: unknown;
-  /** Its version. Default 0, none. */
+  /** The state's version. Default 0, which means unversioned. */
   readonly version?: number;
-  /** Its tags. */
+  /** The actor's tags. */
   readonly tags?: Readonly<Record<string, string>>;
 }
 
 /** Settings of a call in a test. */
 export interface KitCallOptions extends CallOptions {
-  /** What `ctx.attempt` shows. Default 1. */
+  /** The value of `ctx.attempt`. Default 1. */
   readonly attempt?: number;
-  /** The actor that makes the call. Default: it comes from outside, and internal actions refuse it. */
+  /** The calling actor. By default the call comes from an external client, so internal actions reject it. */
   readonly caller?: Partial<ActorAddress>;
-  /** Who outside makes the call, as `ctx.principal` shows it: "key:web". Default: nobody known. */
+  /** The value of `ctx.principal`, such as "key:web". Default: undefined. */
   readonly principal?: string | undefined;
   /**
-   * What goes wrong. "before-commit": the host is lost before the result counts, and the turn is run again.
-   * "after-commit": the turn is committed but its reply is lost, and the call fails with OUTCOME_UNKNOWN.
+   * A fault to inject. "before-commit": the host is lost before the commit, and the turn runs again. "after-commit":
+   * the turn commits but its reply is lost, and the call fails with OUTCOME_UNKNOWN.
    */
   readonly fault?: "before-commit" | "after-commit";
 }
 
-/** The actor type that something registered describes. */
+/** The definition type of an actor class, factory or JSON actor. */
 export type DefOf<A> = A extends { readonly def: infer Def extends ActorDef } ? Def : A extends ActorDef ? A : never;
 
-/** The state of the actors of something registered. */
+/** The state type of an actor class, factory or JSON actor. */
 export type KitState<A> = DefOf<A> extends { readonly state: unknown }
   ? StateOf<DefOf<A>>
   : A extends new () => Actor<infer State>
@@ -91,9 +91,9 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
   readonly self: ActorAddress;
   /** The system that the actor lives in. */
   readonly system: string;
-  /** The time. */
+  /** The virtual clock behind `ctx.now()`. */
   readonly clock: VirtualClock;
-  /** The actor's actions; the same methods as on the kit itself, whatever their names. */
+  /** The actor's actions. Use this for an action whose name collides with a member of the kit. */
   readonly actions: KitActions<Actions>;
   readonly #node: KitNode;
   readonly #binding: Binding;
@@ -114,7 +114,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     this.actions = refTo(this, binding.def, key) as unknown as KitActions<Actions>;
   }
 
-  /** Makes a kit for one actor. The key may be left out for named types. */
+  /** Creates a kit for one actor. The key may be omitted for named types. */
   static of<A extends AnyActor>(actor: A, key?: string, options: TestKitOptions = {}): KitOf<A> {
     const binding = bind(actor);
     const { type } = binding.def;
@@ -153,72 +153,75 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     return this.#node.calls;
   }
 
-  /** What its committed turns told, in order. */
+  /** The one-way calls that committed turns made with `ctx.tell`, in order. */
   get effects(): readonly Effect[] {
     return this.#node.outbox.effects;
   }
 
-  /** Its named timers that are set, by due time. `clock.advance` runs them. */
+  /** The actor's pending named timers, ordered by due time. `clock.advance` runs them. */
   get pendingTimers(): readonly PendingTimer[] {
     return this.#node.outbox.timers.all;
   }
 
-  /** What its committed turns broadcast, in order. */
+  /** The messages that committed turns broadcast, in order. */
   get broadcasts(): readonly BroadcastMade[] {
     return this.#node.outbox.broadcasts;
   }
 
   /**
-   * What it told itself and what was given up, because the action failed as often as its retry policy allows, or took too
-   * long; and timers whose action failed, each once with how often it did.
+   * The actor's calls to itself that used up their attempts or timed out. Also has one entry for each interval timer
+   * whose action failed, with the number of failures.
    */
   get deadLetters(): readonly DeadLetterMade[] {
     return this.#node.outbox.deadLetters;
   }
 
-  /** Whom the newest committed turn left its answer to; undefined if it answered itself. */
+  /** The pipe or forward of the latest committed turn; undefined if that turn replied itself. */
   get next(): NextMade | undefined {
     return this.#node.outbox.next;
   }
 
-  /** Forgets the calls, effects, broadcasts and dead letters so far. What the actor told itself is delivered all the same. */
+  /**
+   * Clears the recorded calls, effects, broadcasts and dead letters. The actor's queued calls to itself are still
+   * delivered.
+   */
   clear(): void {
     const { calls, outbox } = this.#node;
     [calls, outbox.effects, outbox.broadcasts, outbox.deadLetters].forEach((list) => list.splice(0));
   }
 
   /**
-   * Runs what the actor told itself, as far as it is due, until nothing more is. With a fault, it goes wrong with each of
-   * these turns, which are then delivered again as a node does it.
+   * Delivers the actor's calls to itself until none is due. A `fault` is injected into each of these turns, which is
+   * then redelivered as on a node.
    *
-   * @returns How many turns that were.
+   * @returns The number of calls delivered.
    */
   async deliver(options: Pick<KitCallOptions, "fault"> = {}): Promise<number> {
     return this.#node.deliver(options.fault);
   }
 
-  /** Stands in for the actors of another type, in place of earlier stand-ins for it. */
+  /** Stubs the actions of another actor type, replacing any earlier stubs for that type. */
   stub<D extends ActorDef | { readonly def: ActorDef }>(other: D, stubs: Stubs<DefOf<D>["actions"]>): void {
     const def: ActorDef = "def" in other ? other.def : other;
     this.#node.stubs.set(def, stubs as Readonly<Record<string, unknown>>);
   }
 
-  /** Loses the actor from memory, as a crash does. The next call activates it from its committed bytes. */
+  /** Removes the actor from memory, as a crash does. The next call activates it from its committed state. */
   async restart(): Promise<void> {
     await this.#node.restart();
   }
 
   /**
-   * Runs each turn that `callboard trace --record` wrote by itself, on its recorded state, and tells where replies, errors or
-   * states differ. Stubs answer its calls; the kit's own actor stays as it is.
+   * Replays each turn from `callboard trace --record` in isolation, on its recorded state, and reports differences in
+   * replies, errors and states. Stubs handle outgoing calls. The kit's own actor is not changed.
    *
-   * @throws Error if the file is no recording, or has no turn of the kit's type.
+   * @throws Error if the file is not a recording, or has no turn of the kit's type.
    */
   playRecording(file: string | URL): Promise<Played> {
     return play(file, this.#binding, (turn) => this.#node.alone(turn));
   }
 
-  /** Calls an action; the methods of the kit end here. */
+  /** Calls an action. The kit's action methods delegate to this method. */
   async invoke<A extends AnyAction>(
     target: ActorAddress,
     action: A,
@@ -227,14 +230,14 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
   ): Promise<Invoked<ReplyOf<A>>> {
     this.#checkTarget(target);
     if (this.#binding.actions.get(action.name)?.def.streaming === true) {
-      throw new CallboardError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", `"${action.name}" streams: read its messages. Nothing was run.`);
+      throw new CallboardError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", `"${action.name}" is a streaming action: read its messages with for await. The action did not run.`);
     }
     const { replyMetadata, ...end } = await this.#node.call({ action, argument, options });
     tellReplyMetadata(options, replyMetadata);
     return { ...end, reply: action.output.decode(end.reply) as ReplyOf<A> };
   }
 
-  /** Calls a streaming action; the methods of the kit end here. */
+  /** Calls a streaming action. The kit's action methods delegate to this method. */
   async *invokeStreaming<A extends AnyAction>(
     target: ActorAddress,
     action: A,

@@ -1,6 +1,4 @@
-/**
- * The timers of the actor under test.
- */
+/** The interval timers of the actor under test. */
 import type { ActorDef, AnyAction } from "../definition.js";
 import { toMillis } from "../duration.js";
 
@@ -10,7 +8,7 @@ interface Timer {
   dueMs: number;
 }
 
-/** Timers, from an activation on. */
+/** The interval timers of one activation. */
 export class KitTimers {
   readonly #timers: Timer[];
 
@@ -27,19 +25,22 @@ export class KitTimers {
     return this.#timers.length === 0;
   }
 
-  /** Begins all intervals anew. */
+  /** Restarts all intervals. */
   arm(nowMs: number): void {
     for (const timer of this.#timers) {
       timer.dueMs = nowMs + timer.intervalMs;
     }
   }
 
-  /** When the first one is due. */
+  /** The earliest due time. */
   get dueMs(): number {
     return Math.min(...this.#timers.map(({ dueMs }) => dueMs));
   }
 
-  /** The action of the first one, which is due again after now: what it is late by counts as one. */
+  /**
+   * Returns the action of the earliest timer, and schedules its next tick after `nowMs`. Missed ticks collapse into
+   * one.
+   */
   fire(nowMs: number): AnyAction {
     const first = this.#timers.reduce((a, b) => (b.dueMs < a.dueMs ? b : a));
     const late = Math.floor((nowMs - first.dueMs) / first.intervalMs);

@@ -15,42 +15,43 @@ import type { Execution } from "./execution.js";
 import { withTrace } from "./outputs.js";
 import { errorOf } from "./strays.js";
 
-/** A call on its way out of a turn. */
+/** An outgoing call from a turn. */
 export interface CallRequest {
-  /** Counts the calls of the turn from 0. */
+  /** The call's position among the turn's calls, starting at 0. */
   readonly index: number;
   readonly target: ActorAddress;
   readonly action: AnyAction;
-  /** The argument as the action gave it. */
+  /** The argument before encoding. */
   readonly argument: unknown;
   readonly payload: Payload | undefined;
-  /** 0 means as long as the turn may take. */
+  /** The call's timeout; 0 means the turn's timeout. */
   readonly timeoutMs: number;
   readonly metadata: Readonly<Record<string, string>>;
-  /** The call's own id; empty for one that follows from the turn's. */
+  /** An explicit request id; empty if the node derives it from the turn's. */
   readonly requestId: string;
 }
 
 /**
- * Names the calls of a turn by more than the turn, because another turn may make them again: `PREFIX/I` for the I-th one. An
- * outcome of no use is kept under its id like any other, so that the call needs a new id: `PREFIX/I/R` after R of them.
+ * Assigns request ids that are stable across turns, so that a retried saga step repeats the same calls. Call number I
+ * gets `PREFIX/I`. A failure that should be retried is stored under that id like any outcome, so the retry needs a new
+ * id: `PREFIX/I/R` after R such failures.
  */
 export interface CallNaming {
   readonly prefix: string;
-  /** How often each call had such an outcome. */
+  /** The number of such failures so far, by call number. */
   readonly again: Readonly<Record<string, number>>;
-  /** Whether an error is such an outcome. */
+  /** Returns true if a retry after this error needs a new id. */
   readonly isUseless: (error: CallboardError) => boolean;
-  /** Told of each call that had one. */
+  /** Collects the numbers of the calls that need a new id. */
   readonly useless: Set<number>;
   next: number;
 }
 
-/** Metadata of a call: the key that it has under every one of its ids. */
+/** The metadata entry with a call's stable key, which stays the same when the call gets a new request id. */
 const KEY_ENTRY = "callboard-key";
 const HASH_DIGITS = 8;
 
-/** The end of a call. */
+/** The result of a call. */
 export type CallOutcome =
   | { readonly case: "reply"; readonly value: Payload | undefined }
   | { readonly case: "error"; readonly value: CallError };
@@ -59,7 +60,7 @@ interface Pending {
   readonly leaveSignal: () => void;
   readonly target: ActorAddress;
   readonly action: AnyAction;
-  /** How the call was named, and its number there. */
+  /** The id scheme of the call and its number in that scheme, if one was active. */
   readonly named: { readonly naming: CallNaming; readonly number: number } | undefined;
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -71,7 +72,7 @@ export class TurnCalls {
   readonly #execution: Execution;
   #pending: Map<number, Pending> | undefined;
   #next = 0;
-  /** How calls are named from now on; undefined for by the turn alone. */
+  /** The id scheme for further calls; undefined to derive ids from the turn. */
   naming: CallNaming | undefined;
 
   constructor(execution: Execution) {
@@ -89,12 +90,12 @@ export class TurnCalls {
         new CallboardError(
           Code.INVALID_ARGUMENT,
           "INVALID_ARGUMENT",
-          "A call inside a turn takes no idempotencyKey: its id follows from the turn's. Leave it out.",
+          "A call inside a turn cannot have an idempotencyKey, because its id is derived from the turn's. Remove the option.",
         ),
       );
     }
     if (options.onReplyMetadata !== undefined) {
-      return Promise.reject(new TypeError("A call inside a turn gets no reply metadata. Leave onReplyMetadata out."));
+      return Promise.reject(new TypeError("A call inside a turn cannot receive reply metadata. Remove the onReplyMetadata option."));
     }
     if (options.signal?.aborted === true) {
       return Promise.reject(callerGaveUp(options.signal));
@@ -118,13 +119,13 @@ export class TurnCalls {
       (this.#pending ??= new Map()).set(request.index, { target, action, named, leaveSignal, resolve, reject });
     });
     (this.#pending?.get(request.index) as Pending).reply = reply;
-    // An action may return without waiting for its call; that must not end the process.
+    // An action may return without awaiting its call. The resulting rejection must not crash the process.
     reply.catch((error: object) => errorOf(execution.spec, error));
     execution.world.call(execution, request);
     return reply;
   }
 
-  /** Reports the end of a call. Late and unknown ones are ignored. */
+  /** Resolves or rejects a pending call. Ignores late and unknown results. */
   settle(index: number, outcome: CallOutcome): void {
     const pending = this.#take(index);
     if (pending === undefined) {
@@ -145,22 +146,22 @@ export class TurnCalls {
         new CallboardError(
           Code.INTERNAL,
           "INVALID_REPLY_PAYLOAD",
-          `The reply of "${pending.action.name}" cannot be read: ${String(error)}. The action did run.`,
+          `The reply of "${pending.action.name}" cannot be decoded: ${String(error)}. The action did run.`,
           { cause: error },
         ),
       );
     }
   }
 
-  /** True if a call is not answered yet. */
+  /** True if any call is still pending. */
   get open(): boolean {
     return this.#pending !== undefined && this.#pending.size > 0;
   }
 
   /**
-   * Waits until all calls are answered.
+   * Waits until all calls have completed.
    *
-   * @throws what the first of them failed with.
+   * @throws the error of the first call that fails.
    */
   async settled(): Promise<void> {
     while (this.open) {
@@ -168,12 +169,12 @@ export class TurnCalls {
     }
   }
 
-  /** The calls that are not answered yet, for people. */
+  /** A list of the pending calls, for log messages. */
   get openNames(): string {
     return [...(this.#pending?.values() ?? [])].map(({ action, target }) => `${addressText(target)}.${action.name}`).join(", ");
   }
 
-  /** Ends all open calls with an error. */
+  /** Rejects all pending calls with an error. */
   failAll(error: CallboardError): void {
     const pending = this.#pending;
     this.#pending = undefined;
@@ -183,13 +184,19 @@ export class TurnCalls {
     });
   }
 
-  /** The key of the call that this turn runs, the same however often it is made anew. */
+  /**
+   * The stable key of the call that this turn serves. It stays the same when the call is retried under a new request
+   * id.
+   */
   get key(): string {
     const { metadata, requestId } = this.#execution.spec;
     return metadata[KEY_ENTRY] ?? requestId;
   }
 
-  /** A turn that runs under several ids in turn names its calls by what these have in common; else the node names them. */
+  /**
+   * Derives the next call's request id from the turn's stable key. Without such a key, returns "" so that the node
+   * derives the id.
+   */
   #ownName(): string {
     const { actor, metadata } = this.#execution.spec;
     const key = metadata[KEY_ENTRY];

@@ -1,6 +1,6 @@
 /**
- * The context that an action sees. State and tags are decoded when the action first asks for them, and written only if
- * it did.
+ * Implements the context that an action receives. State and tags are prepared on first access, and encoded only if they
+ * were accessed.
  */
 import { addressText, checkedAddress, keyOf } from "../address.js";
 import type { Ctx, FencingToken } from "../actor.js";
@@ -25,7 +25,7 @@ import type { BroadcastOptions, NextOut, TellOptions, TurnWorkflow } from "./out
 import { TurnOutputs } from "./outputs.js";
 import { checkTimer, isSelf, TIMER_ENTRY } from "./timers.js";
 
-/** Longest time that a Date can show; stands for "no deadline". */
+/** The largest time that a Date can represent. It means "no deadline". */
 const FOREVER_MS = 8.64e15;
 
 /** The context of one turn. */
@@ -33,9 +33,9 @@ export class TurnContext implements Ctx<unknown> {
   readonly #execution: Execution;
   readonly #image: ActorImage;
   readonly #readOnly: boolean;
-  /** Whether a reading action is watched for changes. */
+  /** True if this read-only turn is checked for mutations. */
   readonly #watched: boolean;
-  /** What the state said before a watched action had it. */
+  /** A JSON snapshot of the state from before the action ran, for the mutation check. */
   #shown: unknown;
   #read: ReadState | undefined;
   #touched = false;
@@ -223,7 +223,10 @@ export class TurnContext implements Ctx<unknown> {
     Object.assign((this.#execution.replyMetadata ??= {}), textsOf({ [name]: value }, "replyMetadata"));
   }
 
-  /** What is said of the next actor if the turn ends with it, and the payload of the turn's own reply. @internal */
+  /**
+   * Returns the target of a pipe or forward and, for a pipe, the encoded argument, which is sent as the turn's reply.
+   * @internal
+   */
   handOver({ kind, call }: HandOver): { readonly out: NextOut; readonly payload: Payload | undefined } {
     const { target, action, argument } = call;
     const encoded = kind === "pipe" ? (action.input.encode(argument) as Payload | undefined) : undefined;
@@ -231,9 +234,9 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   /**
-   * The pipe or forward that the action ended with, if it did.
+   * Returns the pipe or forward that the action returned, if any.
    *
-   * @throws TypeError if it made one and answers nothing: it forgot to return it. @internal
+   * @throws TypeError if the action created one but forgot to return it. @internal
    */
   nextOf(result: unknown): HandOver | undefined {
     if (result === undefined && this.#handOver !== undefined) {
@@ -247,13 +250,16 @@ export class TurnContext implements Ctx<unknown> {
     return result instanceof HandOver ? result : undefined;
   }
 
-  /** What the turn set going; undefined if that is nothing. @internal */
+  /** Returns the turn's side effects, or undefined if it has none. @internal */
   workflow(next: NextOut | undefined): TurnWorkflow | undefined {
     const outputs = next === undefined ? this.#outputs : this.#setsGoing("hand over");
     return outputs?.workflow(next);
   }
 
-  /** What a watched action changed though it only reads, as "state.items[2]" or "tags.city"; undefined for nothing. @internal */
+  /**
+   * Returns the path that a read-only action mutated, such as "state.items[2]" or "tags.city", or undefined if there is
+   * none. @internal
+   */
   dropped(): string | undefined {
     if (!this.#watched) {
       return undefined;
@@ -264,15 +270,15 @@ export class TurnContext implements Ctx<unknown> {
     return state === undefined ? tags && `tags${tags}` : `state${state}`;
   }
 
-  /** True if nothing of the turn counts any longer. @internal */
+  /** True if the turn has ended or was aborted. @internal */
   get isOver(): boolean {
     return this.#execution.ended || this.#execution.aborted !== undefined;
   }
 
-  /** Undoes all that the turn did so far to state and tags, and drops what it set going. @internal */
+  /** Rolls back the turn's changes to state and tags, and discards its side effects. @internal */
   undo(): void {
     this.#alive();
-    // What the turn was given may have been changed in place.
+    // Decode the state again, because the action may have modified it in place.
     this.#read = isNothing(this.#image.state) ? undefined : this.#execution.binding.state.read(this.#image.state);
     this.#touched = false;
     this.#state = undefined;
@@ -282,8 +288,8 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   /**
-   * Runs a part of the turn whose calls have names of their own, whichever turn makes them. It ends when all of them are
-   * answered, and fails if one does that it did not await. @internal
+   * Runs `part` with request ids that are stable across turns. Waits for all of its calls, and fails if an unawaited
+   * call fails. @internal
    */
   async named<T>(naming: CallNaming, part: () => T): Promise<Awaited<T>> {
     const { calls } = this.#execution;
@@ -297,7 +303,7 @@ export class TurnContext implements Ctx<unknown> {
     }
   }
 
-  /** Describes a call of the actor itself. @internal */
+  /** Describes a call to this actor. @internal */
   own(action: string, argument: unknown): Call {
     const def = this.#execution.binding.actions.get(action)?.def;
     if (def === undefined) {
@@ -306,15 +312,15 @@ export class TurnContext implements Ctx<unknown> {
     return { target: this.self, action: def, argument };
   }
 
-  /** The state to keep, encoded; undefined if it is as it was. @internal */
+  /** Returns the encoded state to commit, or undefined if it is unchanged. @internal */
   writtenState(): WrittenState | undefined {
     const { binding } = this.#execution;
-    // What an action answered from is the actor's from then on, whatever later versions of the code begin with.
+    // Store a new actor's initial state even if untouched, so that later changes to `initial` do not affect this actor.
     const begins = this.#read === undefined && binding.def.settings?.pooled === undefined;
     return (this.#touched || begins) && !this.#readOnly ? binding.state.write(this.state, this.#read) : undefined;
   }
 
-  /** The tags to keep; undefined if they are as they were. @internal */
+  /** Returns the tags to commit, or undefined if they are unchanged. @internal */
   writtenTags(): Readonly<Record<string, string>> | undefined {
     if (this.#tags === undefined || this.#readOnly) {
       return undefined;
@@ -347,7 +353,7 @@ export class TurnContext implements Ctx<unknown> {
     return new CallboardError(
       Code.FAILED_PRECONDITION,
       "READ_ONLY_ACTION",
-      `"${this.action}" only reads and cannot ${what}. Move it from reads to actions, or drop its rpc's NO_SIDE_EFFECTS.`,
+      `"${this.action}" is read-only and cannot ${what}. Move it from reads to actions, or remove NO_SIDE_EFFECTS from its rpc.`,
     );
   }
 

@@ -1,9 +1,8 @@
 /**
- * One turn: decodes the argument, runs the action on its context, and makes the result. The host and the test kit run
- * turns through this same code; what differs between them is who delivers calls and what time it is.
+ * Executes one turn: decodes the argument, runs the action, and builds the result. The host and the test kit share this
+ * code, and differ only in how they deliver calls and read the time.
  *
- * A turn ends exactly once. After that its context is dead: code that runs on regardless of its aborted signal can no
- * longer change anything.
+ * A turn ends exactly once. Its context is then unusable, so code that ignores the abort signal cannot change anything.
  */
 import { addressText } from "../address.js";
 import type { Binding, BoundAction } from "../binding.js";
@@ -30,9 +29,9 @@ import { errorOf, runAs } from "./strays.js";
 import type { MessageOut } from "./stream.js";
 import { isAsyncIterable, TurnStream } from "./stream.js";
 
-/** What the turn is asked to do. */
+/** The description of a turn to run. */
 export interface TurnSpec {
-  /** The node's number for the turn. */
+  /** The id that the node assigned to the turn. */
   readonly turnId: bigint;
   readonly actor: ActorAddress;
   readonly action: string;
@@ -43,50 +42,53 @@ export interface TurnSpec {
   /** 0 means no limit. */
   readonly timeoutMs: number;
   readonly caller: ActorAddress | undefined;
-  /** Who outside made the call that the turn serves, if that is known. */
+  /** The authenticated identity that made the original external call, if known. */
   readonly principal: string | undefined;
   readonly metadata: Readonly<Record<string, string>>;
   readonly epoch: bigint;
   readonly revision: bigint;
   readonly readOnly: boolean;
-  /** How many bytes of messages a streaming action may send ahead; 0 if nobody reads them. */
+  /** How many bytes of messages a streaming action may send ahead of its reader; 0 if there is no reader. */
   readonly windowBytes: number;
 }
 
-/** What the previous turn of the actor left. */
+/** The state and tags that a turn starts from. */
 export interface ActorImage {
   readonly state: Payload | undefined;
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** Where the turn runs: in a host's session, or in the test kit. */
+/** The environment in which a turn runs: a host session or the test kit. */
 export interface TurnWorld {
   readonly logger: Logger;
   /** The time in Unix milliseconds. */
   now(): number;
-  /** Sends a call; its end is reported through `Execution.calls.settle`. */
+  /** Sends a call. Its result is reported through `Execution.calls.settle`. */
   call(execution: Execution, request: CallRequest): void;
-  /** Tells the node that a turn is at work: its time limit begins anew. */
+  /** Sends a heartbeat to the node, which restarts the turn's timeout. */
   alive(execution: Execution): void;
-  /** Hears of every heartbeat and every new start of the time limit, also while `now` stands still. */
+  /** Called on every heartbeat and timeout restart, even if `now` has not advanced. */
   active?(): void;
   /** Sends a message of a streaming action. Throws if it is too large. */
   message(execution: Execution, message: MessageOut): void;
 }
 
-/** What came of a turn. */
+/** The outcome of a turn: a reply, an error or a cancellation. */
 export type TurnOutcome =
   | { readonly case: "reply"; readonly value: Payload | undefined }
   | { readonly case: "error"; readonly value: CallError }
   | { readonly case: "cancelled" };
 
-/** The end of a turn. `state` and `tags` are set only if they changed, `workflow` if the turn set something going. */
+/**
+ * The result of a turn. `state` and `tags` are set only if they changed, and `workflow` only if the turn has side
+ * effects.
+ */
 export interface TurnEnd {
   readonly outcome: TurnOutcome;
   readonly state?: Payload;
   readonly tags?: Readonly<Record<string, string>>;
   readonly workflow?: TurnWorkflow;
-  /** For operators, with an error that the action did not declare. */
+  /** The stack trace of an unexpected error, for operators. */
   readonly stackTrace?: string;
 }
 
@@ -96,32 +98,35 @@ export type AbortCause = "cancelled" | "timeout" | "detached";
 const NO_VALUE = payload("", "", new Uint8Array());
 const CANCELLED: TurnEnd = { outcome: { case: "cancelled" } };
 
-/** An action that every type has, and none registers: it reads the state and answers whether that went well. */
+/** A built-in action of every type. It decodes the state and reports whether that succeeded. */
 const CHECK = "$check";
-/** A turn tells at most so often that it is at work. */
+/** The minimum interval between the heartbeats of a turn. */
 const HEARTBEAT_MS = 1_000;
-/** A turn that the node ended after this share of its time was ended for its time: the clocks of the two differ a little. */
+/**
+ * A cancellation after this fraction of the timeout is logged as a timeout, because the node's timing differs slightly
+ * from the host's.
+ */
 const TIME_OVER = 0.9;
 
-/** The life of one turn. */
+/** The execution of one turn. */
 export class Execution {
   readonly binding: Binding;
   readonly spec: TurnSpec;
   readonly world: TurnWorld;
-  /** When the turn came, in Unix milliseconds. */
+  /** When the turn was received, in Unix milliseconds. */
   readonly receivedMs: number;
-  /** Calls that the action made and that are not answered yet. */
+  /** The action's pending calls to other actors. */
   readonly calls: TurnCalls;
 
   /** Why the turn was aborted, if it was. */
   aborted: AbortCause | undefined;
-  /** True once nothing of the turn counts any longer. */
+  /** True once the turn has ended and can have no further effect. */
   ended = false;
-  /** Watches the deadline, if the turn runs long enough to need it. */
+  /** The deadline timer, set only if the turn runs long enough to need one. */
   timer: NodeJS.Timeout | undefined;
-  /** What the action attached for its caller, and no message has taken along. */
+  /** The reply metadata that the action has set and that has not been sent yet. */
   replyMetadata: Record<string, string> | undefined;
-  /** The messages, if the action streams. */
+  /** The message stream of a streaming action. */
   stream: TurnStream | undefined;
   #deadlineMs = Number.POSITIVE_INFINITY;
   #controller: AbortController | undefined;
@@ -129,7 +134,7 @@ export class Execution {
   #context: TurnContext | undefined;
   #read: ReadState | undefined;
   #span: TurnSpan | undefined;
-  /** What the turn failed by, for its span. */
+  /** The error that failed the turn, for its span. */
   #thrown: unknown;
   #startedMs = 0;
   #beatMs = 0;
@@ -143,19 +148,19 @@ export class Execution {
   }
 
   /**
-   * When it must have ended, in Unix milliseconds; Infinity for no limit. Its time begins when it does, not when it came, and
-   * stands still while its reader holds it back.
+   * The deadline in Unix milliseconds; Infinity for no limit. The timeout counts from the turn's start, not its
+   * arrival, and is suspended while a stream waits for its reader.
    */
   get deadlineMs(): number {
     return this.stream?.held === true ? this.world.now() + (this.spec.timeoutMs || Infinity) : this.#deadlineMs;
   }
 
-  /** True from the moment at which the turn no longer waits. */
+  /** True once the turn has started. */
   get begun(): boolean {
     return this.#startedMs > 0;
   }
 
-  /** The action's signal, made when the action first asks for it: most never do. */
+  /** The action's abort signal. It is created on first access, because most actions never use it. */
   get signal(): AbortSignal {
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
@@ -166,12 +171,15 @@ export class Execution {
     return this.#controller.signal;
   }
 
-  /** The trace context for what the action calls or sets going now. */
+  /** The trace context for the action's outgoing calls and side effects. */
   get trace(): Readonly<Record<string, string>> {
     return this.#span?.entries() ?? this.spec.metadata;
   }
 
-  /** Runs the turn on what the previous one left. Gives the end at once, or later through `onEnd`. */
+  /**
+   * Runs the turn on the given state. Returns the result if the turn finishes synchronously; otherwise passes it to
+   * `onEnd` later.
+   */
   start(image: ActorImage, onEnd: (end: TurnEnd) => void): TurnEnd | undefined {
     if (this.aborted === "cancelled") {
       return this.#end(CANCELLED);
@@ -204,7 +212,7 @@ export class Execution {
     if (action === undefined) {
       const missing = newlyMissingIn(this.#read, this.binding);
       if (missing.length > 0) {
-        this.log("warn", `a stored state lacks what new ones have: ${ADVICE}`, { members: missing.join(", ") });
+        this.log("warn", `a stored state lacks fields of the initial state: ${ADVICE}`, { members: missing.join(", ") });
       }
       return this.#end({ outcome: { case: "reply", value: undefined } });
     }
@@ -220,7 +228,7 @@ export class Execution {
         return action.def.streaming === true ? (this.stream = new TurnStream(this)).run(action.def, returned) : returned;
       };
       const span = this.#span;
-      // Not the spec: whatever the action opens, a connection for example, holds on to this.
+      // Pass a small object instead of the spec: any resource that the action opens, such as a connection, retains it.
       result = runAs({ actor, action: name }, span === undefined ? run : () => span.around(run));
     } catch (error) {
       return this.#end(this.#failure(error));
@@ -235,7 +243,10 @@ export class Execution {
     return undefined;
   }
 
-  /** Ends the turn early, as if it had not run: at once, or for "cancelled" when its code has noticed. */
+  /**
+   * Aborts the turn and discards its changes. For "cancelled", the turn ends when the action returns; otherwise it ends
+   * immediately.
+   */
   abort(cause: AbortCause): void {
     if (this.ended || this.aborted === cause) {
       return;
@@ -246,7 +257,7 @@ export class Execution {
     this.aborted = cause;
     const error = abortError(cause);
     if (cause === "timeout") {
-      // No error: that would be the action's answer, and the same request id would get it for ever.
+      // Report a cancellation. An error would be stored as the call's outcome and returned to every retry.
       this.#report(() => CANCELLED);
     } else if (cause === "detached") {
       this.ended = true;
@@ -256,7 +267,7 @@ export class Execution {
     this.#controller?.abort(error);
   }
 
-  /** Says that the action is at work: its time limit begins anew. */
+  /** Handles `ctx.heartbeat()`: restarts the turn's timeout. */
   beat(): void {
     this.world.active?.();
     const now = this.world.now();
@@ -273,26 +284,29 @@ export class Execution {
     this.world.logger.log(level, message, { actor: addressText(actor), action, attempt, requestId, ...fields });
   }
 
-  /** Logs that the turn's result was over a limit. A call that nobody waits for leaves no other trace. */
+  /**
+   * Logs that the turn's result was replaced with an error, for example over a size limit. A one-way call leaves no
+   * other trace.
+   */
   logIfDiscarded(end: TurnEnd, sent: TurnEnd): void {
     if (sent !== end && sent.outcome.case === "error") {
       this.log("error", "a turn was discarded", { reason: sent.outcome.value.reason, why: sent.outcome.value.message });
     }
   }
 
-  /** The error for what is done with a turn that has ended. */
+  /** Returns the error for using a turn after it has ended. */
   over(): CallboardError {
     return errorOf(this.spec, abortError("detached"));
   }
 
-  /** Has the time limit begin anew, in this host. */
+  /** Restarts the turn's timeout locally, without notifying the node. */
   renew(): void {
     this.world.active?.();
     const { timeoutMs } = this.spec;
     this.#deadlineMs = timeoutMs > 0 ? this.world.now() + timeoutMs : Number.POSITIVE_INFINITY;
   }
 
-  #logTimeout(cause: AbortCause, message = "a turn took longer than it may and was ended"): void {
+  #logTimeout(cause: AbortCause, message = "a turn exceeded its timeout and was aborted"): void {
     const { timeoutMs } = this.spec;
     const leftMs = this.deadlineMs - this.world.now();
     if (this.#startedMs > 0 && (cause === "timeout" || (cause === "cancelled" && leftMs < (1 - TIME_OVER) * timeoutMs))) {
@@ -301,7 +315,7 @@ export class Execution {
     }
   }
 
-  /** Refuses a turn before any code of the action's has run. Others may be able to run it. */
+  /** Fails a turn before its action has run. Another host may be able to run it. */
   #notRun(error: CallboardError, level: LogLevel = "error"): TurnEnd {
     this.log(level, "a turn could not be run", { reason: error.reason, why: error.message });
     this.#thrown = error.cause;
@@ -320,8 +334,8 @@ export class Execution {
     this.ended = true;
     this.#span?.end(end, this.#thrown);
     if (this.aborted === undefined && this.world.now() > this.deadlineMs) {
-      // No timer can fire while an action has the thread.
-      this.#logTimeout("timeout", "a turn took longer than it may: await now and then, or use worker threads");
+      // The deadline timer cannot fire while an action blocks the thread.
+      this.#logTimeout("timeout", "a turn exceeded its timeout while blocking the event loop: await regularly, or use worker threads");
     }
     if (this.calls.open) {
       if (this.aborted === undefined) {
@@ -344,7 +358,7 @@ export class Execution {
       const workflow = context.workflow(next?.out);
       const state = context.writtenState();
       if (state?.lost !== undefined) {
-        this.log("warn", "members that this version does not know were lost: nobody can tell whose they are now", {
+        this.log("warn", "unknown state fields were lost, because the objects that held them could not be matched after the turn", {
           places: state.lost.join(", "),
         });
       }
@@ -361,12 +375,12 @@ export class Execution {
     }
   }
 
-  /** Says once of an action that only reads that it changes what it was given. */
+  /** Warns, once per action, that a read-only action mutated its state or tags. */
   #warnOfDropped(action: BoundAction, context: TurnContext): void {
     const dropped = context.dropped();
     if (dropped !== undefined) {
       watchNoMore(action);
-      this.log("warn", `an action only reads, so its change of ${dropped} is dropped: move it to actions, or change a copy`);
+      this.log("warn", `a read-only action changed ${dropped}, and the change is dropped: move it to actions, or change a copy`);
     }
   }
 
@@ -386,7 +400,7 @@ export class Execution {
 
 function replyOf({ def }: BoundAction, result: unknown): Payload | undefined {
   if (isAsyncIterable(result)) {
-    throw new TypeError(`"${def.name}" returned a stream: make it an async generator itself, or its rpc one that returns a stream`);
+    throw new TypeError(`"${def.name}" returned a stream but is not a streaming action: make it an async generator, or declare its rpc as returning a stream`);
   }
   return def.streaming === true ? undefined : (def.output.encode(result) as Payload | undefined);
 }

@@ -1,15 +1,13 @@
-/**
- * Names what a stored state lacks of what new actors begin with: the first thing that goes wrong after a deploy.
- */
+/** Finds fields of the initial state that a stored state lacks, which is a common cause of failures after a deploy. */
 import type { Binding } from "../binding.js";
 import { isNothing, jsonText } from "../codec.js";
 import { isCallboardError } from "../errors.js";
 import type { ReadState } from "../state.js";
 
-/** What was said already of a type's states. */
+/** The missing fields that were already reported for each type. */
 const told = new WeakMap<Binding, Set<string>>();
 
-/** The members of a new actor's state that a stored one has not, nor got by `migrate`. Of states in JSON only. */
+/** Returns the fields of the initial state that a stored state lacks after migration. Only checks JSON states. */
 function missingIn(read: ReadState | undefined, binding: Binding): string[] {
   if (typeof read?.form !== "string") {
     return [];
@@ -21,12 +19,15 @@ function missingIn(read: ReadState | undefined, binding: Binding): string[] {
       ? []
       : Object.keys(JSON.parse(jsonText(first)) as object).filter((name) => !Object.hasOwn(stored, name));
   } catch {
-    // An initial state that cannot be written is the first turn's to refuse.
+    // If the initial state cannot be encoded, a new actor's first turn reports it.
     return [];
   }
 }
 
-/** The same without what it has answered before for this type: thousands of states lack the same. */
+/**
+ * Returns the missing fields that have not yet been reported for this type. Thousands of states may lack the same
+ * field.
+ */
 export function newlyMissingIn(read: ReadState | undefined, binding: Binding): string[] {
   const known = told.get(binding) ?? new Set();
   const names = missingIn(read, binding).filter((name) => !known.has(name));
@@ -34,7 +35,10 @@ export function newlyMissingIn(read: ReadState | undefined, binding: Binding): s
   return names;
 }
 
-/** What an action threw, with what its state lacked: "Cannot read properties of undefined" alone says nothing. */
+/**
+ * Adds the state's missing fields to an action's error, to explain messages such as "Cannot read properties of
+ * undefined".
+ */
 export function withMissing(error: unknown, read: ReadState | undefined, binding: Binding): unknown {
   const names = error instanceof Error && !isCallboardError(error) ? missingIn(read, binding) : [];
   if (!(error instanceof Error) || names.length === 0) {
@@ -44,8 +48,8 @@ export function withMissing(error: unknown, read: ReadState | undefined, binding
   return Object.assign(new Error(message, { cause: error }), { name: error.name });
 }
 
-/** What to do about it. */
-export const ADVICE = "initial is for new actors only, so treat it as optional, or add it in a migrate";
+/** The advice for a missing field. */
+export const ADVICE = "initial only applies to new actors, so make the field optional or add it in migrate";
 
 function isObject(value: unknown): value is object {
   return typeof value === "object" && value !== null && !Array.isArray(value);

@@ -1,6 +1,6 @@
 /**
- * What a turn sets going: effects, broadcasts, and what it asks of its actor. It is committed with the turn's state, and
- * none of it happens if the turn does not commit.
+ * The side effects of a turn: tells, broadcasts, timer changes and lifecycle requests. They are committed with the
+ * turn's state, and none of them happens if the turn does not commit.
  */
 import { checkedAddress } from "../address.js";
 import type { Codec } from "../codec.js";
@@ -14,26 +14,26 @@ import type { ActorAddress } from "../invoker.js";
 import type { AnyChannel } from "../message-channel.js";
 import { textsOf } from "../texts.js";
 
-/** Settings of an effect. Without a delay and a time it is made as soon as the turn has committed. */
+/** Options of a tell or a named timer. Without `delay` or `at`, the call is made as soon as the turn commits. */
 export type TellOptions = {
-  /** Text that travels with the call. At most 64 entries and 8 KiB in all. */
+  /** Metadata that is sent with the call. At most 64 entries and 8 KiB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
 } & (
   | {
-      /** How long it waits after the commit. */
+      /** Makes the call this long after the commit. */
       readonly delay?: Duration;
       readonly at?: never;
     }
   | {
       readonly delay?: never;
-      /** When it is due. */
+      /** Makes the call at this time. */
       readonly at: Date;
     }
 );
 
 /** Settings of a broadcast. */
 export interface BroadcastOptions {
-  /** Text that travels with the message. At most 64 entries and 8 KiB in all. */
+  /** Metadata that is sent with the message. At most 64 entries and 8 KiB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
@@ -64,14 +64,14 @@ export interface BroadcastOut {
   readonly metadata: Readonly<Record<string, string>>;
 }
 
-/** Who answers the caller in the actor's place. */
+/** The target of a pipe or forward, which replies to the caller. */
 export interface NextOut {
   readonly kind: HandOver["kind"];
   readonly target: ActorAddress;
   readonly action: AnyAction;
 }
 
-/** All that a turn set going. */
+/** All side effects of a turn. */
 export interface TurnWorkflow {
   readonly effects: readonly EffectOut[];
   readonly broadcasts: readonly BroadcastOut[];
@@ -84,7 +84,7 @@ export interface TurnWorkflow {
 
 const TRACE_KEYS = ["traceparent", "tracestate"] as const;
 
-/** Collects what a turn sets going. */
+/** Collects the side effects of a turn. */
 export class TurnOutputs {
   readonly #effects: EffectOut[] = [];
   readonly #broadcasts: BroadcastOut[] = [];
@@ -92,17 +92,17 @@ export class TurnOutputs {
   readonly #trace: () => Readonly<Record<string, string>>;
   /** Save a snapshot actor with this turn. */
   checkpoint = false;
-  /** Take the actor out of memory after it. */
+  /** Deactivate the actor after this turn. */
   deactivate = false;
-  /** Delete the actor with it. */
+  /** Delete the actor with this turn. */
   delete = false;
 
-  /** @param trace Gives the trace context of the moment. */
+  /** @param trace Returns the current trace context. */
   constructor(trace: () => Readonly<Record<string, string>>) {
     this.#trace = trace;
   }
 
-  /** Adds an effect. Its argument is encoded at once: what becomes of it later does not count. */
+  /** Adds a tell. Its argument is encoded immediately, so later changes to it have no effect. */
   tell(call: Call, options: TellOptions): void {
     this.#effects.push(this.#effectOf(call, options));
   }
@@ -123,7 +123,7 @@ export class TurnOutputs {
       throw new CallboardError(
         Code.INVALID_ARGUMENT,
         "INVALID_ARGUMENT",
-        "An effect or a timer has a delay or a time, not both. Leave one of them out.",
+        "A tell or timer cannot have both delay and at. Remove one of them.",
       );
     }
     return {
@@ -146,7 +146,7 @@ export class TurnOutputs {
     });
   }
 
-  /** Everything together; undefined if nothing was set going. */
+  /** Returns all side effects, or undefined if there are none. */
   workflow(next: NextOut | undefined): TurnWorkflow | undefined {
     const { checkpoint, deactivate, delete: gone } = this;
     const effects = this.#effects;
@@ -163,7 +163,7 @@ export class TurnOutputs {
 export function unixMillis(date: Date): number {
   const millis = date.getTime();
   if (!Number.isFinite(millis)) {
-    throw new RangeError("An invalid Date names no time.");
+    throw new RangeError("The Date is invalid.");
   }
   return millis;
 }

@@ -1,13 +1,14 @@
 /**
- * Who outside made the call that a turn serves. Nodes tell it in the turn's metadata, where nobody else can write it.
+ * Reads the principal of the external call that a turn serves. Nodes pass it in a metadata entry that callers cannot
+ * set.
  */
 import type { TurnSpec } from "./execution.js";
 
 const ENTRY = "callboard-principal";
-/** What a node calls those who said nothing, if it lets them in. */
+/** The principal of callers without credentials, on a node that admits them. */
 const ANONYMOUS = "anonymous";
 
-/** Takes the name out of a turn's metadata. */
+/** Splits a turn's metadata into the principal and the remaining entries. */
 export function principalOf(metadata: TurnSpec["metadata"]): Pick<TurnSpec, "principal" | "metadata"> {
   if (!(ENTRY in metadata)) {
     return { principal: undefined, metadata };

@@ -1,30 +1,30 @@
 /**
- * Watches actions that only read for changes of what they were given. Nobody stores them, and an action may make them for its
- * answer alone, so they are no error: the log says once that they are dropped.
+ * Detects read-only actions that mutate their state or tags. Such changes are never stored. They are not an error,
+ * because an action may make them only to build its reply, so the host logs one warning.
  */
 import type { BoundAction } from "../binding.js";
 
-/** A reading action is watched in so many turns: each costs as much as writing the state twice. */
+/** The number of turns to check per action. Each check costs as much as encoding the state twice. */
 const TURNS_WATCHED = 100;
 
-/** How many more turns of an action are watched. */
+/** The number of turns that remain to be checked for each action. */
 const left = new WeakMap<BoundAction, number>();
 
-/** True if a turn of this reading action is to be watched. Counts it. */
+/** Returns true if the next turn of this read-only action should be checked, and counts that turn. */
 export function isWatched(action: BoundAction): boolean {
   const turns = left.get(action) ?? TURNS_WATCHED;
   left.set(action, turns - 1);
   return turns > 0;
 }
 
-/** Watches the action no longer: the log has said it. */
+/** Stops checking an action after its warning has been logged. */
 export function watchNoMore(action: BoundAction): void {
   left.set(action, 0);
 }
 
 /**
- * Where JSON was changed, as a path such as ".items[2].price"; undefined if lists were only put in order, or objects got empty
- * members, as a look by `??=` leaves them.
+ * Returns the path of the first change, such as ".items[2].price", or undefined. Ignores reordered arrays, and empty
+ * fields added by a lookup with `??=`.
  */
 export function changedAt(before: unknown, after: unknown): string | undefined {
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length) {
@@ -47,7 +47,7 @@ function changedMember(before: object, after: object, shown: (name: string) => s
   return undefined;
 }
 
-/** The elements in an order that is always the same. */
+/** Returns an order-independent representation of an array. */
 function inOrder(list: readonly unknown[]): string {
   return JSON.stringify(list.map((one) => JSON.stringify(one)).sort());
 }

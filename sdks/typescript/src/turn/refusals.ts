@@ -1,35 +1,33 @@
-/**
- * The errors that a host makes itself for a turn.
- */
+/** Errors that the host itself generates for a turn. */
 import { CallboardError, Code, errorToWire } from "../errors.js";
 import type { AbortCause, TurnEnd, TurnSpec } from "./execution.js";
 
-/** The error that a turn's signal and its open calls get. */
+/** Returns the error for an aborted turn's signal and pending calls. */
 export function abortError(cause: AbortCause): CallboardError {
   switch (cause) {
     case "cancelled":
-      return new CallboardError(Code.CANCELLED, "CANCELLED", "Nobody waits for this turn any longer.");
+      return new CallboardError(Code.CANCELLED, "CANCELLED", "The turn was cancelled.");
     case "timeout":
       return new CallboardError(
         Code.DEADLINE_EXCEEDED,
         "DEADLINE_EXCEEDED",
-        "The turn took longer than it may. State and tags are as they were; make it shorter or raise its timeout.",
+        "The turn exceeded its timeout. State and tags are unchanged; make it shorter or raise its timeout.",
       );
     case "detached":
       return new CallboardError(
         Code.ABORTED,
         "TURN_ENDED",
-        "This turn is over: nothing that it does counts any longer. Await everything before an action returns.",
+        "This turn has ended, so its context cannot be used. Await all work before the action returns.",
       );
   }
 }
 
-/** An answer that the host gives in the action's place. */
+/** Builds the result of a turn that the host rejects without running the action. */
 export function refused(error: CallboardError): TurnEnd {
   return { outcome: { case: "error", value: errorToWire(error, false) } };
 }
 
-/** The host has no such action. */
+/** Builds the error for an action that this host does not have. */
 export function unknownAction(spec: TurnSpec): CallboardError {
   return new CallboardError(
     Code.NOT_FOUND,

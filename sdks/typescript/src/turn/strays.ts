@@ -1,7 +1,7 @@
 /**
- * What an action starts and forgets to await, calls above all. Its errors reach nobody, and Node ends a process for that; here
- * it would take every actor of the host with it. So a host says whose they are, and lives. Errors outside of actions that
- * nobody handles mean what they always do.
+ * Handles errors from work that an action started but did not await. Node.js exits on an unhandled rejection, which
+ * would stop every actor on the host. The host instead logs the responsible action and keeps running. Unhandled errors
+ * from outside actions behave as usual.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -9,7 +9,7 @@ import { addressText } from "../address.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 
-/** Who made a call. */
+/** The actor and action that started some work. */
 export interface Caller {
   readonly actor: ActorAddress;
   readonly action: string;
@@ -19,18 +19,21 @@ const callers = new WeakMap<object, Caller>();
 const loggers = new Set<Logger>();
 const running = new AsyncLocalStorage<Caller>();
 
-/** Remembers whose call an error ended, or whose turn was over: it may come out far from the action. */
+/** Associates an error with its action, because the error may surface after the turn. Returns the error. */
 export function errorOf<E extends object>(caller: Caller, error: E): E {
   callers.set(error, caller);
   return error;
 }
 
-/** Runs an action, so that what it starts and forgets is known to be its own. */
+/** Runs an action in an async context, so that its unawaited work can be attributed to it. */
 export function runAs<T>(caller: Caller, action: () => T): T {
   return running.run(caller, action);
 }
 
-/** Lets the process outlive what actions forgot, until the returned function is called. */
+/**
+ * Installs process handlers that log unhandled errors from actions instead of exiting. Returns a function that removes
+ * them.
+ */
 export function outliveStrays(logger: Logger): () => void {
   if (loggers.size === 0) {
     process.on("unhandledRejection", onUnhandled);
@@ -49,22 +52,22 @@ export function outliveStrays(logger: Logger): () => void {
 function onUnhandled(reason: unknown): void {
   const caller = callerOf(reason) ?? running.getStore();
   if (caller !== undefined) {
-    report("something failed that its action did not await: await it, or make calls with ctx.tell", caller, reason);
+    report("unhandled rejection in work that an action did not await: await it, or make calls with ctx.tell", caller, reason);
   } else if (process.listenerCount("unhandledRejection") === 1) {
-    // Nobody else looks at it: what Node does then, and would have done without this listener.
+    // There is no other listener, so rethrow, as Node.js would without this listener.
     throw reason instanceof Error ? reason : new Error(`Unhandled rejection: ${String(reason)}`, { cause: reason });
   }
 }
 
 /**
- * A timer that an action set used its context after the turn. Node asks here first, and ends the process unless somebody listens to
- * uncaught exceptions: so somebody does, for this one only.
+ * Handles a callback, such as a timer, that used its context after the turn. Node.js calls this monitor first, and then
+ * exits unless there is an "uncaughtException" listener, so add one for this error only.
  */
 function onUncaught(error: unknown): void {
   const caller = callerOf(error);
   if (caller !== undefined && !process.hasUncaughtExceptionCaptureCallback()) {
     process.once("uncaughtException", () => {
-      report("an action set something going that ran after its turn: tell the actor itself, ctx.tell(…, { delay })", caller, error);
+      report("a callback used its context after the turn ended: use ctx.tell(…, { delay }) to run work later", caller, error);
     });
   }
 }

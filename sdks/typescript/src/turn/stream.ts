@@ -1,30 +1,31 @@
-/**
- * The messages of a streaming action: takes them from its generator, as fast as the turn's window allows.
- */
+/** Reads the messages of a streaming action from its generator, and sends them as the flow control window allows. */
 import { setImmediate } from "node:timers/promises";
 
 import type { AnyAction } from "../definition.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { Execution } from "./execution.js";
 
-/** A message on its way out of a turn. */
+/** An outgoing message of a streaming action. */
 export interface MessageOut {
   readonly payload: Payload | undefined;
-  /** With the first message: what was attached before it. */
+  /** The reply metadata that was set before the first message. Only the first message has it. */
   readonly replyMetadata: Readonly<Record<string, string>> | undefined;
 }
 
-/** What a message takes from the window beside its data. */
+/** The window bytes that a message uses in addition to its data. */
 const MESSAGE_COST = 64;
-/** A generator that never waits gives the thread back so often, or nothing would be sent and no cancellation heard. */
+/**
+ * How often a generator that never waits yields to the event loop, so that messages are sent and cancellations
+ * received.
+ */
 const SLICE_MS = 10;
 
-/** What a message takes from the window. */
+/** Returns the window bytes that a message uses. */
 export function costOf(payload: Payload | undefined): number {
   return (payload?.data.length ?? 0) + MESSAGE_COST;
 }
 
-/** True for what `for await` reads without a conversion. */
+/** Returns true if the value is an async iterable. */
 export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
   return typeof value === "object" && value !== null && Symbol.asyncIterator in value;
 }
@@ -46,13 +47,15 @@ export class TurnStream {
     return this.#wake !== undefined;
   }
 
-  /** The reader has read on. */
+  /** Extends the window after the reader has consumed messages. */
   grant(bytes: number): void {
     this.#window += bytes;
     this.#wake?.();
   }
 
-  /** Runs what the action returned to its end. An abort leaves the loop, which runs the generator's `finally` blocks. */
+  /**
+   * Runs the action's generator to completion. An abort leaves the loop, which runs the generator's `finally` blocks.
+   */
   async run(action: AnyAction, returned: unknown): Promise<void> {
     const { signal, spec } = this.#turn;
     const messages = await returned;
@@ -66,9 +69,11 @@ export class TurnStream {
       if (isRead) {
         await this.#room();
       }
-      // Before the message leaves: a test that has it may move its clock, and must find the turn held back then.
+      // Yield before sending: a test may advance its clock on receiving the message, and the turn must be waiting for
+      // the window by then.
       if (performance.now() - sliceMs >= SLICE_MS) {
-        // An abort does not wait for that: whoever has left a stream finds its `finally` blocks run.
+        // An abort skips this wait, so the generator's `finally` blocks have run by the time the reader has left the
+        // stream.
         await setImmediate(undefined, { signal }).catch(() => undefined);
         sliceMs = performance.now();
       }

@@ -27,7 +27,7 @@ export function checkTimer(binding: Binding, self: ActorAddress, name: string, c
   }
 }
 
-/** True if an address, whose system and key may be left empty, names the actor itself. */
+/** Returns true if an address refers to the actor itself. Its system and key may be empty. */
 export function isSelf({ system, type, key }: ActorAddress, self: ActorAddress): boolean {
   return (system || self.system) === self.system && type === self.type && (key || type) === self.key;
 }

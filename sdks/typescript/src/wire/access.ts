@@ -1,6 +1,4 @@
-/**
- * How a client or host reaches its nodes: where they are, whether the way is encrypted, and what says who it is.
- */
+/** The connection settings of a client or host: node addresses, TLS and credentials. */
 import type { CallCredentials, ChannelCredentials, Client } from "@grpc/grpc-js";
 
 import { variable } from "../environment.js";
@@ -12,42 +10,44 @@ import { certificatesIn, privateKeyIn } from "./pem.js";
 import type { TokenSource } from "./token.js";
 import { callCredentials } from "./token.js";
 
-/** Where a server is if nobody says otherwise. */
+/** The default server address. */
 const DEFAULT_SERVER = "127.0.0.1:7070";
 
-/** How to reach a server. */
+/** Connection options that `connect` and `serve` share. */
 export interface ServerOptions {
   /**
-   * host:port of a node, or of several: a list, or one text with commas. With `https://` in front the connection is encrypted,
-   * with `http://` it is not; without either it is if there is a `ca` or a `cert`. Default: the environment variable
-   * CALLBOARD_SERVER, else 127.0.0.1:7070.
+   * The host:port of one or more nodes, as an array or a comma-separated string. The prefix `https://` enables TLS, and
+   * `http://` disables it. Without a prefix, TLS is used if `ca` or `cert` is set. Default: the environment variable
+   * CALLBOARD_SERVER, or else 127.0.0.1:7070.
    */
   readonly server?: string | readonly string[];
-  /** PEM file with the certificates to trust in place of those that Node.js trusts. Default: the variable CALLBOARD_CA. */
+  /**
+   * The path of a PEM file with the CA certificates to trust instead of the Node.js defaults. Default: CALLBOARD_CA.
+   */
   readonly ca?: string;
   /**
-   * The API key or JWT that says who this is, or a function that gives one, called for each call or stream: for tokens that
-   * are renewed. Default: the variable CALLBOARD_TOKEN.
+   * An API key or JWT for authentication. For tokens that expire, pass a function; it is called for each gRPC call or
+   * stream. Default: CALLBOARD_TOKEN.
    */
   readonly token?: TokenSource;
-  /** PEM file with the certificate that says who this is. Default: the variable CALLBOARD_CERT. */
+  /** The path of a PEM file with the client certificate. Default: CALLBOARD_CERT. */
   readonly cert?: string;
   /** PEM file with the private key of `cert`. Default: the variable CALLBOARD_CERT_KEY. */
   readonly certKey?: string;
-  /** gRPC's own credentials, in place of `ca` and `cert`. */
+  /** gRPC channel credentials to use instead of `ca` and `cert`. */
   readonly credentials?: ChannelCredentials;
 }
 
-/** An address as it was given. */
+/** A parsed server address. */
 interface Place {
   readonly address: string;
-  /** Undefined if it does not say. */
+  /** True for https://, false for http://, and undefined without a prefix. */
   readonly encrypted: boolean | undefined;
 }
 
-/** What opens the channels of one client or host. */
+/** Opens the gRPC channels of one client or host. */
 export class Access {
-  /** host:port of the nodes that were named: at least one, each once, in their order. */
+  /** The configured host:port addresses, in order and without duplicates. There is at least one. */
   readonly addresses: readonly string[];
   readonly #own: ChannelCredentials | undefined;
   readonly #ca: NamedFile | undefined;
@@ -55,10 +55,10 @@ export class Access {
   readonly #certKey: NamedFile | undefined;
   readonly #token: CallCredentials | undefined;
   readonly #encrypted: boolean;
-  /** True if somebody wrote http://, and so knows who else hears. */
+  /** True if an address has an explicit http:// prefix, which permits sending the token unencrypted. */
   readonly #clearIsFine: boolean;
 
-  /** @throws TypeError if the settings cannot be used, which is told now and not by the first call. */
+  /** @throws TypeError if the settings are invalid. They are checked here instead of on the first call. */
   constructor(options: ServerOptions) {
     this.#own = options.credentials;
     this.#ca = fileOf(options.ca, "ca", "CALLBOARD_CA");
@@ -75,23 +75,26 @@ export class Access {
     places.forEach(({ address, encrypted }) => this.#checkToken(address, encrypted === false));
   }
 
-  /** True if another channel to the same node may have newer certificates. */
+  /** True if certificates come from files, so a new channel may load newer ones. */
   get isRenewed(): boolean {
     return this.#own === undefined && this.#encrypted && (this.#ca ?? this.#cert) !== undefined;
   }
 
   /**
-   * Opens a channel to a node that was named, or that another one told of; the connection is made by its first call.
+   * Opens a channel to a configured or discovered node. It connects on the first call.
    *
-   * @param failover True if others can answer in place of this node, so that a silent one is left sooner.
-   * @throws Error if the address is not one, or the token may not go there.
+   * @param failover True if other nodes are available, so that an unresponsive node is abandoned sooner.
+   * @throws Error if the address is invalid, or the token would be sent unencrypted.
    */
   open(address: string, failover = false): Client {
     this.#checkToken(address, this.#clearIsFine);
     return openChannel(address, this.#credentials(), this.#token, failover);
   }
 
-  /** Reads the files each time: certificates are renewed while programs run. */
+  /**
+   * Builds the channel credentials. Reads the files each time, because certificates can be renewed while the program
+   * runs.
+   */
   #credentials(): ChannelCredentials {
     if (this.#own !== undefined || !this.#encrypted) {
       return this.#own ?? credentials.createInsecure();
@@ -115,8 +118,8 @@ export class Access {
   #checkToken(address: string, clearIsFine: boolean): void {
     if (this.#token !== undefined && !this.#encrypted && !clearIsFine && !isLocal(address)) {
       throw new TypeError(
-        `The token was not sent to ${address}, because everybody on the way could read it. Write https:// before the address, ` +
-          "set ca (CALLBOARD_CA), or write http:// if the network is closed.",
+        `The token was not sent to ${address}, because the connection is not encrypted. Prefix the address with https://, ` +
+          "set ca (CALLBOARD_CA), or prefix it with http:// if the network is trusted.",
       );
     }
   }
@@ -136,17 +139,17 @@ function placesOf(given: string | readonly string[]): readonly Place[] {
   return places.length === 0 ? [{ address: DEFAULT_SERVER, encrypted: undefined }] : places;
 }
 
-/** Whether connections to these addresses are encrypted, of which there is one answer for all. */
+/** Returns true if the addresses use TLS. Throws if only some of them do. */
 function areEncrypted(places: readonly Place[], hasFiles: boolean): boolean {
   const kinds = new Set(places.map(({ encrypted = hasFiles }) => encrypted));
   if (kinds.size > 1) {
     const shown = places.map(({ address, encrypted = hasFiles }) => `${encrypted ? "https" : "http"}://${address}`).join(", ");
-    throw new TypeError(`Some of these addresses are encrypted and others are not: ${shown}. Write https:// before all.`);
+    throw new TypeError(`Some of these addresses are encrypted and others are not: ${shown}. Prefix all of them with https://.`);
   }
   return kinds.has(true);
 }
 
-/** gRPC itself joins tokens only with credentials that encrypt. */
+/** Returns true if the credentials use TLS. gRPC allows `compose` only on such credentials. */
 function isSecure(given: ChannelCredentials): boolean {
   try {
     given.compose(credentials.createEmpty());

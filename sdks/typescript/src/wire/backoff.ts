@@ -1,8 +1,9 @@
-/**
- * Exponential backoff with full jitter: many clients that lost the same server do not come back in step.
- */
+/** Exponential backoff with full jitter, so that clients that lost the same server do not all reconnect at once. */
 
-/** The longest delay while a node is away. A client with three addresses then finds the node that is back within a second. */
+/**
+ * The longest delay while a node is unavailable. A client with three addresses then finds a recovered node within a
+ * second.
+ */
 export const RECONNECT_MAX_MS = 300;
 /** The longest delay after a node has refused something, such as a call to a full mailbox. */
 export const REFUSED_MAX_MS = 5_000;
@@ -18,7 +19,7 @@ export class Backoff {
     this.#maxMs = maxMs;
   }
 
-  /** The next delay in milliseconds: anything from 0 to the current ceiling, which `maxMs` may lower. */
+  /** Returns the next delay in milliseconds: a random value up to the current ceiling, which `maxMs` can lower. */
   next(maxMs = Infinity): number {
     const ceiling = Math.min(maxMs, this.#maxMs, this.#baseMs * 2 ** this.#attempt);
     this.#attempt = Math.min(this.#attempt + 1, 30);

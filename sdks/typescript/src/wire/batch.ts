@@ -1,7 +1,7 @@
 /**
- * Sends frames in batches: what accumulates during one turn of the event loop, and while the connection is congested,
- * leaves as one stream message. Encoded protobuf messages may be joined end to end, which merges their repeated fields;
- * so every frame is handed over as a message of its own and never encoded twice.
+ * Sends frames in batches. Frames that are queued in one event loop iteration, or during backpressure, go out as one
+ * stream message. Concatenating encoded protobuf messages merges their repeated fields, so each frame is encoded once,
+ * as a message of its own.
  */
 
 import { MESSAGE_BYTES_MAX } from "./channel.js";
@@ -29,13 +29,13 @@ export class BatchWriter {
     this.#beforeFlush = beforeFlush;
   }
 
-  /** Adds one encoded message. It leaves at the end of this turn of the event loop. */
+  /** Queues an encoded message. It is sent at the end of this event loop iteration. */
   push(message: Uint8Array): void {
     this.#waiting.push(message);
     this.schedule();
   }
 
-  /** Makes sure that a flush comes at the end of this turn of the event loop. */
+  /** Schedules a flush at the end of this event loop iteration. */
   schedule(): void {
     if (!this.#scheduled && !this.#closed) {
       this.#scheduled = true;
@@ -47,7 +47,7 @@ export class BatchWriter {
     }
   }
 
-  /** Writes what waits, unless the connection is congested: then it leaves with what comes until it is not. */
+  /** Writes the queued messages. During backpressure, they stay queued until the stream drains. */
   flush(): void {
     while (this.#waiting.length > 0 && !this.#congested && !this.#closed) {
       const batch = this.#take();
@@ -61,14 +61,14 @@ export class BatchWriter {
     }
   }
 
-  /** Writes everything now, congested or not; for the last words before a stream is closed. */
+  /** Writes all queued messages, ignoring backpressure. Call it before closing the stream. */
   flushAll(): void {
     while (this.#waiting.length > 0 && !this.#closed) {
       this.#sink.write(this.#take());
     }
   }
 
-  /** Drops what waits and takes nothing more. */
+  /** Drops the queued messages and stops writing. */
   close(): void {
     this.#closed = true;
     this.#waiting = [];

@@ -1,15 +1,15 @@
 /**
- * gRPC channels as this SDK opens them: kept alive without calls, without a cache between two connection attempts, and with
- * the protocol's own limits instead of gRPC's defaults.
+ * Opens gRPC channels with the SDK's options: keepalive while idle, no subchannel sharing, and the protocol's own size
+ * limits instead of gRPC's defaults.
  */
 import type { CallCredentials, ChannelCredentials, ClientOptions } from "@grpc/grpc-js";
 
 import { Client } from "./grpc.js";
 
-/** Largest message in either direction, unless a node says otherwise. */
+/** The maximum message size in either direction, unless a node announces another. */
 export const MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Longest wait for a connection; a node that is there and says nothing is given up like one that is not. */
+/** The connection timeout. A node that does not respond in this time is treated as unreachable. */
 export const CONNECT_TIMEOUT_MS = 5_000;
 
 const WINDOW_BYTES = 16 * 1024 * 1024;
@@ -30,23 +30,23 @@ const CHANNEL_OPTIONS = {
   "grpc-node.flow_control_window": WINDOW_BYTES,
 };
 
-/** A silent node is given up early enough for its calls to be answered elsewhere inside the default timeout. */
+/** Detects an unresponsive node early enough for its calls to fail over within the default call timeout. */
 const FAILOVER_OPTIONS = { "grpc.keepalive_time_ms": 10_000, "grpc.keepalive_timeout_ms": 5_000 };
 
-/** This very machine, in all forms of an address that gRPC takes. */
+/** Matches loopback addresses in all formats that gRPC accepts. */
 const LOOPBACK = /^(?:dns:(?:\/\/[^/]*\/)?|ipv[46]:)?(?:(?:[\w-]+\.)*localhost\.?|127(?:\.\d+){3}|0\.0\.0\.0|\[(?:::1?|::ffff:127(?:\.\d+){3})\]|::1$)(?::\d+)?$/i;
 
-/** True if an address is one of this very machine. */
+/** Returns true for a loopback address. */
 export function isLocal(address: string): boolean {
   return LOOPBACK.test(address);
 }
 
 /**
- * Opens a channel; the connection is made by its first call.
+ * Opens a channel. It connects on the first call.
  *
- * @param token What goes with every call.
- * @param failover True if others can answer in place of this node, so that a silent one is left sooner.
- * @throws Error if the address is not one.
+ * @param token The credentials to send with every call.
+ * @param failover True if other nodes are available, so that an unresponsive node is abandoned sooner.
+ * @throws Error if the address is invalid.
  */
 export function openChannel(
   address: string,
@@ -54,13 +54,13 @@ export function openChannel(
   token: CallCredentials | undefined,
   failover: boolean,
 ): Client {
-  // grpc-js takes the proxy of the environment even to this very machine, where no proxy can reach.
+  // grpc-js would use the environment's proxy even for loopback addresses, which a proxy cannot reach.
   const proxy = isLocal(address) ? { "grpc.enable_http_proxy": 0 } : {};
   const more = failover ? FAILOVER_OPTIONS : {};
   return new Client(address, credentials, { ...CHANNEL_OPTIONS, ...more, ...proxy, ...withToken(token) });
 }
 
-/** Not by the credentials of the channel: gRPC joins tokens only with those that encrypt, and a closed network may do without. */
+/** Attaches the token to each call. Channel credentials cannot carry it, because gRPC allows that only with TLS. */
 function withToken(token: CallCredentials | undefined): Pick<ClientOptions, "callInvocationTransformer"> {
   return token === undefined
     ? {}

@@ -1,6 +1,6 @@
 /**
- * Certificates and keys out of files, as people have them: with the line ends of another system, a mark at the beginning, text
- * between the blocks. What is wrong with a file is told with the setting that names it, and never with what is in it.
+ * Reads certificates and keys from PEM files. Tolerates Windows line endings, a byte order mark, and text between
+ * blocks. Errors name the setting and the path, but never include the file's content.
  */
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -16,15 +16,15 @@ export interface NamedFile {
 const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----[^]*?-----END \1-----/g;
 
 /**
- * The certificates in a file, at least one.
+ * Returns the certificates in a file.
  *
- * @throws TypeError if it has none, or one that is damaged.
+ * @throws TypeError if the file has no certificate, or a damaged one.
  */
 export function certificatesIn(file: NamedFile): Buffer {
   const blocks = blocksIn(file, "CERTIFICATE");
   blocks.forEach((block, index) => {
     try {
-      // OpenSSL leaves out what it cannot read, and says so to nobody.
+      // Validate each block, because OpenSSL silently skips certificates that it cannot parse.
       new X509Certificate(block);
     } catch (error) {
       throw wrong(file, `its certificate ${index + 1} is damaged: ${messageOf(error)}`);
@@ -53,8 +53,8 @@ function blocksIn(file: NamedFile, kind: string): readonly string[] {
 function read(file: NamedFile): string {
   const { setting, path } = file;
   if (typeof path !== "string" || /-----BEGIN|[\r\n\0]/.test(path)) {
-    // It may be the key itself.
-    throw new TypeError(`${setting} is the path of a file, and was given something else.`);
+    // Do not include the value in the error, because it may be the private key itself.
+    throw new TypeError(`${setting} must be the path of a file, not its content.`);
   }
   try {
     return readFileSync(path, "utf8");

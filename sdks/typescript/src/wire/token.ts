@@ -1,22 +1,20 @@
-/**
- * The token with which a client or host says who it is: an API key or a JWT, sent with every RPC. It is in no error.
- */
+/** Sends the API key or JWT of a client or host with every RPC. The token never appears in an error. */
 import type { CallCredentials } from "@grpc/grpc-js";
 
 import { Code, messageOf } from "../errors.js";
 import { credentials, Metadata } from "./grpc.js";
 
-/** A token, or what gives one whenever an RPC begins. */
+/** A token, or a function that returns one at the start of each RPC. */
 export type TokenSource = string | (() => string | PromiseLike<string>);
 
-/** Longest wait for a function to give a token. */
+/** How long to wait for a token function. */
 const TOKEN_TIMEOUT_MS = 10_000;
 
 /**
- * What adds a token to RPCs; undefined if the token is empty.
+ * Returns call credentials that add the token to RPCs, or undefined if the token is empty.
  *
- * @param setting The option or variable that it comes from, for errors.
- * @throws TypeError if it is a text that no header can hold.
+ * @param setting The option or variable that supplied the token, for error messages.
+ * @throws TypeError if the token is not a valid header value.
  */
 export function callCredentials(source: TokenSource, setting: string): CallCredentials | undefined {
   if (typeof source !== "function") {
@@ -27,22 +25,22 @@ export function callCredentials(source: TokenSource, setting: string): CallCrede
     ask(source).then(
       (token) => {
         try {
-          done(null, metadataOf(token, `what the function in ${setting} gave`) ?? new Metadata());
+          done(null, metadataOf(token, `the result of the function in ${setting}`) ?? new Metadata());
         } catch (error) {
           done(withCode(Code.UNAUTHENTICATED, messageOf(error)));
         }
       },
-      // Whoever renews tokens may be back soon: the call is tried again like one that found no connection.
+      // The token provider may recover, so let the call be retried as after a lost connection.
       (error: unknown) => done(withCode(Code.UNAVAILABLE, `the function in ${setting} failed: ${messageOf(error)}`)),
     );
   });
 }
 
 function metadataOf(token: unknown, setting: string): Metadata | undefined {
-  // Keys are pasted with the line's end, or with the header's first word.
+  // Pasted keys often include a trailing newline or the "Bearer" prefix.
   const text = typeof token === "string" ? token.trim().replace(/^bearer(\s+|$)/i, "") : undefined;
   if (text === undefined || !/^[\x20-\x7e]*$/.test(text)) {
-    throw new TypeError(`${setting} is no token: it must be text of ASCII characters in one line.`);
+    throw new TypeError(`${setting} is not a valid token: it must be a single line of ASCII characters.`);
   }
   if (text === "") {
     return undefined;
@@ -52,11 +50,11 @@ function metadataOf(token: unknown, setting: string): Metadata | undefined {
   return metadata;
 }
 
-/** Asks for a token, and not for ever. */
+/** Calls the token function with a timeout. */
 async function ask(source: () => string | PromiseLike<string>): Promise<string> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_resolve, reject) => {
-    timer = setTimeout(() => reject(new Error(`it gave no token within ${TOKEN_TIMEOUT_MS} ms`)), TOKEN_TIMEOUT_MS);
+    timer = setTimeout(() => reject(new Error(`it returned no token within ${TOKEN_TIMEOUT_MS} ms`)), TOKEN_TIMEOUT_MS);
   });
   try {
     return await Promise.race([source(), late]);
@@ -65,7 +63,7 @@ async function ask(source: () => string | PromiseLike<string>): Promise<string> 
   }
 }
 
-/** gRPC ends the call with the code of the error. */
+/** Creates an error with a `code`, which gRPC uses as the call's status. */
 function withCode(code: Code, message: string): Error {
   return Object.assign(new Error(message), { code });
 }

@@ -60,7 +60,7 @@ session.onResults = (count) => {
   session.send(...turns(count));
 };
 session.send(...turns(window));
-// Warm-up first: the compiler needs to have seen the code.
+// Warm up the JIT compiler first.
 await new Promise((resolve) => setTimeout(resolve, 1_500));
 const before = done;
 const start = performance.now();

@@ -1,6 +1,6 @@
 /**
- * A program with a host and a web server, which answers its first request when the test says so. Its argument is how long it
- * waits for the end of both.
+ * A program with a host and a web server, which responds to its first request on the test's signal. Its argument is the
+ * drain timeout.
  */
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -1,6 +1,4 @@
-/**
- * Certificates for tests, made by openssl in a folder that goes when the tests are over.
- */
+/** Generates test certificates with openssl, in a temporary directory that is deleted after the tests. */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,13 +13,13 @@ export interface Identity {
   readonly certKey: string;
 }
 
-/** Where the files are; tests may put others there. */
+/** The directory with the files. Tests may add their own. */
 export const folder = mkdtempSync(join(tmpdir(), "callboard-tls-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
 const EXTENSIONS = ["subjectAltName=DNS:localhost,IP:127.0.0.1"];
 
-/** Makes an authority, or a certificate that one of them signed. */
+/** Creates a CA, or a certificate that a CA signed. */
 export function certify(name: string, authority?: Identity): Identity {
   const [cert, certKey] = [join(folder, `${name}.pem`), join(folder, `${name}.key`)];
   const signed = authority === undefined ? [] : ["-CA", authority.cert, "-CAkey", authority.certKey];
@@ -33,7 +31,7 @@ export function certify(name: string, authority?: Identity): Identity {
   return { cert, certKey };
 }
 
-/** What a node shows. With an authority it asks callers for certificates of that one. */
+/** Returns a node's TLS credentials. With a CA, the node requires client certificates from that CA. */
 export function shows({ cert, certKey }: Identity, asks?: Identity): ServerCredentials {
   const pair = { cert_chain: readFileSync(cert), private_key: readFileSync(certKey) };
   return ServerCredentials.createSsl(asks === undefined ? null : readFileSync(asks.cert), [pair], asks !== undefined);

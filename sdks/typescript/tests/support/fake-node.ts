@@ -1,6 +1,6 @@
 /**
- * A node in this process, for tests that need the real stream: it speaks the host protocol through grpc-js, and the test
- * says what it sends. What the protocol demands is checked by the conformance suite; this is for what is ours.
+ * An in-process node for tests that need a real gRPC stream. It uses the host protocol, and the test controls what it
+ * sends. The conformance suite checks protocol requirements; this node is for SDK-specific behaviour.
  */
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { sendUnaryData, ServerDuplexStream, ServerUnaryCall } from "@grpc/grpc-js";
@@ -31,12 +31,12 @@ type ValueOf<K extends Kind> = NonNullable<Extract<HostFrame["frame"], { case: K
 export class NodeSession {
   /** Messages received so far. */
   messages = 0;
-  /** If set, told how many results each message has, instead of keeping them. */
+  /** If set, receives the number of results in each message, and the results are not kept. */
   onResults: ((count: number) => void) | undefined;
   readonly #stream: ServerDuplexStream<ConnectRequest, Buffer>;
   readonly #received: HostFrame["frame"][] = [];
   #wake: (() => void) | undefined;
-  /** Settles when the host has said its last word, or has not waited for the node's. */
+  /** Resolves when the host has closed or cancelled the stream. */
   readonly closed: Promise<void>;
 
   constructor(stream: ServerDuplexStream<ConnectRequest, Buffer>) {
@@ -63,7 +63,7 @@ export class NodeSession {
     this.#stream.write(Buffer.from(message));
   }
 
-  /** The next frame of this kind; frames before it are dropped. */
+  /** Returns the next frame of this kind, and drops the frames before it. */
   async next<K extends Kind>(kind: K): Promise<ValueOf<K>> {
     for (;;) {
       const frame = this.#received.shift();
@@ -77,7 +77,7 @@ export class NodeSession {
     }
   }
 
-  /** Answers Hello and Register, as this node of a cluster with these nodes. Gives the credits of Hello. */
+  /** Replies to Hello and Register as the given node of a cluster. Returns the credits from Hello. */
   async accept(nodeId = 1n, ...nodes: FakeNode[]): Promise<number> {
     const { credits } = await this.next("hello");
     const named = nodes.map(({ address }, index) => ({
@@ -117,27 +117,27 @@ export function welcome(nodeId: bigint, nodes: Welcome["nodes"] = []): Welcome {
   });
 }
 
-/** What the fake gateway answers to a batch of calls, at once or later, or undefined for nothing. */
+/** Returns the fake gateway's response to a batch of calls, or undefined for no response. */
 export type GatewayScript = (
   batch: InvokeStreamRequest,
 ) => InvokeStreamResponse | undefined | Promise<InvokeStreamResponse>;
 
-/** Who comes to a node. */
+/** The credentials of a caller. */
 export interface Visitor {
-  /** The header, if it has one. */
+  /** The authorization header, if there is one. */
   readonly authorization: string | undefined;
-  /** The name on the certificate, if it shows one. */
+  /** The name in the client certificate, if there is one. */
   readonly certificate: string | undefined;
 }
 
-/** How a node differs from one that lets everybody in. */
+/** The TLS and authentication options of a fake node. */
 export interface Door {
   readonly credentials?: ServerCredentials;
-  /** Why somebody is sent away, by the code of gRPC; undefined to let them in. */
+  /** Returns the gRPC status code that rejects a caller, or undefined to admit the caller. */
   readonly refuses?: (visitor: Visitor) => number | undefined;
 }
 
-/** What there is of a call before its messages. */
+/** The parts of a call that are available before its messages. */
 type Call = Pick<ServerUnaryCall<unknown, unknown>, "metadata" | "getAuthContext">;
 type Stream = Call & Pick<ServerDuplexStream<unknown, unknown>, "sendMetadata"> & NodeJS.EventEmitter;
 
@@ -213,17 +213,17 @@ export class FakeNode {
     }
   }
 
-  /** Ends the streams of callers whom it had let in. */
+  /** Ends the streams of admitted callers. */
   sendAway(): void {
     this.callers.splice(0).forEach((stream) => stream.emit("error", refusal(Code.UNAUTHENTICATED)));
   }
 
-  /** Ends once all connections have. */
+  /** Stops the node after all connections have closed. */
   async leave(): Promise<void> {
     await new Promise<void>((resolve) => this.#server.tryShutdown(() => resolve()));
   }
 
-  /** Ends everything at once. */
+  /** Stops the node immediately. */
   stop(): void {
     this.#server.forceShutdown();
   }
@@ -235,7 +235,7 @@ export class FakeNode {
   }
 }
 
-/** Tells a stream at once whether it is welcome, as nodes do. */
+/** Accepts or rejects a stream immediately, as real nodes do. */
 function letsIn(stream: Stream, door: Door): boolean {
   const refused = refusalOf(stream, door);
   stream.on("error", () => undefined);

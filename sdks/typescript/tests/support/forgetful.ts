@@ -1,6 +1,6 @@
 /**
- * A program with a host whose actions forget to await. With an argument it makes a mistake of its own: outside any action, or with
- * "timer" in one that an action set.
+ * A host program whose actions do not await their work. With an argument, it also throws an unrelated error: outside
+ * any action or, with "timer", in a timer that an action set.
  */
 import { defineActor, jsonAction, serve } from "@callboard/sdk";
 
@@ -49,7 +49,7 @@ const serving = serve({
   handleSignals: false,
   logger: {
     log(_level, message, { actor, action, error }) {
-      if (/did not await|ran after its turn/.test(message)) {
+      if (/did not await|after the turn ended/.test(message)) {
         const { reason, message: text } = error as { reason?: string; message: string };
         console.log(actor, action, reason ?? text);
         told += 1;

@@ -1,6 +1,4 @@
-/**
- * The turns that a node of the test's own sends, and what it gets back.
- */
+/** Builds the turns that a fake node sends, and reads their results. */
 import assert from "node:assert/strict";
 
 import type { NodeFrame, TurnResult } from "#sdk/gen/callboard/host/v1/host_pb";
@@ -16,10 +14,10 @@ export function json(value: unknown): Payload {
   };
 }
 
-/** A turn that the node asks for. */
+/** Builds a turn. */
 export type TurnAsked = readonly [id: bigint, action: string, argument?: unknown, timeoutMs?: number];
 
-/** Turns for one actor that has no state yet, unless some is given. */
+/** Builds a run of turns for one actor, with an optional state. */
 export function runOf(type: string, key: string, turns: readonly TurnAsked[], state?: Payload): NodeFrame["frame"] {
   return {
     case: "run",
@@ -49,14 +47,14 @@ export function runOf(type: string, key: string, turns: readonly TurnAsked[], st
   };
 }
 
-/** What a turn answered. */
+/** Returns a turn's reply. */
 export function reply(result: TurnResult): unknown {
   assert.equal(result.outcome.case, "reply", JSON.stringify(result.outcome.value, String));
   const text = Buffer.from((result.outcome.value as Payload).data).toString();
   return text === "" ? undefined : JSON.parse(text);
 }
 
-/** Why a turn failed. */
+/** Returns the reason why a turn failed. */
 export function reason(result: TurnResult): string {
   assert.equal(result.outcome.case, "error");
   return (result.outcome.value as { reason: string }).reason;

@@ -1,17 +1,18 @@
 /**
- * A port that stays the test's own while what is behind it changes: one that is given up may be another program's at once.
+ * A TCP proxy that keeps its port while the backend changes. A released port could be taken by another program
+ * immediately.
  */
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { connect, createServer } from "node:net";
 
-/** Passes connections on. */
+/** A proxy that forwards connections. */
 export interface Front {
   /** host:port. */
   readonly address: string;
   /** The host:port that new connections are passed to; without one they are closed. */
   behind: string | undefined;
-  /** How many have come. */
+  /** The number of connections so far. */
   connections: number;
 }
 

@@ -1,6 +1,4 @@
-/**
- * A host beside a node of the test's own.
- */
+/** Starts a host that is connected to a fake node. */
 import { after } from "node:test";
 
 import type { Host, ServeOptions } from "@callboard/sdk";
@@ -8,9 +6,9 @@ import { serve, silentLogger } from "@callboard/sdk";
 import type { NodeSession } from "./fake-node.js";
 import { FakeNode } from "./fake-node.js";
 
-/** Ended when the tests are over. */
+/** The nodes to stop after the tests. */
 export const nodes: FakeNode[] = [];
-/** Stopped when the tests are over. */
+/** The hosts to stop after the tests. */
 export const hosts: Host[] = [];
 
 after(async () => {
@@ -18,7 +16,7 @@ after(async () => {
   await Promise.all(hosts.map((host) => host.stop()));
 });
 
-/** Starts a host and a node that has taken its types. */
+/** Starts a host and a node that has registered its types. */
 export async function startHost(
   options: Pick<ServeOptions, "actors"> & Partial<ServeOptions>,
 ): Promise<{ host: Host; session: NodeSession; node: FakeNode }> {

@@ -1,6 +1,4 @@
-/**
- * A real node, and the command line.
- */
+/** Starts a real node and runs the CLI. */
 import type { ChildProcessByStdio } from "node:child_process";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import type { AnyActor, Client } from "@callboard/sdk";
 import { connect, serve, silentLogger } from "@callboard/sdk";
 
-/** Many times what anything here takes on a busy machine. */
+/** A generous timeout, even for a busy machine. */
 const PATIENCE_MS = 120_000;
 const POLL_MS = 20;
 
@@ -34,7 +32,7 @@ function binary(): string {
   return process.env["CALLBOARD"];
 }
 
-/** Starts the command line; it is ended when the tests are over. */
+/** Runs the CLI. The process is stopped after the tests. */
 export function callboard(...args: string[]): ChildProcessByStdio<null, Readable, null> {
   const env = { ...process.env, OTEL_EXPORTER_OTLP_ENDPOINT: undefined };
   const child = spawn(binary(), ["-q", "-o", "jsonl", ...args], { env, stdio: ["ignore", "pipe", "inherit"] });
@@ -43,7 +41,7 @@ export function callboard(...args: string[]): ChildProcessByStdio<null, Readable
   return child;
 }
 
-/** A node with a host for these actors, and a client of it. */
+/** Starts a node and a host for these actors, and returns a client. */
 export async function realNode(...actors: AnyActor[]): Promise<{ server: string; client: Client }> {
   const node = callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0");
   const first = await createInterface(node.stdout)[Symbol.asyncIterator]().next();
@@ -54,7 +52,7 @@ export async function realNode(...actors: AnyActor[]): Promise<{ server: string;
   return { server, client };
 }
 
-/** Asks until the answer is as wanted: a node counts a turn beside answering it, not before. */
+/** Polls until the result is as wanted. A node may update its turn statistics after it has replied. */
 export async function until<T>(ask: () => Promise<T>, wanted: (answer: T) => boolean): Promise<T> {
   for (const end = Date.now() + PATIENCE_MS; ; await setTimeout(POLL_MS)) {
     const answer = await ask();
@@ -64,7 +62,7 @@ export async function until<T>(ask: () => Promise<T>, wanted: (answer: T) => boo
   }
 }
 
-/** All that an iterator gives. */
+/** Collects all items of an async iterable. */
 export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found: T[] = [];
   for await (const item of items) {

@@ -1,6 +1,4 @@
-/**
- * A host whose actions keep the thread, for a node in another process. The second one never gives it back.
- */
+/** A host whose actions block the thread, for a node in another process. The second action blocks forever. */
 import { defineActor, serve } from "@callboard/sdk";
 
 const PATIENCE_MS = 120_000;
