@@ -20,7 +20,7 @@ export function onAbort(signal: AbortSignal | undefined, run: () => void): () =>
     all.delete(run);
     if (all.size === 0 && waiting.get(signal) === all) {
       // A listener would keep the signal in memory.
-      signal.removeEventListener("abort", tellAll);
+      signal.removeEventListener("abort", runCallbacks);
       waiting.delete(signal);
     }
   };
@@ -29,11 +29,11 @@ export function onAbort(signal: AbortSignal | undefined, run: () => void): () =>
 function listen(signal: AbortSignal): Set<() => void> {
   const all = new Set<() => void>();
   waiting.set(signal, all);
-  signal.addEventListener("abort", tellAll, { once: true });
+  signal.addEventListener("abort", runCallbacks, { once: true });
   return all;
 }
 
-function tellAll(this: AbortSignal): void {
+function runCallbacks(this: AbortSignal): void {
   const all = waiting.get(this) ?? [];
   waiting.delete(this);
   for (const run of [...all]) {

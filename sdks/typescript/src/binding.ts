@@ -23,12 +23,12 @@ import type { ActionDefinition, ActorTypeDefinition } from "./gen/callboard/type
 import { ActionDefinitionSchema, ActorTypeDefinitionSchema, Deliver, Durability, Kind } from "./gen/callboard/type/v1/type_pb.js";
 import type { JsonActor } from "./json-actor.js";
 import { JsonSchemas } from "./json-schema.js";
-import type { NothingLost } from "./json/lost.js";
+import type { JsonSafe } from "./json/type-check.js";
 import type { StateFormat } from "./state.js";
-import { firstState, stateFormat } from "./state.js";
+import { initialState, stateFormat } from "./state.js";
 
 /** Any value that can be registered as an actor type. */
-export type AnyActor = ActorClass | ActorFactory | (JsonActor<any, any, any, any> & NothingLost);
+export type AnyActor = ActorClass | ActorFactory | (JsonActor<any, any, any, any> & JsonSafe);
 
 /** An action together with its implementation. */
 export interface BoundAction {
@@ -93,7 +93,7 @@ function bindWith(
     def,
     actions,
     state,
-    initial: () => firstState(def, state, initial()),
+    initial: () => initialState(def, state, initial()),
   };
 }
 

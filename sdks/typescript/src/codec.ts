@@ -34,14 +34,14 @@ export const PROTOBUF_TYPE = "application/protobuf";
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
 /** Returns true if the payload represents "no value". @internal */
-export function isNothing(payload: Payload | undefined): payload is undefined {
+export function isNoValue(payload: Payload | undefined): payload is undefined {
   return payload === undefined || payload.contentType === "";
 }
 
 /** Returns true if both payloads have the same type and bytes. @internal */
 export function samePayload(a: Payload | undefined, b: Payload | undefined): boolean {
-  if (isNothing(a) || isNothing(b)) {
-    return isNothing(a) && isNothing(b);
+  if (isNoValue(a) || isNoValue(b)) {
+    return isNoValue(a) && isNoValue(b);
   }
   const sameType = mediaType(a.contentType) === mediaType(b.contentType) && a.typeUrl === b.typeUrl;
   return sameType && Buffer.compare(a.data, b.data) === 0;
@@ -82,7 +82,7 @@ export function jsonCodec<T>(name = "value", own?: ValueCodec<T>): Codec<T> {
       return text === undefined ? undefined : payload(JSON_TYPE, "", Buffer.from(text));
     },
     decode(from) {
-      const json = isNothing(from) ? undefined : readJson(jsonText(from));
+      const json = isNoValue(from) ? undefined : readJson(jsonText(from));
       return (own === undefined || json === undefined ? json : own.decode(json)) as T;
     },
   };
@@ -142,7 +142,7 @@ const JSON_CODEC = jsonCodec<unknown>();
 
 /** Decodes a payload of unknown type. Returns the value for JSON and the raw bytes otherwise. @internal */
 export function decodeLoosely(from: Payload | undefined): unknown {
-  return isNothing(from) || mediaType(from.contentType) === JSON_TYPE ? JSON_CODEC.decode(from) : from.data;
+  return isNoValue(from) || mediaType(from.contentType) === JSON_TYPE ? JSON_CODEC.decode(from) : from.data;
 }
 
 const codecs = new WeakMap<DescMessage, Codec<never, never>>();
@@ -167,7 +167,7 @@ export function protobufCodec<S extends DescMessage>(
 }
 
 function decodeProtobuf<S extends DescMessage>(schema: S, from: Payload | undefined): MessageShape<S> {
-  return isNothing(from) ? create(schema) : fromBinary(schema, messageBytes(schema, from));
+  return isNoValue(from) ? create(schema) : fromBinary(schema, messageBytes(schema, from));
 }
 
 /**

@@ -13,7 +13,7 @@ import type {
 import type { Codec, ValueCodec } from "./codec.js";
 import { jsonCodec, protobufCodec } from "./codec.js";
 import type { Duration } from "./duration.js";
-import type { Lost } from "./json/lost.js";
+import type { NonJson } from "./json/type-check.js";
 import type { ActorSchemas } from "./schema.js";
 
 /** How many actors a type has: exactly one ("named"), or one per key ("unnamed"). */
@@ -264,7 +264,7 @@ export function protobufStreamingAction<I extends DescMessage, O extends DescMes
  * Makes the codec option required if `T` contains a type that JSON cannot represent, such as `Date`. Protobuf messages
  * are exempt, because their fields of such types are usually unset.
  */
-type CodecFor<Part extends "argument" | "reply", T> = [T extends Message ? never : Lost<T>] extends [never]
+type CodecFor<Part extends "argument" | "reply", T> = [T extends Message ? never : NonJson<T>] extends [never]
   ? Pick<ActionSettings, Part>
   : { readonly [P in Part]: ValueCodec<T> };
 type JsonMarks<Arg, Reply> = ActionMarks & CodecFor<"argument", Arg> & CodecFor<"reply", Reply>;

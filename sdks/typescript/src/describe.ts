@@ -90,7 +90,7 @@ export interface Next<in Arg, out Reply> {
 export type ForwardTo<A extends AnyAction> = Next<ArgOf<A>, ReplyOf<A>>;
 
 /** The run-time value behind `Next`: a pipe or a forward. @internal */
-export class HandOver {
+export class NextCall {
   /** The call to the next actor. For a forward, its argument is undefined. */
   readonly call: Call;
   readonly kind: "pipe" | "forward";

@@ -220,7 +220,7 @@ export function isCallboardError(value: unknown): value is CallboardError {
 }
 
 /** Builds the error for a call that the caller's abort signal cancelled. @internal */
-export function callerGaveUp(signal: AbortSignal | undefined): CallboardError {
+export function cancelledByCaller(signal: AbortSignal | undefined): CallboardError {
   return new CallboardError(
     Code.CANCELLED,
     "CANCELLED",

@@ -66,7 +66,7 @@ export { to } from "./describe.js";
 export type { Duration } from "./duration.js";
 export type { ActorErrorFacts, ErrorFacts, RetryAdvice } from "./errors.js";
 export { ActorError, CallboardError, Code, isCallboardError } from "./errors.js";
-export type { HostHealth, HostMode } from "./host/fleet.js";
+export type { HostHealth, HostMode } from "./host/connection-manager.js";
 export type { Host, ServeOptions } from "./host/serve.js";
 export { serve } from "./host/serve.js";
 export type { ActorAddress, CallOptions, Invoked, Invoker, RefTo } from "./invoker.js";
@@ -85,4 +85,4 @@ export type { SagaProgress, SagaSpec, SagaStatus, SagaStep, SagaTurn } from "./s
 export { defineSaga, Saga } from "./saga.js";
 export type { ActionSchemas, ActorSchemas, Schema } from "./schema.js";
 export { SDK_VERSION } from "./version.js";
-export type { ServerOptions } from "./wire/access.js";
+export type { ServerOptions } from "./wire/channel-factory.js";

@@ -45,7 +45,7 @@ export interface CallOptions {
 }
 
 /** Passes reply metadata to the caller's `onReplyMetadata` callback, if there is one. @internal */
-export function tellReplyMetadata(options: CallOptions | undefined, entries: Readonly<Record<string, string>> | undefined): void {
+export function reportReplyMetadata(options: CallOptions | undefined, entries: Readonly<Record<string, string>> | undefined): void {
   if (options?.onReplyMetadata !== undefined && entries !== undefined && Object.keys(entries).length > 0) {
     options.onReplyMetadata(entries);
   }

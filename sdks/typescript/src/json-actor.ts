@@ -11,7 +11,7 @@ import type { ActionDef, ActorDef, ActorSettings, SettingsByAction, Streaming } 
 import { INIT_NAMES, jsonAction, jsonStreamingAction } from "./definition.js";
 import type { Next } from "./describe.js";
 import type { Duration } from "./duration.js";
-import type { Kept, Lost } from "./json/lost.js";
+import type { JsonCheck, NonJson } from "./json/type-check.js";
 import type { ActionSchemas, ActorSchemas, InputOf, OutputOf, Schema } from "./schema.js";
 import { argumentCodec, checkSchemas, replyCodec } from "./schema.js";
 
@@ -37,13 +37,13 @@ type Yielded<H> = H extends (...args: never[]) => infer R
       ? [Message]
       : undefined
   : undefined;
-type AnswerOf<H> = H extends (...args: never[]) => infer R
+type HandlerReply<H> = H extends (...args: never[]) => infer R
   ? Yielded<H> extends [infer Message]
     ? Message
-    : Answered<Awaited<R>>
+    : CallerReply<Awaited<R>>
   : never;
 /** The reply type that the caller receives. For a pipe or forward, it is the other actor's reply type. */
-type Answered<R> = R extends Next<never, infer Reply> ? Reply : R;
+type CallerReply<R> = R extends Next<never, infer Reply> ? Reply : R;
 /** The argument types of the actions that a handler forwards to. */
 type ForwardedOf<H> = H extends (...args: never[]) => infer R
   ? Awaited<R> extends infer Answer
@@ -53,7 +53,7 @@ type ForwardedOf<H> = H extends (...args: never[]) => infer R
     : never
   : never;
 /** Causes a compile error if an action forwards to an action with an incompatible argument type. */
-type Fitting<Actions> = {
+type ForwardCheck<Actions> = {
   readonly [K in keyof Actions]: [ForwardedOf<Actions[K]>] extends [never]
     ? unknown
     : ArgumentOf<Actions[K]> extends ForwardedOf<Actions[K]>
@@ -61,7 +61,7 @@ type Fitting<Actions> = {
       : { readonly "it forwards to an action that takes another argument": ForwardedOf<Actions[K]> };
 };
 /** Causes a compile error if an init action requires an argument, because nodes run it without one. */
-type Startable<Actions> = {
+type InitCheck<Actions> = {
   readonly [K in keyof Actions]: K extends (typeof INIT_NAMES)[number]
     ? undefined extends ArgumentOf<Actions[K]>
       ? unknown
@@ -103,7 +103,7 @@ type Widened<T> = T extends string
 /** The return type of `migrate`: the JSON that the schema then parses. */
 type MigratedBy<Schemas, State> = Schemas extends { readonly state: infer S extends Schema } ? InputOf<S> : State;
 /** Derives each handler's argument type from its schema, and checks its return type. */
-type Declared<Schemas, Context> = Schemas extends { readonly actions: infer ByAction }
+type SchemaHandlers<Schemas, Context> = Schemas extends { readonly actions: infer ByAction }
   ? {
       readonly [K in keyof ByAction]?: (
         ctx: Context,
@@ -116,28 +116,28 @@ type Returned<Reply> = Awaitable<Reply | Next<never, Reply>> | AsyncIterable<Rep
 type Action<H, Argument = undefined, Reply = undefined> = ActionDef<
   ReadBy<Argument, ArgumentOf<H>>,
   WrittenFor<Argument, ArgumentOf<H>>,
-  ReadBy<Reply, AnswerOf<H>>,
-  WrittenFor<Reply, AnswerOf<H>>
+  ReadBy<Reply, HandlerReply<H>>,
+  WrittenFor<Reply, HandlerReply<H>>
 > &
   (Yielded<H> extends undefined ? unknown : Streaming);
 
 /** The types in the state that JSON cannot represent; never if the state has a codec. */
-type LostBy<State, StateCodec, Schemas> = Schemas extends { readonly state: infer S }
-  ? Lost<InputOf<S>>
+type NonJsonInState<State, StateCodec, Schemas> = Schemas extends { readonly state: infer S }
+  ? NonJson<InputOf<S>>
   : [StateCodec] extends [undefined]
-    ? Lost<State>
+    ? NonJson<State>
     : never;
 /** The types that JSON cannot represent in arguments and replies without a codec. */
-type LostIn<Actions, PerAction, Schemas> = {
+type NonJsonInActions<Actions, PerAction, Schemas> = {
   [K in keyof Actions]:
-    | (HasCodec<PerAction, K, "argument"> extends true ? never : LostOf<SchemaOf<Schemas, K, "argument">, ArgumentOf<Actions[K]>>)
-    | (HasCodec<PerAction, K, "reply"> extends true ? never : LostOf<SchemaOf<Schemas, K, "reply">, AnswerOf<Actions[K]>>);
+    | (HasCodec<PerAction, K, "argument"> extends true ? never : NonJsonOf<SchemaOf<Schemas, K, "argument">, ArgumentOf<Actions[K]>>)
+    | (HasCodec<PerAction, K, "reply"> extends true ? never : NonJsonOf<SchemaOf<Schemas, K, "reply">, HandlerReply<Actions[K]>>);
 }[keyof Actions];
 /**
- * Applies `Lost` to the schema's input type, which is the form that is sent as JSON, or to `Otherwise` without a
+ * Applies `NonJson` to the schema's input type, which is the form that is sent as JSON, or to `Otherwise` without a
  * schema.
  */
-type LostOf<S, Otherwise> = Lost<[S] extends [Schema] ? InputOf<S> : Otherwise>;
+type NonJsonOf<S, Otherwise> = NonJson<[S] extends [Schema] ? InputOf<S> : Otherwise>;
 type HasCodec<PerAction, K, Part extends "argument" | "reply"> = K extends keyof PerAction
   ? PerAction[K] extends { readonly [P in Part]: unknown }
     ? true
@@ -162,7 +162,7 @@ type NameIn<Actions, Reads> = [keyof Actions | keyof Reads] extends [never]
   : Extract<keyof Actions | keyof Reads, string>;
 
 /** Causes a compile error for `perAction` entries that name no action. Inference would otherwise accept extra names. */
-type Known<PerAction, Names extends string> = { readonly [K in Exclude<keyof PerAction, Names>]: { readonly "there is no such action": K } };
+type ActionNameCheck<PerAction, Names extends string> = { readonly [K in Exclude<keyof PerAction, Names>]: { readonly "there is no such action": K } };
 
 /** The type of a timer's interval. Causes a compile error if the timer's action requires an argument. */
 type IntervalOf<Handlers, Name> = Name extends keyof Handlers
@@ -205,7 +205,7 @@ export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, Pe
   /** Settings of individual actions. */
   readonly perAction?: PerAction &
     SettingsByAction<NameIn<NoInfer<Actions>, NoInfer<Reads>>> &
-    Known<PerAction, NameIn<NoInfer<Actions>, NoInfer<Reads>>>;
+    ActionNameCheck<PerAction, NameIn<NoInfer<Actions>, NoInfer<Reads>>>;
   /**
    * Runs at the start of each activation, before any call, as a separate turn with its own commit. An activation can
    * outlast a deploy, so convert old states in `migrate`, not here.
@@ -214,11 +214,11 @@ export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, Pe
   /** Actions that may change state. An async generator, here or in `reads`, is a streaming action. */
   readonly actions: Actions &
     Handlers<Ctx<StateBy<Schemas, State>>> &
-    Declared<Schemas, Ctx<StateBy<Schemas, State>>> &
-    Fitting<NoInfer<Actions>> &
-    Startable<NoInfer<Actions>>;
+    SchemaHandlers<Schemas, Ctx<StateBy<Schemas, State>>> &
+    ForwardCheck<NoInfer<Actions>> &
+    InitCheck<NoInfer<Actions>>;
   /** Read-only actions. They cause no commit and are safe to retry. */
-  readonly reads?: Reads & Handlers<ReadCtx<StateBy<Schemas, State>>> & Declared<Schemas, ReadCtx<StateBy<Schemas, State>>>;
+  readonly reads?: Reads & Handlers<ReadCtx<StateBy<Schemas, State>>> & SchemaHandlers<Schemas, ReadCtx<StateBy<Schemas, State>>>;
 }
 
 /** The result of `defineActor`. Pass it to `serve`, to `TestKit.of`, or to `ref` for typed calls. */
@@ -248,7 +248,7 @@ export function defineActor<
 >(
   spec: JsonActorSpec<State, Actions, Reads, StateCodec, PerAction, Schemas>,
 ): JsonActor<StateBy<Schemas, State>, Actions, Reads, Schemas> &
-  Kept<LostBy<State, StateCodec, Schemas> | LostIn<Actions & Reads, PerAction, Schemas>> {
+  JsonCheck<NonJsonInState<State, StateCodec, Schemas> | NonJsonInActions<Actions & Reads, PerAction, Schemas>> {
   const { type, initial = () => ({}) as State, init, actions, reads, ...settings } = spec;
   const perAction = settings.perAction as ActorSettings["perAction"];
   const schemas: ActorSchemas = settings.schemas ?? {};
@@ -266,7 +266,7 @@ export function defineActor<
     }
     const bound = handler.bind(literal) as (ctx: never, argument: never) => unknown;
     const takesMore = handler.length > 1 && (INIT_NAMES as readonly string[]).includes(name);
-    handlers[name] = takesMore ? explained(type, name, bound) : bound;
+    handlers[name] = takesMore ? withInitHint(type, name, bound) : bound;
     const { argument, reply } = perAction?.[name] ?? {};
     const describe = types.isAsyncFunction(handler) && types.isGeneratorFunction(handler) ? jsonStreamingAction : jsonAction;
     const declared = schemas.actions?.[name] ?? {};
@@ -301,7 +301,7 @@ function refuseBoth(type: string, what: string, schema: Schema | undefined, code
  * Wraps an init action that declares an argument. If it throws a TypeError, the message explains why the argument is
  * missing.
  */
-function explained<C, A>(type: string, name: string, handler: (ctx: C, argument: A) => unknown) {
+function withInitHint<C, A>(type: string, name: string, handler: (ctx: C, argument: A) => unknown) {
   return async (ctx: C, argument: A): Promise<unknown> => {
     try {
       return await handler(ctx, argument);

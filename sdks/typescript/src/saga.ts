@@ -10,7 +10,7 @@ import type { Duration } from "./duration.js";
 import { toMillis } from "./duration.js";
 import { ActorError, CallboardError, Code, isCallboardError } from "./errors.js";
 import { uuidv7 } from "./ids.js";
-import type { CallNaming } from "./turn/calls.js";
+import type { CallIdScheme } from "./turn/calls.js";
 import { TurnContext } from "./turn/context.js";
 
 /** The status of a saga. */
@@ -170,14 +170,14 @@ export class Saga<State, Data> {
     if (progress?.status !== "failed") {
       throw new ActorError(Code.FAILED_PRECONDITION, "SAGA_NOT_FAILED", "Only a failed saga can be resumed.");
     }
-    this.#again(ctx, { ...progress, status: "compensating", attempt: 0 }, 0);
+    this.#scheduleTurn(ctx, { ...progress, status: "compensating", attempt: 0 }, 0);
     this.#watch(ctx, { ...progress, turn: progress.turn + 1 });
   }
 
   /** Handles a call that the coordinator sent to itself. The coordinator's saga action should only call this method. */
   async turn(ctx: Ctx<State>, told: SagaTurn): Promise<void> {
     const progress = this.#load(ctx);
-    if (progress === undefined || progress.id !== told.saga || !isUnderWay(progress)) {
+    if (progress === undefined || progress.id !== told.saga || !isInProgress(progress)) {
       return;
     }
     if (!this.#places.has(progress.step)) {
@@ -189,7 +189,7 @@ export class Saga<State, Data> {
         this.#watch(ctx, progress);
       }
     } else if (told.watch) {
-      this.#look(ctx, progress, told.watch);
+      this.#checkForLostTurn(ctx, progress, told.watch);
     } else if (told.turn === progress.turn) {
       await this.#run(ctx, progress);
     }
@@ -201,31 +201,31 @@ export class Saga<State, Data> {
     const backwards = status === "compensating";
     const run = backwards ? step.compensate : step.action;
     const undo = backwards ? `/undo${refused === 0 ? "" : refused}` : "";
-    const naming: CallNaming = {
+    const naming: CallIdScheme = {
       prefix: `${id}/${progress.step}${undo}`,
       again: { ...again },
-      isUseless: (error) => isCrashOf(error) || (backwards && error.fromActor && error.retry === "never"),
+      needsNewId: (error) => isCrashOf(error) || (backwards && error.fromActor && error.retry === "never"),
       useless: new Set(),
       next: 0,
     };
     try {
-      const data = (await inner(ctx).named(naming, () => run?.(ctx, progress.data))) as Data;
-      inner(ctx).nextOf(undefined);
-      this.#moveOn(ctx, { ...progress, data: data ?? progress.data });
+      const data = (await turnContext(ctx).named(naming, () => run?.(ctx, progress.data))) as Data;
+      turnContext(ctx).nextOf(undefined);
+      this.#advance(ctx, { ...progress, data: data ?? progress.data });
       // Encode the state here, so that data that cannot be stored fails the step instead of stalling the saga.
-      inner(ctx).writtenState();
+      turnContext(ctx).writtenState();
     } catch (error) {
-      if (inner(ctx).isOver) {
+      if (turnContext(ctx).isOver) {
         throw error;
       }
-      inner(ctx).undo();
+      turnContext(ctx).undo();
       const next = Object.fromEntries([...naming.useless].map((call) => [call, (again[call] ?? 0) + 1]));
       // Reload the progress, because the step may have modified it before the rollback.
       this.#failed(ctx, { ...(this.#load(ctx) ?? progress), again: { ...naming.again, ...next } }, error);
     }
   }
 
-  #moveOn(ctx: Ctx<State>, progress: SagaProgress<Data>): void {
+  #advance(ctx: Ctx<State>, progress: SagaProgress<Data>): void {
     const backwards = progress.status === "compensating";
     let place = this.#place(progress) + (backwards ? -1 : 1);
     while (backwards && place >= 0 && this.#step(place).compensate === undefined) {
@@ -235,7 +235,7 @@ export class Saga<State, Data> {
     if (place < 0 || place === this.#spec.steps.length) {
       this.#spec.save(ctx.state, { ...moved, status: backwards ? "compensated" : "done" });
     } else {
-      this.#again(ctx, { ...moved, step: this.#step(place).name }, 0);
+      this.#scheduleTurn(ctx, { ...moved, step: this.#step(place).name }, 0);
     }
   }
 
@@ -251,32 +251,32 @@ export class Saga<State, Data> {
     const facts = isCallboardError(error) ? { reason, error: error.message } : { error };
     ctx.log.warn("saga step failed", { saga: progress.id, step: progress.step, attempt, ...facts });
     if (progress.status === "running" && isRefusal(error)) {
-      this.#takeBack(ctx, failed, this.#place(progress) - 1);
+      this.#startCompensation(ctx, failed, this.#place(progress) - 1);
       return;
     }
     const askedMs = isCallboardError(error) ? error.retryAfterMs : 0;
     // Keep the pause below the watchdog interval, so that a delayed retry is not mistaken for a lost turn.
     const longestMs = toMillis(this.#spec.watch ?? WATCH) / 2;
     const pauseMs = Math.min(longestMs, Math.max(askedMs, RETRY_BASE_MS * 2 ** (attempt - 1)));
-    this.#tryAgain(ctx, failed, delayMs ?? Math.round(pauseMs));
+    this.#retry(ctx, failed, delayMs ?? Math.round(pauseMs));
   }
 
   /**
    * Retries the current step or compensation. After the last attempt, a step is compensated too, because it may have
    * taken effect, and a compensation fails the saga.
    */
-  #tryAgain(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {
+  #retry(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {
     if (progress.attempt < (this.#spec.attempts ?? ATTEMPTS)) {
-      this.#again(ctx, progress, delayMs);
+      this.#scheduleTurn(ctx, progress, delayMs);
     } else if (progress.status === "running") {
-      this.#takeBack(ctx, progress, this.#place(progress));
+      this.#startCompensation(ctx, progress, this.#place(progress));
     } else {
       this.#spec.save(ctx.state, { ...progress, status: "failed" });
     }
   }
 
   /** Starts compensating, from the given step backwards. */
-  #takeBack(ctx: Ctx<State>, progress: SagaProgress<Data>, from: number): void {
+  #startCompensation(ctx: Ctx<State>, progress: SagaProgress<Data>, from: number): void {
     let place = from;
     while (place >= 0 && this.#step(place).compensate === undefined) {
       place -= 1;
@@ -286,10 +286,10 @@ export class Saga<State, Data> {
       return;
     }
     const { name } = this.#step(place);
-    this.#again(ctx, { ...progress, status: "compensating", step: name, attempt: 0, refused: 0, again: {} }, 0);
+    this.#scheduleTurn(ctx, { ...progress, status: "compensating", step: name, attempt: 0, refused: 0, again: {} }, 0);
   }
 
-  #look(ctx: Ctx<State>, progress: SagaProgress<Data>, watched: number): void {
+  #checkForLostTurn(ctx: Ctx<State>, progress: SagaProgress<Data>, watched: number): void {
     if (progress.turn === watched) {
       const error = new CallboardError(Code.UNKNOWN, "TURN_VANISHED", "A turn of the saga did not complete.", {
         retry: "same-id",
@@ -297,13 +297,13 @@ export class Saga<State, Data> {
       this.#failed(ctx, progress, error, 0);
     }
     const now = this.#load(ctx);
-    if (now !== undefined && isUnderWay(now)) {
+    if (now !== undefined && isInProgress(now)) {
       this.#watch(ctx, now);
     }
   }
 
   /** Schedules the saga's next turn. */
-  #again(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {
+  #scheduleTurn(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {
     const turn = progress.turn + 1;
     this.#spec.save(ctx.state, { ...progress, turn });
     this.#tell(ctx, { saga: progress.id, turn }, delayMs);
@@ -314,7 +314,7 @@ export class Saga<State, Data> {
   }
 
   #tell(ctx: Ctx<State>, turn: SagaTurn, delay: Duration): void {
-    ctx.tell(inner(ctx).own(this.#spec.action ?? ACTION, turn), delay === 0 ? {} : { delay });
+    ctx.tell(turnContext(ctx).own(this.#spec.action ?? ACTION, turn), delay === 0 ? {} : { delay });
   }
 
   #load(ctx: Ctx<State>): SagaProgress<Data> | undefined {
@@ -330,7 +330,7 @@ export class Saga<State, Data> {
   }
 }
 
-function isUnderWay({ status }: SagaProgress<unknown>): boolean {
+function isInProgress({ status }: SagaProgress<unknown>): boolean {
   return status === "running" || status === "compensating";
 }
 
@@ -361,7 +361,7 @@ function unexpected(saga: string): string {
 }
 
 /** Casts the public context to the SDK's `TurnContext`. */
-function inner(ctx: object): TurnContext {
+function turnContext(ctx: object): TurnContext {
   if (!(ctx instanceof TurnContext)) {
     throw new TypeError("A saga needs the original context object that was passed to the action.");
   }

@@ -3,8 +3,8 @@
  * ignore. Ordinary turns preserve unknown fields instead, because a newer host may have added them.
  */
 import type { Binding } from "./binding.js";
-import { isNothing, jsonText } from "./codec.js";
-import { isMembers } from "./json/elements.js";
+import { isNoValue, jsonText } from "./codec.js";
+import { isJsonObject } from "./json/match-elements.js";
 import { readJson } from "./json/read.js";
 import { ProtoFit } from "./proto-fit.js";
 import type { ReadState } from "./state.js";
@@ -44,7 +44,7 @@ function unreadInJson({ form, value }: ReadState, binding: Binding): string[] {
 function jsonOf(state: () => unknown, binding: Binding): unknown {
   try {
     const written = binding.state.write(state(), undefined)?.payload;
-    return isNothing(written) ? undefined : readJson(jsonText(written));
+    return isNoValue(written) ? undefined : readJson(jsonText(written));
   } catch {
     return undefined;
   }
@@ -55,7 +55,7 @@ function dropped(stored: unknown, known: unknown): string[] {
   if (Array.isArray(stored) && Array.isArray(known) && stored.length === known.length) {
     return stored.flatMap((element, index) => dropped(element, known[index]));
   }
-  if (!isMembers(stored) || !isMembers(known)) {
+  if (!isJsonObject(stored) || !isJsonObject(known)) {
     return [];
   }
   return Object.keys(stored).flatMap((name) => (Object.hasOwn(known, name) ? dropped(stored[name], known[name]) : [name]));
@@ -66,7 +66,7 @@ function dropped(stored: unknown, known: unknown): string[] {
  * optional ones. So an extra field counts only if the stored object also lacks an initial field of the same type.
  */
 function renamed(stored: unknown, initial: unknown): string[] {
-  if (!isMembers(stored) || !isMembers(initial)) {
+  if (!isJsonObject(stored) || !isJsonObject(initial)) {
     return [];
   }
   const lacking = Object.keys(initial).filter((name) => !Object.hasOwn(stored, name));

@@ -6,7 +6,7 @@ import type { Codec, ValueCodec } from "./codec.js";
 import {
   decodeLoosely,
   encodeBy,
-  isNothing,
+  isNoValue,
   JSON_TYPE,
   jsonCodec,
   jsonText,
@@ -19,9 +19,9 @@ import {
 import { stateUnreadable } from "./errors.js";
 import type { ActorDef, ActorSettings } from "./definition.js";
 import type { Payload } from "./gen/callboard/type/v1/type_pb.js";
-import { carryUnknown } from "./json/carry.js";
-import type { Part } from "./json/parts.js";
-import { partsOf } from "./json/parts.js";
+import { carryUnknown } from "./json/unknown-fields.js";
+import type { IdentityTree } from "./json/identity-tree.js";
+import { partsOf } from "./json/identity-tree.js";
 import { copyPlain } from "./json/plain.js";
 import { readJson } from "./json/read.js";
 import { writeJson } from "./json/write.js";
@@ -30,16 +30,16 @@ import { stateCodec } from "./schema.js";
 import { carryUnknownFields } from "./unknown-fields.js";
 
 /** A decoded state. `Form` is its encoded representation: JSON text or protobuf bytes. */
-export interface ReadState<Form = unknown> {
+export interface ReadState<Encoding = unknown> {
   /** The decoded value that the action receives. */
   readonly value: unknown;
   /** The encoded state, after any migration. */
-  readonly form: Form;
+  readonly form: Encoding;
   /**
    * The object identities in `value`, used to distinguish modified objects from new ones. Set only if the state has a
    * codec.
    */
-  readonly parts?: Part | undefined;
+  readonly parts?: IdentityTree | undefined;
 }
 
 /** An encoded state, ready to commit. */
@@ -71,7 +71,7 @@ export interface StateFormat {
 }
 
 /** An encoding of states: text for JSON, or bytes for protobuf. */
-interface Form<Written> {
+interface Encoding<Written> {
   readonly contentType: string;
   readonly typeUrl: string;
   /** The protobuf message type; undefined for JSON. */
@@ -84,7 +84,7 @@ interface Form<Written> {
   /** Encodes the result of `migrate`, which has not passed through the codec. */
   writeMigrated(made: unknown): Written | undefined;
   /** Returns the object identities that `carry` needs, if any. */
-  partsOf?(value: unknown): Part | undefined;
+  partsOf?(value: unknown): IdentityTree | undefined;
   /** Adds the stored state's unknown fields to the new state. Also returns the paths at which such fields were lost. */
   carry(now: Written, before: ReadState<Written>, value: unknown): { readonly written: Written; readonly lost?: readonly string[] };
   bytes(written: Written): Uint8Array;
@@ -101,12 +101,12 @@ export function stateFormat(def: Pick<ActorDef, "state" | "settings">, unversion
   const settings = def.settings ?? {};
   const codec = settings.schemas?.state === undefined ? settings.codec : stateCodec(settings.schemas.state);
   return def.state === undefined
-    ? new VersionedFormat(new JsonForm(codec), settings, unversioned)
-    : new VersionedFormat(new MessageForm(def.state), settings, unversioned);
+    ? new VersionedFormat(new JsonEncoding(codec), settings, unversioned)
+    : new VersionedFormat(new ProtobufEncoding(def.state), settings, unversioned);
 }
 
 /** Returns a private copy of the initial state, because `initial` may return the same object for every actor. */
-export function firstState(def: Pick<ActorDef, "state" | "settings">, format: StateFormat, initial: unknown): unknown {
+export function initialState(def: Pick<ActorDef, "state" | "settings">, format: StateFormat, initial: unknown): unknown {
   const schema = def.state;
   if (schema !== undefined) {
     return clone(schema, create(schema, initial as never));
@@ -130,7 +130,7 @@ export function firstState(def: Pick<ActorDef, "state" | "settings">, format: St
  */
 export function readState(def: Pick<ActorDef, "type" | "state" | "settings">, stored: Payload | undefined): unknown {
   try {
-    return isNothing(stored) ? undefined : stateFormat(def, Infinity).read(stored).value;
+    return isNoValue(stored) ? undefined : stateFormat(def, Infinity).read(stored).value;
   } catch (error) {
     throw stateUnreadable(def.type, error);
   }
@@ -166,13 +166,13 @@ function withVersion(contentType: string, version: number): string {
 }
 
 class VersionedFormat<Written extends string | Uint8Array> implements StateFormat {
-  readonly #form: Form<Written>;
+  readonly #form: Encoding<Written>;
   readonly #version: number;
   readonly #migrate: ActorSettings["migrate"];
   readonly #migrateBytes: ActorSettings["migrateBytes"];
   readonly #contentType: string;
 
-  constructor(form: Form<Written>, { stateVersion, migrate, migrateBytes }: ActorSettings, unversioned: number) {
+  constructor(form: Encoding<Written>, { stateVersion, migrate, migrateBytes }: ActorSettings, unversioned: number) {
     this.#form = form;
     this.#version = stateVersion ?? unversioned;
     this.#migrate = migrate;
@@ -271,11 +271,11 @@ function versionOf({ contentType }: Payload): number {
 }
 
 /** Returns the input of `migrate`: the stored JSON, a message of the current type, or otherwise the raw bytes. */
-function rawOf<Written>(stored: Payload, form: Form<Written>): unknown {
+function rawOf<Written>(stored: Payload, form: Encoding<Written>): unknown {
   return form.typeUrl !== "" && stored.typeUrl === form.typeUrl ? form.read(form.open(stored)) : decodeLoosely(stored);
 }
 
-class JsonForm implements Form<string> {
+class JsonEncoding implements Encoding<string> {
   readonly contentType = JSON_TYPE;
   readonly typeUrl = "";
   readonly #own: ValueCodec<unknown> | undefined;
@@ -301,7 +301,7 @@ class JsonForm implements Form<string> {
     return writeJson(made, "state");
   }
 
-  partsOf(value: unknown): Part | undefined {
+  partsOf(value: unknown): IdentityTree | undefined {
     return this.#own === undefined ? undefined : partsOf(value);
   }
 
@@ -324,7 +324,7 @@ class JsonForm implements Form<string> {
   }
 }
 
-class MessageForm implements Form<Uint8Array> {
+class ProtobufEncoding implements Encoding<Uint8Array> {
   readonly contentType = PROTOBUF_TYPE;
   readonly typeUrl: string;
   readonly schema: DescMessage;

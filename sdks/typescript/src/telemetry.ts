@@ -6,7 +6,7 @@
  */
 import type { Context, ContextManager, Span, SpanContext, TextMapPropagator, TracerProvider } from "@opentelemetry/api";
 
-import type { TurnEnd, TurnSpec } from "./turn/execution.js";
+import type { TurnCompletion, TurnSpec } from "./turn/execution.js";
 import { SDK_NAME, SDK_VERSION } from "./version.js";
 
 type Metadata = Readonly<Record<string, string>>;
@@ -24,7 +24,7 @@ export interface TurnSpan {
   /** Returns the trace context for outgoing calls: that of the active span, or else that of this span. */
   entries(): Metadata | undefined;
   /** Ends the span. Call it once. `end` is undefined if the host lost its session during the turn. */
-  end(end: TurnEnd | undefined, thrown?: unknown): void;
+  end(end: TurnCompletion | undefined, thrown?: unknown): void;
 }
 
 const API = Symbol.for("opentelemetry.js.api.1");
@@ -50,7 +50,7 @@ export function beginSpan(spec: TurnSpec): TurnSpan | undefined {
   if (api === undefined || provider === undefined) {
     return undefined;
   }
-  return unfailing(() => {
+  return ignoringErrors(() => {
     const { actor, action } = spec;
     const attributes = {
       "callboard.system": actor.system,
@@ -67,12 +67,12 @@ export function beginSpan(spec: TurnSpec): TurnSpan | undefined {
     return {
       around: (run) => (api.context === undefined ? run() : api.context.with(context, run)),
       entries: () => activeEntries() ?? entriesOf(span.spanContext()),
-      end: (end, thrown) => unfailing(() => endSpan(span, end, thrown)),
+      end: (end, thrown) => ignoringErrors(() => endSpan(span, end, thrown)),
     };
   });
 }
 
-function endSpan(span: Span, end: TurnEnd | undefined, thrown: unknown): void {
+function endSpan(span: Span, end: TurnCompletion | undefined, thrown: unknown): void {
   if (end?.outcome.case !== "reply") {
     const error = end?.outcome.case === "error" ? end.outcome.value : undefined;
     const reason = error?.reason ?? "CANCELLED";
@@ -87,7 +87,7 @@ function endSpan(span: Span, end: TurnEnd | undefined, thrown: unknown): void {
 }
 
 /** Ignores exceptions. Samplers and processors are user code, and their failures must not fail a turn. */
-function unfailing<T>(run: () => T): T | undefined {
+function ignoringErrors<T>(run: () => T): T | undefined {
   try {
     return run();
   } catch {

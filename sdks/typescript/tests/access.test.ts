@@ -11,7 +11,7 @@ import type { CallboardError, Client, ServeOptions } from "@callboard/sdk";
 import { Code, connect, defineActor, jsonAction, serve, silentLogger } from "@callboard/sdk";
 import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
-import { Access } from "#sdk/wire/access";
+import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { certify, folder, shows } from "./support/certificates.js";
 import type { Door, Visitor } from "./support/fake-node.js";
 import { FakeNode } from "./support/fake-node.js";
@@ -108,9 +108,9 @@ test("the environment says all of it, for programs that say nothing", async () =
   names.forEach(([name, value]) => (process.env[name] = value));
   try {
     assert.equal(await say(client(undefined)), "hello");
-    assert.throws(() => new Access({ ca: "missing.pem" }), /missing\.pem, which ca names, .*no such file/);
+    assert.throws(() => new ChannelFactory({ ca: "missing.pem" }), /missing\.pem, which ca names, .*no such file/);
     process.env["CALLBOARD_CA"] = "missing.pem";
-    assert.throws(() => new Access({}), /missing\.pem, which CALLBOARD_CA names/);
+    assert.throws(() => new ChannelFactory({}), /missing\.pem, which CALLBOARD_CA names/);
   } finally {
     before.forEach(([name, value]) => (value === undefined ? delete process.env[name] : (process.env[name] = value)));
   }
@@ -242,10 +242,10 @@ test("a token goes in the clear only to this machine, or where somebody wrote ht
   const node = await FakeNode.start(answer);
   nodes.push(node);
   assert.equal(await say(client({ server: node.address, token: "t" })), "hello");
-  assert.throws(() => new Access({ server: "callboard.example:7070", token: "t" }), /Prefix the address with https:/);
-  assert.throws(() => new Access({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /Prefix the address with https:/);
-  new Access({ server: "http://callboard.example:7070", token: "t" });
-  new Access({ server: "callboard.example:7070", token: "t", ca });
+  assert.throws(() => new ChannelFactory({ server: "callboard.example:7070", token: "t" }), /Prefix the address with https:/);
+  assert.throws(() => new ChannelFactory({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /Prefix the address with https:/);
+  new ChannelFactory({ server: "http://callboard.example:7070", token: "t" });
+  new ChannelFactory({ server: "callboard.example:7070", token: "t", ca });
 });
 
 test("where only one side encrypts, or one does not trust the other, the error says what to change", async () => {
@@ -267,7 +267,7 @@ test("where only one side encrypts, or one does not trust the other, the error s
 });
 
 test("addresses of one client are all encrypted or none", () => {
-  assert.throws(() => new Access({ server: "https://a:1,http://b:1" }), /https:\/\/a:1, http:\/\/b:1/);
-  assert.throws(() => new Access({ server: ["https://a:1", "b:1"] }), /Some of these addresses are encrypted/);
-  assert.deepEqual(new Access({ server: "HTTPS://a:1/,b:1", ca }).addresses, ["a:1", "b:1"]);
+  assert.throws(() => new ChannelFactory({ server: "https://a:1,http://b:1" }), /https:\/\/a:1, http:\/\/b:1/);
+  assert.throws(() => new ChannelFactory({ server: ["https://a:1", "b:1"] }), /Some of these addresses are encrypted/);
+  assert.deepEqual(new ChannelFactory({ server: "HTTPS://a:1/,b:1", ca }).addresses, ["a:1", "b:1"]);
 });

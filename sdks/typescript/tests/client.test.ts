@@ -7,11 +7,11 @@ import type { Client } from "@callboard/sdk";
 import { ActorError, CallboardError, Code, connect, defineActor, jsonAction } from "@callboard/sdk";
 import { runCall } from "#sdk/client/call";
 import { Nodes } from "#sdk/client/nodes";
-import type { AttemptEnd } from "#sdk/client/transport";
+import type { AttemptResult } from "#sdk/client/transport";
 import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { InvokeMode, InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
-import type { ServerOptions } from "#sdk/wire/access";
-import { Access } from "#sdk/wire/access";
+import type { ServerOptions } from "#sdk/wire/channel-factory";
+import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { FakeNode } from "./support/fake-node.js";
 import { startFront } from "./support/front.js";
 
@@ -143,7 +143,7 @@ test("a proxy of the environment is not asked for a server on this machine", asy
 
 test("what the node says when the caller's time is over is what the caller hears", async (t) => {
   const value = new CallboardError(Code.UNAVAILABLE, "NO_HOST", "No host is connected; it was not run.", { retry: "safe" });
-  let say: (end: AttemptEnd<never>) => void = () => undefined;
+  let say: (end: AttemptResult<never>) => void = () => undefined;
   const attempt = (_leftMs: number, done: typeof say): (() => void) => {
     say = done;
     return () => undefined;
@@ -190,7 +190,7 @@ test("a client stays with a node until that one cannot answer, and then goes on 
   assert.deepEqual(opened, [first], "a connection is kept for calls that are under way on it");
 });
 
-const serverAddresses = (options: ServerOptions): readonly string[] => new Access(options).addresses;
+const serverAddresses = (options: ServerOptions): readonly string[] => new ChannelFactory(options).addresses;
 
 test("addresses come from a list, from a text with commas, and from the environment", () => {
   assert.deepEqual(serverAddresses({ server: ["a:1", " http://b:2/ ", "a:1"] }), ["a:1", "b:2"]);

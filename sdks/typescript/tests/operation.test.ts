@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { CallboardError, Code, defineActor } from "@callboard/sdk";
 
 import { runCall } from "#sdk/client/call";
-import { Access } from "#sdk/wire/access";
+import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { Backoff } from "#sdk/wire/backoff";
 import { reason, runOf } from "./support/frames.js";
 import { startHost } from "./support/hosted.js";
@@ -80,7 +80,7 @@ test("a variable from an env file is read without its wrapping", (t) => {
   for (const form of ["#\r", '"#"\r\n', " '#' ", '" # "']) {
     const values = Object.entries({ SERVER: "localhost:1", TOKEN: "", CA: "", CERT: "", CERT_KEY: "" });
     process.env = Object.fromEntries(values.map(([name, value]) => [`CALLBOARD_${name}`, form.replace("#", value)]));
-    assert.deepEqual(new Access({}).addresses, ["localhost:1"]);
+    assert.deepEqual(new ChannelFactory({}).addresses, ["localhost:1"]);
   }
 });
 

@@ -7,13 +7,13 @@ import type { ClientReadableStream } from "@grpc/grpc-js";
 
 import { onAbort } from "../abort.js";
 import type { CallboardError } from "../errors.js";
-import { callerGaveUp } from "../errors.js";
+import { cancelledByCaller } from "../errors.js";
 import type { InvokeRequest, InvokeResponse, StreamActionResponse } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import { GatewayService, StreamActionRequestSchema } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { CallOptions } from "../invoker.js";
-import { tellReplyMetadata } from "../invoker.js";
+import { reportReplyMetadata } from "../invoker.js";
 import type { Attempts, CallLimits } from "./call.js";
-import { PATIENCE_MS, runCall } from "./call.js";
+import { DEADLINE_GRACE_MS, runCall } from "./call.js";
 import { ReadAhead } from "./read-ahead.js";
 import { connectionLost } from "./status.js";
 import type { UnaryTransport } from "./unary.js";
@@ -33,14 +33,14 @@ export async function* readAction(
   try {
     for (let item = first; ; item = await reader.next()) {
       signal?.throwIfAborted();
-      tellReplyMetadata(options, item.value.metadata);
+      reportReplyMetadata(options, item.value.metadata);
       if (item.case === "end") {
         return;
       }
       yield item.value;
     }
   } catch (error) {
-    throw signal?.aborted === true ? callerGaveUp(signal) : error;
+    throw signal?.aborted === true ? cancelledByCaller(signal) : error;
   } finally {
     leaveSignal();
     reader.cancel();
@@ -82,7 +82,7 @@ class Reader {
   readonly #explain: (error: unknown) => CallboardError;
 
   constructor(transport: UnaryTransport, call: InvokeRequest) {
-    const deadlineMs = Date.now() + call.timeoutMs + PATIENCE_MS;
+    const deadlineMs = Date.now() + call.timeoutMs + DEADLINE_GRACE_MS;
     const request = create(StreamActionRequestSchema, { call });
     const { address, stream } = transport.open(GatewayService.method.streamAction, request, deadlineMs);
     this.#stream = stream;
@@ -105,6 +105,6 @@ class Reader {
   cancel(): void {
     this.#stream.cancel();
     this.#stream.destroy();
-    this.#responses.end(callerGaveUp(undefined));
+    this.#responses.end(cancelledByCaller(undefined));
   }
 }

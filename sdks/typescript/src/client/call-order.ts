@@ -7,7 +7,7 @@ import type { QueueClock, QueuedCall } from "./call-queue.js";
 import { CallQueue, QUEUED_CALLS_MAX } from "./call-queue.js";
 
 /** A handle to one call in its actor's queue. Each method calls the `CallQueue` method of the same name. */
-export interface Place {
+export interface QueueHandle {
   refused(delayMs: number): void;
   outOfOrder(): void;
   answered(): void;
@@ -31,7 +31,7 @@ export class CallOrder {
    *
    * @throws CallboardError TOO_MANY_CALLS if the actor's queue is full.
    */
-  join({ system, type, key }: ActorId, requestId: string, send: QueuedCall["send"]): Place {
+  join({ system, type, key }: ActorId, requestId: string, send: QueuedCall["send"]): QueueHandle {
     // The only actor of a named type can be addressed with or without its key.
     const name = `${system || "default"}/${type}/${key || type}`;
     const queue = this.#queues.get(name) ?? new CallQueue(CLOCK);

@@ -3,11 +3,11 @@
  * creation time, which makes retries safe.
  */
 import { onAbort } from "../abort.js";
-import { callerGaveUp, CallboardError, Code } from "../errors.js";
+import { cancelledByCaller, CallboardError, Code } from "../errors.js";
 import { Backoff, RECONNECT_MAX_MS, REFUSED_MAX_MS } from "../wire/backoff.js";
-import type { Place } from "./call-order.js";
+import type { QueueHandle } from "./call-order.js";
 import { CONNECTION_LOST } from "./status.js";
-import type { AttemptEnd } from "./transport.js";
+import type { AttemptResult } from "./transport.js";
 
 /** The first delay between attempts, in milliseconds. */
 const RETRY_BASE_MS = 50;
@@ -18,7 +18,7 @@ const RETRY_HORIZON_MS = 5 * 60_000;
  * How long past a call's deadline the client waits for an attempt that is in flight. The node reports the timeout
  * itself, and its error is more precise about whether the action ran.
  */
-export const PATIENCE_MS = 500;
+export const DEADLINE_GRACE_MS = 500;
 
 /** The timeout, retry setting and abort signal of a call. */
 export interface CallLimits {
@@ -37,9 +37,9 @@ export interface Attempts<R> {
    * Sends one attempt and returns a function that cancels it. `done` is called once, unless the attempt is cancelled
    * first.
    */
-  attempt(timeoutMs: number, done: (end: AttemptEnd<R>) => void, afterRequestId: string): () => void;
+  attempt(timeoutMs: number, done: (end: AttemptResult<R>) => void, afterRequestId: string): () => void;
   /** Puts the call into a queue, which then calls `send` for each attempt. Unset for unordered calls. */
-  readonly enqueue?: ((send: (afterRequestId: string) => void) => Place) | undefined;
+  readonly enqueue?: ((send: (afterRequestId: string) => void) => QueueHandle) | undefined;
 }
 
 /** Makes a call, with retries, and returns its result. */
@@ -62,7 +62,7 @@ class LogicalCall<R> {
   #cancel: (() => void) | undefined;
   #leaveSignal: (() => void) | undefined;
   #lastError: CallboardError | undefined;
-  #place: Place | undefined;
+  #place: QueueHandle | undefined;
   #wasSent = false;
   #isOver = false;
 
@@ -83,19 +83,19 @@ class LogicalCall<R> {
   start(): void {
     const { signal, timeoutMs } = this.#limits;
     if (signal?.aborted === true) {
-      this.#reject(callerGaveUp(signal));
+      this.#reject(cancelledByCaller(signal));
       return;
     }
     this.#leaveSignal = onAbort(signal, () => {
       this.#cancel?.();
       this.#finish();
-      this.#reject(callerGaveUp(signal));
+      this.#reject(cancelledByCaller(signal));
     });
     this.#timer = setTimeout(() => {
       if (this.#cancel === undefined) {
         this.#onDeadline();
       } else {
-        this.#timer = setTimeout(() => this.#onDeadline(), PATIENCE_MS);
+        this.#timer = setTimeout(() => this.#onDeadline(), DEADLINE_GRACE_MS);
       }
     }, timeoutMs);
     try {
@@ -125,7 +125,7 @@ class LogicalCall<R> {
     }
   }
 
-  #onEnd(end: AttemptEnd<R>): void {
+  #onEnd(end: AttemptResult<R>): void {
     this.#cancel = undefined;
     if (this.#isOver) {
       // The unary transport also reports the attempts that were cancelled.
@@ -149,8 +149,8 @@ class LogicalCall<R> {
     }
     const retryable = this.#limits.retry && error.retry !== "never";
     this.#backoff ??= new Backoff(RETRY_BASE_MS, REFUSED_MAX_MS);
-    const isAway = error.code === Code.UNAVAILABLE && !error.fromActor;
-    const delay = error.retryAfterMs + this.#backoff.next(isAway ? RECONNECT_MAX_MS : Infinity);
+    const isUnavailable = error.code === Code.UNAVAILABLE && !error.fromActor;
+    const delay = error.retryAfterMs + this.#backoff.next(isUnavailable ? RECONNECT_MAX_MS : Infinity);
     const inTime = Date.now() + delay < this.#giveUp;
     if (retryable && !inTime && error.reason === CONNECTION_LOST) {
       // The server never replied, so let the call fail at its deadline instead of with this error.

@@ -23,15 +23,15 @@ import {
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { requestIdOf } from "../ids.js";
 import type { ActorAddress, CallOptions, Invoked, Invoker, MessagesOf, RefTo } from "../invoker.js";
-import { ActorRef, refTo, tellReplyMetadata } from "../invoker.js";
+import { ActorRef, refTo, reportReplyMetadata } from "../invoker.js";
 import type { AnyChannel, HeardOn, SayOn } from "../message-channel.js";
 import { channelOf } from "../message-channel.js";
 import { readState } from "../state.js";
 import { withActiveTrace } from "../telemetry.js";
-import { textsOf } from "../texts.js";
+import { toStringValues } from "../string-values.js";
 import { unixMillis } from "../turn/outputs.js";
-import type { ServerOptions } from "../wire/access.js";
-import { Access } from "../wire/access.js";
+import type { ServerOptions } from "../wire/channel-factory.js";
+import { ChannelFactory } from "../wire/channel-factory.js";
 import { readAction } from "./action-stream.js";
 import { ActorTools } from "./actors.js";
 import { CallOrder } from "./call-order.js";
@@ -45,7 +45,7 @@ import { activityOf, failuresOf, hostsOf } from "./insight.js";
 import { Schedules } from "./schedules.js";
 import { StreamTransport } from "./stream.js";
 import type { SubscribeOptions, SubscriptionItem } from "./subscription.js";
-import { hear } from "./subscription.js";
+import { subscribeWithRetry } from "./subscription.js";
 import type { Transport } from "./transport.js";
 import type { TraceOptions } from "./turns.js";
 import { Trace } from "./turns.js";
@@ -144,7 +144,7 @@ export class Client implements Invoker {
   /** @throws TypeError if the connection settings are invalid. */
   constructor(options: ClientOptions = {}) {
     this.system = options.system ?? "default";
-    const access = new Access(options);
+    const access = new ChannelFactory(options);
     this.#unary = new UnaryTransport(access);
     this.#transport = options.transport === "unary" ? this.#unary : new StreamTransport(access);
     this.#timeoutMs = toMillis(options.timeout ?? DEFAULT_TIMEOUT);
@@ -176,7 +176,7 @@ export class Client implements Invoker {
     options?: CallOptions,
   ): Promise<Invoked<ReplyOf<A>>> {
     const response = await this.#run(target, action, argument, InvokeMode.SYNC, options);
-    tellReplyMetadata(options, response.metadata);
+    reportReplyMetadata(options, response.metadata);
     return {
       reply: decodeReply(action, response) as ReplyOf<A>,
       requestId: response.requestId,
@@ -275,7 +275,7 @@ export class Client implements Invoker {
         ),
       explain: (address: string, error: unknown) => this.#unary.explain(address, error),
     };
-    return hear(source, typed, options) as AsyncGenerator<SubscriptionItem<HeardOn<C>>, void, undefined>;
+    return subscribeWithRetry(source, typed, options) as AsyncGenerator<SubscriptionItem<HeardOn<C>>, void, undefined>;
   }
 
   /** Reads the committed state of an actor, without activating it. */
@@ -387,7 +387,7 @@ export class Client implements Invoker {
   }
 
   #metadataOf(options: CallOptions): Record<string, string> {
-    return withActiveTrace(textsOf({ ...this.#metadata, ...options.metadata }, "metadata"));
+    return withActiveTrace(toStringValues({ ...this.#metadata, ...options.metadata }, "metadata"));
   }
 
   #limits(options: CallOptions): CallLimits {

@@ -59,7 +59,7 @@ export interface DeadLetterFailure {
   readonly error: CallboardError | undefined;
 }
 
-const { method: letters } = DeadLettersService;
+const { method: methods } = DeadLettersService;
 
 /**
  * Manages the dead letters of the client's system. Every method throws a CallboardError if the server rejects the
@@ -80,7 +80,7 @@ export class DeadLetters {
     let pageToken = "";
     do {
       const request = { system: this.#control.system, ...selection, pageToken };
-      const page = await this.#control.call(letters.listDeadLetters, request, options);
+      const page = await this.#control.call(methods.listDeadLetters, request, options);
       for (const { source, target, payload, error, ...letter } of page.letters) {
         yield {
           id: letter.id,
@@ -104,12 +104,12 @@ export class DeadLetters {
    * Delivers a dead letter again with its original request id. The dead letter is deleted once the target accepts it.
    */
   async retry(id: string, options?: ToolOptions): Promise<void> {
-    await this.#control.call(letters.retryDeadLetter, { id }, options);
+    await this.#control.call(methods.retryDeadLetter, { id }, options);
   }
 
   /** Deletes a dead letter. */
   async drop(id: string, options?: ToolOptions): Promise<void> {
-    await this.#control.call(letters.dropDeadLetter, { id }, options);
+    await this.#control.call(methods.dropDeadLetter, { id }, options);
   }
 
   /** Retries the dead letters that match, oldest first; `{}` matches all. The timeout applies to each batch. */
@@ -117,7 +117,7 @@ export class DeadLetters {
     const request = { system: this.#control.system, ...selectionOf(filter), pageToken: "" };
     const total = { retried: 0, failures: [] as DeadLetterFailure[] };
     do {
-      const batch = await this.#control.call(letters.retryDeadLetters, request, options);
+      const batch = await this.#control.call(methods.retryDeadLetters, request, options);
       total.retried += batch.retried;
       total.failures.push(...batch.failures.map(readFailure));
       request.pageToken = batch.nextPageToken;
@@ -130,7 +130,7 @@ export class DeadLetters {
     const request = { system: this.#control.system, ...selectionOf(filter), pageToken: "" };
     const total = { dropped: 0, failures: [] as DeadLetterFailure[] };
     do {
-      const batch = await this.#control.call(letters.dropDeadLetters, request, options);
+      const batch = await this.#control.call(methods.dropDeadLetters, request, options);
       total.dropped += batch.dropped;
       total.failures.push(...batch.failures.map(readFailure));
       request.pageToken = batch.nextPageToken;

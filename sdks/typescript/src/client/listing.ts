@@ -6,7 +6,7 @@ import type { Actor, HeldCall as WireHeldCall } from "../gen/callboard/control/v
 import { ActorCondition as Condition, ActorFilter, ActorOrder, ActorsService } from "../gen/callboard/control/v1/control_pb.js";
 import type { PendingCall as WirePendingCall } from "../gen/callboard/control/v1/insight_pb.js";
 import type { ActorAddress } from "../invoker.js";
-import { textsOf } from "../texts.js";
+import { toStringValues } from "../string-values.js";
 import type { Control, ToolOptions } from "./control.js";
 import { dateOf } from "./control.js";
 import type { HostRef } from "./turns.js";
@@ -119,7 +119,7 @@ export async function* listActors(control: Control, type: string, options: ListO
     system: control.system,
     type,
     keyPrefix: options.prefix ?? "",
-    tags: textsOf(options.tags ?? {}, "tags"),
+    tags: toStringValues(options.tags ?? {}, "tags"),
     only: only === undefined ? ActorFilter.UNSPECIFIED : choice(FILTERS, only, "only"),
     order: largest === undefined ? ActorOrder.UNSPECIFIED : choice(ORDERS, largest, "largest"),
     pageSize: Math.min(left, PAGE_MAX),

@@ -6,7 +6,7 @@ import type { CallboardError } from "../errors.js";
 import { CONNECTION_LOST } from "./status.js";
 
 /** Error reasons that indicate a problem with one node, so another node may succeed. */
-const LEAVES: ReadonlySet<string> = new Set([
+const FAILOVER_REASONS: ReadonlySet<string> = new Set([
   CONNECTION_LOST,
   "SHUTTING_DOWN",
   "LEASE_LOST",
@@ -55,7 +55,7 @@ export class Nodes<T> {
   /** Fails over to the next node if `error` indicates a problem with the node at `address`. */
   failed(address: string, error: CallboardError): void {
     // Many calls fail together when a node goes down. Only the first failure advances to the next node.
-    if (address === this.address && !error.fromActor && LEAVES.has(error.reason)) {
+    if (address === this.address && !error.fromActor && FAILOVER_REASONS.has(error.reason)) {
       this.#current = (this.#current + 1) % this.#addresses.length;
     }
   }

@@ -13,7 +13,7 @@ import { Overlap, ScheduleSpecSchema, SchedulesService } from "../gen/callboard/
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { uuidv7 } from "../ids.js";
 import type { ActorAddress } from "../invoker.js";
-import { textsOf } from "../texts.js";
+import { toStringValues } from "../string-values.js";
 import { unixMillis } from "../turn/outputs.js";
 import type { Control, ToolOptions } from "./control.js";
 import { dateOf } from "./control.js";
@@ -224,7 +224,7 @@ function specOf(spec: ScheduleSpec): SpecInit {
     target: addressToId(target),
     action: action.name,
     ...(value === undefined ? {} : { argument: { case: "payload", value } }),
-    metadata: textsOf(spec.metadata ?? {}, "metadata"),
+    metadata: toStringValues(spec.metadata ?? {}, "metadata"),
     when: timesOf(spec),
     timeZone: spec.timeZone ?? "",
     jitterMs: millis(spec.jitter),

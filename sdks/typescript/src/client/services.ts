@@ -8,7 +8,7 @@ import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 import { CallboardError, Code } from "../errors.js";
 import { withActiveTrace } from "../telemetry.js";
-import { Access } from "../wire/access.js";
+import { ChannelFactory } from "../wire/channel-factory.js";
 import { Metadata } from "../wire/grpc.js";
 import type { ClientOptions } from "./client.js";
 import { DEFAULT_TIMEOUT } from "./client.js";
@@ -51,14 +51,14 @@ export type Stub<S extends DescService> = {
  */
 export class ServiceClient {
   readonly #options: ServiceClientOptions;
-  readonly #access: Access;
+  readonly #access: ChannelFactory;
   readonly #nodes: Nodes<Channel>;
   readonly #closed = new AbortController();
 
   /** @throws TypeError if the settings are invalid. */
   constructor(options: ServiceClientOptions = {}) {
     this.#options = options;
-    this.#access = new Access(options);
+    this.#access = new ChannelFactory(options);
     this.#nodes = new Nodes(this.#access.addresses, (address, failover) => this.#access.open(address, failover));
   }
 
@@ -120,7 +120,7 @@ export class ServiceClient {
       const error = errorFromStatus(status, address);
       this.#nodes.failed(address, error);
       // Discard the channel, so that the next one reloads the certificate files.
-      if (error.reason === CONNECTION_LOST && this.#access.isRenewed && this.#nodes.forget(address, channel)) {
+      if (error.reason === CONNECTION_LOST && this.#access.reloadsCertificates && this.#nodes.forget(address, channel)) {
         channel.close();
       }
       throw error;

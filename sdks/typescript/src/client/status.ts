@@ -12,16 +12,16 @@ import { ErrorInfoSchema, RetryInfoSchema, StatusSchema } from "../gen/google/rp
 export const CONNECTION_LOST = "CONNECTION_LOST";
 
 /** The reason for errors without one from the server. They come from gRPC itself or from a proxy. */
-export const UNEXPLAINED = "GRPC_ERROR";
+export const GRPC_ERROR = "GRPC_ERROR";
 
 /**
  * The error reason for failed authentication. A stream that was accepted earlier may be reopened once after this error,
  * because its token has probably expired.
  */
-export const UNKNOWN_CALLER = "UNAUTHENTICATED";
+export const UNAUTHENTICATED = "UNAUTHENTICATED";
 
 /** The error reasons for failed authentication or authorisation. */
-export const SENT_AWAY: ReadonlySet<string> = new Set([UNKNOWN_CALLER, "PERMISSION_DENIED"]);
+export const AUTH_REASONS: ReadonlySet<string> = new Set([UNAUTHENTICATED, "PERMISSION_DENIED"]);
 
 /** The message of the CANCELLED status that the server's transport sends when a call reaches its deadline. */
 const SERVER_TIMEOUT = "Timeout expired";
@@ -97,11 +97,11 @@ export function tooLarge(bytes: number, limit: number): CallboardError | undefin
 }
 
 /** Parses the server's retry advice. If there is none, a RetryInfo detail permits a retry with the same request id. */
-function retryAdvice(said: string | undefined, hasDelay: boolean): RetryAdvice {
-  if (said === undefined) {
+function retryAdvice(advice: string | undefined, hasDelay: boolean): RetryAdvice {
+  if (advice === undefined) {
     return hasDelay ? "same-id" : "never";
   }
-  return RETRIES[said] ?? "never";
+  return RETRIES[advice] ?? "never";
 }
 
 function withoutDetails(error: ServiceError, server: string): CallboardError {
@@ -120,7 +120,7 @@ function withoutDetails(error: ServiceError, server: string): CallboardError {
     case Code.PERMISSION_DENIED:
       return new CallboardError(error.code, "PERMISSION_DENIED", error.details, { cause: error });
     default:
-      return new CallboardError(error.code, UNEXPLAINED, error.details, { cause: error });
+      return new CallboardError(error.code, GRPC_ERROR, error.details, { cause: error });
   }
 }
 

@@ -15,12 +15,12 @@ import {
   InvokeStreamRequestSchema,
   InvokeStreamResponseSchema,
 } from "../gen/callboard/gateway/v1/gateway_pb.js";
-import type { Access } from "../wire/access.js";
+import type { ChannelFactory } from "../wire/channel-factory.js";
 import { BatchWriter } from "../wire/batch.js";
 import { CONNECT_TIMEOUT_MS } from "../wire/channel.js";
 import { Nodes } from "./nodes.js";
-import { connectionLost, errorFromStatus, tooLarge, UNEXPLAINED, UNKNOWN_CALLER } from "./status.js";
-import type { AttemptEnd, Transport } from "./transport.js";
+import { connectionLost, errorFromStatus, tooLarge, GRPC_ERROR, UNAUTHENTICATED } from "./status.js";
+import type { AttemptResult, Transport } from "./transport.js";
 
 const STREAM_PATH = `/${GatewayService.typeName}/${GatewayService.method.invokeStream.name}`;
 
@@ -37,14 +37,14 @@ const LOST_CODES: ReadonlySet<number> = new Set([
   Code.INTERNAL,
 ]);
 
-type Done = (end: AttemptEnd) => void;
+type Done = (end: AttemptResult) => void;
 
 /** Sends all attempts over one stream. */
 export class StreamTransport implements Transport {
   readonly #nodes: Nodes<Connection>;
   #closed = false;
 
-  constructor(access: Access) {
+  constructor(access: ChannelFactory) {
     this.#nodes = new Nodes(access.addresses, (address, failover) => new Connection(address, access, failover));
   }
 
@@ -90,9 +90,9 @@ class Connection {
   readonly #waiting = new Map<bigint, Done>();
   #next = 0n;
   /** True once the node has accepted the stream. */
-  #letIn = false;
+  #accepted = false;
 
-  constructor(address: string, access: Access, failover: boolean) {
+  constructor(address: string, access: ChannelFactory, failover: boolean) {
     this.#server = address;
     this.#channel = access.open(address, failover);
     this.#channel.waitForReady(Date.now() + CONNECT_TIMEOUT_MS, (error) => {
@@ -108,7 +108,7 @@ class Connection {
     );
     this.#writer = new BatchWriter(this.#stream);
     this.#stream.once("metadata", () => {
-      this.#letIn = true;
+      this.#accepted = true;
     });
     this.#stream.on("data", (message: Buffer) => this.#receive(message));
     this.#stream.on("error", (error: ServiceError) => this.#break(this.#explain(error)));
@@ -152,8 +152,8 @@ class Connection {
 
   #explain(error: ServiceError): CallboardError {
     const explained = errorFromStatus(error, this.#server);
-    const told = explained.reason !== UNEXPLAINED && explained.reason !== "CANCELLED";
-    const isLost = (!told && LOST_CODES.has(error.code)) || (this.#letIn && explained.reason === UNKNOWN_CALLER);
+    const hasReason = explained.reason !== GRPC_ERROR && explained.reason !== "CANCELLED";
+    const isLost = (!hasReason && LOST_CODES.has(error.code)) || (this.#accepted && explained.reason === UNAUTHENTICATED);
     return isLost ? connectionLost(this.#server, error) : explained;
   }
 

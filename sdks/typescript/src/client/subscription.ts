@@ -10,7 +10,7 @@ import { ValueSchema } from "@bufbuild/protobuf/wkt";
 import { onAbort } from "../abort.js";
 import { idToAddress } from "../address.js";
 import { decodeLoosely, JSON_TYPE, payload } from "../codec.js";
-import { callerGaveUp, CallboardError, Code } from "../errors.js";
+import { cancelledByCaller, CallboardError, Code } from "../errors.js";
 import type {
   ChannelMessage as WireMessage,
   SubscribeResponse,
@@ -21,7 +21,7 @@ import { ExactNumber } from "../json/exact-number.js";
 import { readJson } from "../json/read.js";
 import type { AnyChannel } from "../message-channel.js";
 import { Backoff, RECONNECT_MAX_MS } from "../wire/backoff.js";
-import { connectionLost, UNKNOWN_CALLER } from "./status.js";
+import { connectionLost, UNAUTHENTICATED } from "./status.js";
 
 /** The initial delay before a stream is reopened, in milliseconds. */
 const REOPEN_BASE_MS = 50;
@@ -104,8 +104,8 @@ export class ChannelMessage<T = unknown> {
       : fromJson(schema, protoJson(readJson(text)));
   }
 
-  #decode(said: Payload | undefined): unknown {
-    return this.#channel === undefined ? decodeLoosely(said) : this.#channel.message.decode(said);
+  #decode(encoded: Payload | undefined): unknown {
+    return this.#channel === undefined ? decodeLoosely(encoded) : this.#channel.message.decode(encoded);
   }
 }
 
@@ -141,7 +141,7 @@ export interface SubscriptionSource {
 }
 
 /** Yields subscription items until the signal is aborted or a non-retryable error occurs. @internal */
-export async function* hear(
+export async function* subscribeWithRetry(
   source: SubscriptionSource,
   channels: ReadonlyMap<string, AnyChannel>,
   options: SubscribeOptions,
@@ -155,14 +155,14 @@ export async function* hear(
     let leave = (): void => undefined;
     let leaveSignal = leave;
     let address = "";
-    let letIn = false;
+    let accepted = false;
     try {
       const opened = source.open(token);
       ({ address } = opened);
       leave = () => opened.stream.cancel();
       leaveSignal = onAbort(signal, leave);
       for await (const { item } of opened.stream as AsyncIterable<SubscribeResponse>) {
-        letIn = true;
+        accepted = true;
         if (item.case === "subscribed") {
           backoff.reset();
           token = item.value.resumeToken || token;
@@ -182,7 +182,7 @@ export async function* hear(
       leave();
     }
     stopIfAborted(signal);
-    if (failure.retry === "never" && !(letIn && failure.reason === UNKNOWN_CALLER)) {
+    if (failure.retry === "never" && !(accepted && failure.reason === UNAUTHENTICATED)) {
       throw failure;
     }
     await pause(failure.retryAfterMs + backoff.next(), signal);
@@ -191,7 +191,7 @@ export async function* hear(
 
 function stopIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) {
-    throw callerGaveUp(signal);
+    throw cancelledByCaller(signal);
   }
 }
 

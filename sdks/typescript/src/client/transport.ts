@@ -5,7 +5,7 @@ import type { InvokeRequest, InvokeResponse } from "../gen/callboard/gateway/v1/
 import type { CallboardError } from "../errors.js";
 
 /** The result of one attempt. */
-export type AttemptEnd<R = InvokeResponse> =
+export type AttemptResult<R = InvokeResponse> =
   | { readonly case: "response"; readonly value: R }
   | { readonly case: "error"; readonly value: CallboardError };
 
@@ -15,7 +15,7 @@ export interface Transport {
    * Sends one attempt and returns a function that cancels it. `done` is called once, unless the attempt is cancelled
    * first.
    */
-  attempt(request: InvokeRequest, done: (end: AttemptEnd) => void): () => void;
+  attempt(request: InvokeRequest, done: (end: AttemptResult) => void): () => void;
   /** Closes all connections. Attempts in flight fail. */
   close(): void;
 }

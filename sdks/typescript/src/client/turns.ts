@@ -7,7 +7,7 @@ import { idToAddress } from "../address.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 import type { CallboardError } from "../errors.js";
-import { callerGaveUp, errorFromWire } from "../errors.js";
+import { cancelledByCaller, errorFromWire } from "../errors.js";
 import type * as wire from "../gen/callboard/control/v1/insight_pb.js";
 import { InsightService, TraceTurnsRequestSchema } from "../gen/callboard/control/v1/insight_pb.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
@@ -17,7 +17,7 @@ import type { CallLimits } from "./call.js";
 import { runCall } from "./call.js";
 import type { ToolOptions } from "./control.js";
 import { connectionLost } from "./status.js";
-import type { AttemptEnd } from "./transport.js";
+import type { AttemptResult } from "./transport.js";
 import type { UnaryTransport } from "./unary.js";
 
 /** Identifies a host. */
@@ -150,7 +150,7 @@ export class Trace implements AsyncIterable<EndedTurn> {
       lastsMs: BigInt(toMillis(options.lasts ?? 0)),
       valueBytes: options.valueBytes ?? 0,
     });
-    const attempt = (_leftMs: number, done: (end: AttemptEnd<Trace>) => void): (() => void) => {
+    const attempt = (_leftMs: number, done: (end: AttemptResult<Trace>) => void): (() => void) => {
       let trace: Trace | undefined;
       let report = done;
       const begin = async (): Promise<Trace> => {
@@ -177,7 +177,7 @@ export class Trace implements AsyncIterable<EndedTurn> {
     const { signal } = limits;
     trace.#leaveSignal = onAbort(signal, () => {
       trace.close();
-      trace.#failure = callerGaveUp(signal);
+      trace.#failure = cancelledByCaller(signal);
     });
     return trace;
   }

@@ -9,15 +9,15 @@ import type { Client as Channel, ClientReadableStream, ServiceError } from "@grp
 import { CallboardError, Code, isCallboardError } from "../errors.js";
 import type { InvokeRequest } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import { GatewayService } from "../gen/callboard/gateway/v1/gateway_pb.js";
-import type { Access } from "../wire/access.js";
+import type { ChannelFactory } from "../wire/channel-factory.js";
 import { CONNECT_TIMEOUT_MS, MESSAGE_BYTES_MAX } from "../wire/channel.js";
 import { connectivityState, Metadata } from "../wire/grpc.js";
 import type { Attempts, CallLimits } from "./call.js";
-import { PATIENCE_MS, runCall } from "./call.js";
+import { DEADLINE_GRACE_MS, runCall } from "./call.js";
 import { Nodes } from "./nodes.js";
 import { decoderOf } from "./read-ahead.js";
 import { CONNECTION_LOST, connectionLost, errorFromStatus, tooLarge } from "./status.js";
-import type { AttemptEnd, Transport } from "./transport.js";
+import type { AttemptResult, Transport } from "./transport.js";
 
 /** A method that takes a single request message, with its request and response types. */
 export type UnaryMethod<I extends DescMessage = DescMessage, O extends DescMessage = DescMessage> = Pick<
@@ -27,17 +27,17 @@ export type UnaryMethod<I extends DescMessage = DescMessage, O extends DescMessa
 
 /** Sends each attempt as a separate gRPC call. */
 export class UnaryTransport implements Transport {
-  readonly #access: Access;
+  readonly #access: ChannelFactory;
   readonly #nodes: Nodes<Channel>;
   readonly #streams = new Set<ClientReadableStream<unknown>>();
   #closed = false;
 
-  constructor(access: Access) {
+  constructor(access: ChannelFactory) {
     this.#access = access;
     this.#nodes = new Nodes(access.addresses, (address, failover) => access.open(address, failover));
   }
 
-  attempt(request: InvokeRequest, done: (end: AttemptEnd) => void): () => void {
+  attempt(request: InvokeRequest, done: (end: AttemptResult) => void): () => void {
     return this.#start(GatewayService.method.invoke, request, request.timeoutMs, done);
   }
 
@@ -133,7 +133,7 @@ export class UnaryTransport implements Transport {
    * Discards the channel after a lost connection. A certificate may have expired, and a new channel reloads the files.
    */
   #renew(address: string, channel: Channel, { reason }: CallboardError): void {
-    if (reason === CONNECTION_LOST && this.#access.isRenewed && this.#nodes.forget(address, channel)) {
+    if (reason === CONNECTION_LOST && this.#access.reloadsCertificates && this.#nodes.forget(address, channel)) {
       channel.close();
     }
   }
@@ -142,7 +142,7 @@ export class UnaryTransport implements Transport {
     method: UnaryMethod<I, O>,
     request: MessageShape<I>,
     timeoutMs: number,
-    done: (end: AttemptEnd<MessageShape<O>>) => void,
+    done: (end: AttemptResult<MessageShape<O>>) => void,
   ): () => void {
     const { address } = this.#nodes;
     const message = Buffer.from(toBinary(method.input, request));
@@ -156,27 +156,27 @@ export class UnaryTransport implements Transport {
         throw new Error("closed");
       }
       const channel = this.#nodes.connection();
-      let silence: Error | undefined;
+      let connectError: Error | undefined;
       const call = channel.makeUnaryRequest(
         `/${method.parent.typeName}/${method.name}`,
         (bytes: Buffer) => bytes,
         (bytes: Buffer) => fromBinary(method.output, bytes),
         message,
         new Metadata(),
-        { deadline: Date.now() + timeoutMs + PATIENCE_MS },
+        { deadline: Date.now() + timeoutMs + DEADLINE_GRACE_MS },
         (error, value) => {
           if (error === null) {
             done({ case: "response", value: value as MessageShape<O> });
             return;
           }
-          const cause = silence === undefined ? errorFromStatus(error, address) : connectionLost(address, silence);
+          const cause = connectError === undefined ? errorFromStatus(error, address) : connectionLost(address, connectError);
           this.#nodes.failed(address, cause);
           this.#renew(address, channel, cause);
           done({ case: "error", value: cause });
         },
       );
       awaitConnection(channel, (error) => {
-        silence = error;
+        connectError = error;
         call.cancel();
       });
       return () => call.cancel();
@@ -200,11 +200,11 @@ function errorOf(address: string, error: unknown): CallboardError {
 /**
  * Calls the callback if the channel does not connect within the timeout, for example because the node is unresponsive.
  */
-function awaitConnection(channel: Channel, silent: (error: Error) => void): void {
+function awaitConnection(channel: Channel, onTimeout: (error: Error) => void): void {
   if (channel.getChannel().getConnectivityState(false) !== connectivityState.READY) {
     channel.waitForReady(Date.now() + CONNECT_TIMEOUT_MS, (error) => {
       if (error !== undefined) {
-        silent(error);
+        onTimeout(error);
       }
     });
   }

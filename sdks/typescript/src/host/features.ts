@@ -4,7 +4,7 @@
  */
 import { CallboardError, Code, errorToWire } from "../errors.js";
 import type { ActorTypeDefinition } from "../gen/callboard/type/v1/type_pb.js";
-import type { TurnEnd } from "../turn/execution.js";
+import type { TurnCompletion } from "../turn/execution.js";
 
 /** The minor version that added internal actions and named timers. */
 const MINOR_NEEDED = 1;
@@ -21,7 +21,7 @@ export function unsupportedTypes(types: readonly ActorTypeDefinition[], nodeMino
  * Returns the turn's result, or an error result if the turn changes named timers and the node is too old to support
  * them.
  */
-export function supportedEnd(end: TurnEnd, nodeMinor: number): TurnEnd {
+export function supportedEnd(end: TurnCompletion, nodeMinor: number): TurnCompletion {
   return nodeMinor >= MINOR_NEEDED || !end.workflow?.timers.length
     ? end
     : { outcome: { case: "error", value: errorToWire(tooOld("named timers. The turn was discarded"), false) } };

@@ -11,7 +11,7 @@ import { payload } from "../codec.js";
 import { CallboardError, Code, errorToWire } from "../errors.js";
 import type { ActorAddress } from "../invoker.js";
 import type { CallRequest } from "../turn/calls.js";
-import type { TurnEnd, TurnSpec } from "../turn/execution.js";
+import type { TurnCompletion, TurnSpec } from "../turn/execution.js";
 import type { EffectOut, NextOut, TurnWorkflow } from "../turn/outputs.js";
 import { principalOf } from "../turn/principal.js";
 import type { MessageOut } from "../turn/stream.js";
@@ -20,7 +20,7 @@ import { PROTOCOL, SDK_NAME, SDK_VERSION } from "../version.js";
 type Frame = HostFrame["frame"];
 
 /** The identity that the host sends in its Hello frame. */
-export interface Introduction {
+export interface HostIdentity {
   readonly instanceId: string;
   readonly labels: Readonly<Record<string, string>>;
 }
@@ -34,7 +34,7 @@ export function encodeFrame(frame: Frame): Uint8Array {
 }
 
 /** Encodes the Hello frame, which opens a session. */
-export function hello(who: Introduction, credits: number): Uint8Array {
+export function hello(identity: HostIdentity, credits: number): Uint8Array {
   const { frame } = create(HostFrameSchema, {
     frame: {
       case: "hello",
@@ -44,8 +44,8 @@ export function hello(who: Introduction, credits: number): Uint8Array {
         sdkName: SDK_NAME,
         sdkVersion: SDK_VERSION,
         runtime: `Node.js ${process.versions.node}`,
-        instanceId: who.instanceId,
-        labels: { ...who.labels },
+        instanceId: identity.instanceId,
+        labels: { ...identity.labels },
         credits,
       },
     },
@@ -87,7 +87,7 @@ export function stateMissing(turnId: bigint): Uint8Array {
 }
 
 /** Encodes the result of a turn. */
-export function result(turnId: bigint, end: TurnEnd, replyMetadata: Record<string, string> = {}): Uint8Array {
+export function result(turnId: bigint, end: TurnCompletion, replyMetadata: Record<string, string> = {}): Uint8Array {
   const value: TurnResult = {
     $typeName: "callboard.host.v1.TurnResult",
     turnId,
@@ -119,9 +119,9 @@ function workflowOf({ effects, broadcasts, timers, next, ...asked }: TurnWorkflo
   return create(WorkflowSchema, {
     effects: effects.map((effect) => ({ target: addressToId(effect.target), ...callOf(effect) })),
     timers: timers.map(({ name, call }) => ({ name, ...(call && { call: callOf(call) }) })),
-    broadcasts: broadcasts.map(({ channel, payload: said, metadata }) => ({
+    broadcasts: broadcasts.map(({ channel, payload: encodedPayload, metadata }) => ({
       channel,
-      ...withPayload(said),
+      ...withPayload(encodedPayload),
       metadata,
     })),
     ...(next === undefined ? {} : { next: nextOf(next) }),
@@ -159,12 +159,12 @@ export function turnCall(turnId: bigint, call: CallRequest): Uint8Array {
  * @throws CallboardError if the message exceeds the node's limits.
  */
 export function message(turnId: bigint, out: MessageOut, limits: Limits | undefined): Uint8Array {
-  const { payload: said = nothing(), replyMetadata = {} } = out;
+  const { payload: encodedPayload = nothing(), replyMetadata = {} } = out;
   const frame = encodeFrame({
     case: "message",
-    value: { $typeName: "callboard.host.v1.TurnMessage", turnId, payload: said, replyMetadata },
+    value: { $typeName: "callboard.host.v1.TurnMessage", turnId, payload: encodedPayload, replyMetadata },
   });
-  for (const [bytes, limit = 0] of [[said.data.length, limits?.payloadBytesMax], [frame.length, limits?.messageBytesMax]] as const) {
+  for (const [bytes, limit = 0] of [[encodedPayload.data.length, limits?.payloadBytesMax], [frame.length, limits?.messageBytesMax]] as const) {
     if (limit > 0 && bytes > limit) {
       throw overLimit("PAYLOAD_TOO_LARGE", "message", bytes, limit);
     }
@@ -198,7 +198,7 @@ export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec 
 }
 
 /** Replaces a result that exceeds the node's size limits with the error that the node would report. */
-export function withinLimits(end: TurnEnd, limits: Limits | undefined): TurnEnd {
+export function withinLimits(end: TurnCompletion, limits: Limits | undefined): TurnCompletion {
   if (limits === undefined) {
     return end;
   }
@@ -226,11 +226,11 @@ export function withinLimits(end: TurnEnd, limits: Limits | undefined): TurnEnd 
  */
 export function resultWithin(
   turnId: bigint,
-  end: TurnEnd,
+  end: TurnCompletion,
   replyMetadata: Readonly<Record<string, string>> | undefined,
   limits: Limits | undefined,
   frameBytesMax: number,
-): { readonly sent: TurnEnd; readonly frame: Uint8Array } {
+): { readonly sent: TurnCompletion; readonly frame: Uint8Array } {
   const fitting = withinLimits(end, limits);
   const frame = result(turnId, fitting, replyMetadata);
   if (frame.length <= frameBytesMax) {
@@ -249,7 +249,7 @@ export function callTooLarge(call: CallRequest, limits: Limits | undefined): Cal
     : undefined;
 }
 
-function tooLarge(reason: string, what: string, bytes: number, limit: number): TurnEnd {
+function tooLarge(reason: string, what: string, bytes: number, limit: number): TurnCompletion {
   return { outcome: { case: "error", value: errorToWire(overLimit(reason, what, bytes, limit), false) } };
 }
 
@@ -267,7 +267,7 @@ export function overLimit(reason: string, what: string, bytes: number, limit: nu
   );
 }
 
-function outcomeOf(end: TurnEnd): TurnResult["outcome"] {
+function outcomeOf(end: TurnCompletion): TurnResult["outcome"] {
   const { outcome } = end;
   switch (outcome.case) {
     case "reply":

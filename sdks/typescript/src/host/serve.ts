@@ -9,11 +9,11 @@ import { toMillis } from "../duration.js";
 import { variable } from "../environment.js";
 import type { Logger } from "../logger.js";
 import { guarded, stderrLogger } from "../logger.js";
-import { outliveStrays } from "../turn/strays.js";
-import type { ServerOptions } from "../wire/access.js";
-import { Access } from "../wire/access.js";
-import type { HostHealth, HostMode } from "./fleet.js";
-import { Fleet } from "./fleet.js";
+import { handleUnawaitedErrors } from "../turn/unawaited-errors.js";
+import type { ServerOptions } from "../wire/channel-factory.js";
+import { ChannelFactory } from "../wire/channel-factory.js";
+import type { HostHealth, HostMode } from "./connection-manager.js";
+import { ConnectionManager } from "./connection-manager.js";
 import { stopOnSignals } from "./signals.js";
 
 /** Settings of a host. */
@@ -95,30 +95,30 @@ export async function serve(options: ServeOptions): Promise<Host> {
   const logger = guarded(options.logger ?? stderrLogger());
   bindings.forEach((binding) => warnOfSetup(binding, logger));
   const version = options.version || options.labels?.["version"] || variable("CALLBOARD_HOST_VERSION");
-  const fleet = new Fleet({
-    who: { instanceId: randomUUID(), labels: { ...options.labels, ...(version && { version }) } },
+  const connections = new ConnectionManager({
+    identity: { instanceId: randomUUID(), labels: { ...options.labels, ...(version && { version }) } },
     system: options.system ?? "default",
     bindings,
     logger,
-    access: new Access(options),
+    access: new ChannelFactory(options),
     mode: options.mode ?? "cluster",
     credits: options.maxConcurrentTurns ?? DEFAULT_TURNS,
     drainMs,
   });
-  const forget = options.handleSignals === false ? () => undefined : stopOnSignals(fleet, drainMs, logger);
-  const leaveStrays = outliveStrays(logger);
-  void fleet.closed.then(() => {
-    forget();
-    leaveStrays();
+  const removeSignalHandlers = options.handleSignals === false ? () => undefined : stopOnSignals(connections, drainMs, logger);
+  const removeErrorHandlers = handleUnawaitedErrors(logger);
+  void connections.closed.then(() => {
+    removeSignalHandlers();
+    removeErrorHandlers();
   });
-  await fleet.ready;
+  await connections.ready;
   return {
     get connected() {
-      return fleet.connected;
+      return connections.connected;
     },
-    health: () => fleet.health(),
-    closed: fleet.closed,
-    stop: ({ permanent = false } = {}) => fleet.stop(permanent),
+    health: () => connections.health(),
+    closed: connections.closed,
+    stop: ({ permanent = false } = {}) => connections.stop(permanent),
   };
 }
 

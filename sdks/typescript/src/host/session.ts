@@ -14,23 +14,23 @@ import { ConnectResponseSchema } from "../gen/callboard/host/v1/host_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import type { CallRequest } from "../turn/calls.js";
-import type { TurnEnd, TurnWorld } from "../turn/execution.js";
+import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
 import { supportedEnd, unsupportedTypes } from "./features.js";
-import type { Introduction } from "./frames.js";
+import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
-import type { LaneEvents } from "./lane.js";
-import { Lane } from "./lane.js";
-import { ReadyLanes } from "./ready.js";
-import { RecentIds } from "./recent.js";
+import type { TurnQueueEvents } from "./turn-queue.js";
+import { TurnQueue } from "./turn-queue.js";
+import { TurnScheduler } from "./turn-scheduler.js";
+import { RecentIds } from "./recent-ids.js";
 
 /** The gRPC stream of a session, which carries encoded messages in both directions. */
 export type SessionStream = ClientDuplexStream<Buffer, Buffer>;
 
 /** The configuration of a session. */
 export interface SessionConfig {
-  readonly who: Introduction;
+  readonly identity: HostIdentity;
   readonly system: string;
   /** The bindings, keyed by actor type name. */
   readonly bindings: ReadonlyMap<string, Binding>;
@@ -59,19 +59,19 @@ const WELCOME_TIMEOUT_MS = 10_000;
  * How long after a turn's deadline the host aborts it. The node should time out first, because it decides the call's
  * fate.
  */
-const NODE_FIRST_MS = 100;
+const TIMEOUT_GRACE_MS = 100;
 /** How long the node may take to close the stream after the host has closed its side. */
 const CLOSE_TIMEOUT_MS = 2_000;
 
 /** A host's side of one stream. */
-export class Session implements LaneEvents {
+export class Session implements TurnQueueEvents {
   readonly #stream: SessionStream;
   readonly #config: SessionConfig;
   readonly #events: SessionEvents;
   readonly #writer: BatchWriter;
-  readonly #world: TurnWorld;
-  readonly #lanes = new Map<string, Lane>();
-  readonly #ready: ReadyLanes;
+  readonly #environment: TurnEnvironment;
+  readonly #queues = new Map<string, TurnQueue>();
+  readonly #scheduler: TurnScheduler;
   readonly #turns = new Map<bigint, Execution>();
   readonly #seen = new RecentIds();
   #unwatched: Execution[] = [];
@@ -83,9 +83,9 @@ export class Session implements LaneEvents {
   #timeout: NodeJS.Timeout | undefined;
   #closing = false;
   #drained = false;
-  #nodeLeaves = false;
+  #nodeDraining = false;
   #halfClosed = false;
-  #over = false;
+  #closed = false;
 
   constructor(stream: SessionStream, config: SessionConfig, credits: number, events: SessionEvents) {
     this.#stream = stream;
@@ -93,18 +93,18 @@ export class Session implements LaneEvents {
     this.#credits = credits;
     this.#events = events;
     this.#writer = new BatchWriter(stream, () => this.#watchTurns());
-    this.#world = {
+    this.#environment = {
       logger: config.logger,
       now: Date.now,
       call: (turn, request) => this.#sendCall(turn, request),
-      alive: (turn) => this.#sayAlive([turn]),
+      alive: (turn) => this.#sendHeartbeat([turn]),
       message: (turn, message) => this.#writer.push(frames.message(turn.spec.turnId, message, this.#limits)),
     };
-    this.#ready = new ReadyLanes((waiting) => this.#sayAlive(waiting));
+    this.#scheduler = new TurnScheduler((waiting) => this.#sendHeartbeat(waiting));
     stream.on("data", (message: Buffer) => this.#receive(message));
     stream.on("error", (error: ServiceError) => this.#close(error));
     stream.on("end", () => this.#close(undefined));
-    this.#writer.push(frames.hello(config.who, credits));
+    this.#writer.push(frames.hello(config.identity, credits));
     this.#timeout = setTimeout(
       () => this.abort(new Error("The server did not respond to Hello within 10 s.")),
       WELCOME_TIMEOUT_MS,
@@ -126,7 +126,7 @@ export class Session implements LaneEvents {
 
   /** Sets the maximum number of concurrent turns. */
   setCredits(credits: number): void {
-    if (credits !== this.#credits && !this.#over) {
+    if (credits !== this.#credits && !this.#closed) {
       this.#credits = credits;
       this.#writer.push(frames.credit(credits));
     }
@@ -135,7 +135,7 @@ export class Session implements LaneEvents {
   /** Asks the node to stop sending turns. The stream is closed when the last turn has finished. */
   drain(permanent: boolean): void {
     this.#closing = true;
-    if (this.#nodeLeaves) {
+    if (this.#nodeDraining) {
       this.#closeIfDone();
     } else {
       this.#writer.push(frames.drain(permanent));
@@ -144,7 +144,7 @@ export class Session implements LaneEvents {
 
   /** Closes the session immediately. The results of running turns are dropped. */
   abort(error: Error | undefined): void {
-    if (!this.#over) {
+    if (!this.#closed) {
       this.#close(error);
       this.#stream.cancel();
     }
@@ -153,7 +153,7 @@ export class Session implements LaneEvents {
   // === incoming frames ===
 
   #receive(message: Buffer): void {
-    if (this.#over) {
+    if (this.#closed) {
       return;
     }
     let received: readonly NodeFrame[];
@@ -163,19 +163,19 @@ export class Session implements LaneEvents {
       this.abort(new Error("The server sent a message that cannot be decoded.", { cause: error }));
       return;
     }
-    const touched = new Set<Lane>();
+    const touched = new Set<TurnQueue>();
     for (const { frame } of received) {
       if (frame.case === "run") {
-        const lane = this.#accept(frame.value);
-        if (lane !== undefined) {
-          touched.add(lane);
+        const queue = this.#accept(frame.value);
+        if (queue !== undefined) {
+          touched.add(queue);
         }
       } else {
         this.#control(frame);
       }
     }
     // Start turns last, so that control frames are handled before an action can block the thread.
-    this.#ready.add(touched);
+    this.#scheduler.add(touched);
   }
 
   #control(frame: NodeFrame["frame"]): void {
@@ -200,7 +200,7 @@ export class Session implements LaneEvents {
         return this.#closeIfDone();
       case "draining":
         this.#config.logger.log("info", "the node is draining; finishing running turns, then reconnecting", {});
-        this.#nodeLeaves = true;
+        this.#nodeDraining = true;
         this.#drained = true;
         return this.#closeIfDone();
       case "topology":
@@ -249,7 +249,7 @@ export class Session implements LaneEvents {
     this.#turns.get(value.turnId)?.calls.settle(value.callIndex, end);
   }
 
-  #accept(run: TurnRun): Lane | undefined {
+  #accept(run: TurnRun): TurnQueue | undefined {
     const actor = idToAddress(run.actor);
     const binding = this.#config.bindings.get(actor.type);
     const first = run.turns[0];
@@ -267,7 +267,7 @@ export class Session implements LaneEvents {
         this.#writer.push(frames.result(turn.turnId, this.#unknownType(actor, turn)));
         continue;
       }
-      const execution = new Execution(binding, frames.specOf(run, actor, turn), this.#world);
+      const execution = new Execution(binding, frames.specOf(run, actor, turn), this.#environment);
       this.#turns.set(turn.turnId, execution);
       turns.push(execution);
     }
@@ -275,17 +275,17 @@ export class Session implements LaneEvents {
       return undefined;
     }
     const id = `${run.activationId}/${actor.type}/${actor.key}`;
-    let lane = this.#lanes.get(id);
-    if (lane === undefined) {
-      lane = new Lane(id, this);
-      this.#lanes.set(id, lane);
+    let queue = this.#queues.get(id);
+    if (queue === undefined) {
+      queue = new TurnQueue(id, this);
+      this.#queues.set(id, queue);
     }
     const state = run.state.case === "stateFull" ? run.state.value : undefined;
-    lane.add({ image: { state, tags: run.tags }, turns });
-    return lane;
+    queue.add({ image: { state, tags: run.tags }, turns });
+    return queue;
   }
 
-  #unknownType(actor: ActorAddress, { action, attempt, requestId }: Turn): TurnEnd {
+  #unknownType(actor: ActorAddress, { action, attempt, requestId }: Turn): TurnCompletion {
     const why = `This host does not serve actors of type "${actor.type}". The action did not run.`;
     const error = new CallboardError(Code.NOT_FOUND, "UNKNOWN_ACTION", why);
     const facts = { actor: addressText(actor), action, attempt, requestId, reason: error.reason, why };
@@ -296,9 +296,9 @@ export class Session implements LaneEvents {
   // === turns ===
 
   /** @internal */
-  ready(lane: Lane): void {
-    if (!this.#over) {
-      this.#ready.add([lane]);
+  ready(queue: TurnQueue): void {
+    if (!this.#closed) {
+      this.#scheduler.add([queue]);
     }
   }
 
@@ -309,7 +309,7 @@ export class Session implements LaneEvents {
   }
 
   /** @internal */
-  finished(turn: Execution, end: TurnEnd): TurnEnd {
+  finished(turn: Execution, end: TurnCompletion): TurnCompletion {
     const { turnId } = turn.spec;
     const supported = supportedEnd(end, this.#nodeMinor);
     const { sent, frame } = frames.resultWithin(turnId, supported, turn.replyMetadata, this.#limits, this.#writer.maxBytes);
@@ -321,15 +321,15 @@ export class Session implements LaneEvents {
   }
 
   /** @internal */
-  idle(lane: Lane): void {
-    this.#lanes.delete(lane.id);
+  idle(queue: TurnQueue): void {
+    this.#queues.delete(queue.id);
     if (this.#drained) {
       this.#closeIfDone();
     }
   }
 
-  #sayAlive(turns: readonly Execution[]): void {
-    if (!this.#over) {
+  #sendHeartbeat(turns: readonly Execution[]): void {
+    if (!this.#closed) {
       this.#writer.push(frames.alive(turns.map(({ spec }) => spec.turnId)));
     }
   }
@@ -338,7 +338,7 @@ export class Session implements LaneEvents {
     const refusal = frames.callTooLarge(request, this.#limits);
     if (refusal !== undefined) {
       turn.calls.settle(request.index, { case: "error", value: refusal });
-    } else if (!this.#over) {
+    } else if (!this.#closed) {
       this.#writer.push(frames.turnCall(turn.spec.turnId, request));
     }
   }
@@ -355,7 +355,7 @@ export class Session implements LaneEvents {
 
   #watch(turn: Execution): void {
     if (!turn.ended && Number.isFinite(turn.deadlineMs)) {
-      const leftMs = (): number => turn.deadlineMs + NODE_FIRST_MS - Date.now();
+      const leftMs = (): number => turn.deadlineMs + TIMEOUT_GRACE_MS - Date.now();
       // A heartbeat may have moved the deadline since the timer was set.
       turn.timer = setTimeout(() => (leftMs() > 0 ? this.#watch(turn) : turn.abort("timeout")), Math.max(0, leftMs()));
     }
@@ -364,23 +364,23 @@ export class Session implements LaneEvents {
   // === shutdown ===
 
   #closeIfDone(): void {
-    if (this.#drained && this.#turns.size === 0 && !this.#over && !this.#halfClosed) {
+    if (this.#drained && this.#turns.size === 0 && !this.#closed && !this.#halfClosed) {
       this.#halfClosed = true;
       this.#writer.flushAll();
       this.#stream.end();
       clearTimeout(this.#timeout);
       this.#timeout = setTimeout(() => this.abort(undefined), CLOSE_TIMEOUT_MS);
-      if (this.#nodeLeaves && !this.#closing) {
+      if (this.#nodeDraining && !this.#closing) {
         this.#events.left();
       }
     }
   }
 
   #close(error: Error | undefined): void {
-    if (this.#over) {
+    if (this.#closed) {
       return;
     }
-    this.#over = true;
+    this.#closed = true;
     clearTimeout(this.#timeout);
     this.#writer.close();
     for (const turn of this.#turns.values()) {
@@ -388,8 +388,8 @@ export class Session implements LaneEvents {
       turn.abort("detached");
     }
     this.#turns.clear();
-    this.#lanes.clear();
-    this.#ready.clear();
+    this.#queues.clear();
+    this.#scheduler.clear();
     this.#events.closed(error);
   }
 }

@@ -2,7 +2,7 @@
  * Shuts down a host and its process on SIGTERM and SIGINT: waits for the web servers to finish, then drains the host.
  */
 import type { Logger } from "../logger.js";
-import type { Fleet } from "./fleet.js";
+import type { ConnectionManager } from "./connection-manager.js";
 import { WebServers } from "./web-servers.js";
 
 /** The conventional exit codes of a process that a signal terminated: 128 + the signal number. */
@@ -13,7 +13,7 @@ const SIGNALS = { SIGTERM: 143, SIGINT: 130 } as const;
  *
  * @param timeoutMs The total time that the rest of the process may take to finish, before and after the drain.
  */
-export function stopOnSignals(fleet: Fleet, timeoutMs: number, logger: Logger): () => void {
+export function stopOnSignals(connections: ConnectionManager, timeoutMs: number, logger: Logger): () => void {
   const servers = new WebServers();
   let stopping = false;
 
@@ -23,7 +23,7 @@ export function stopOnSignals(fleet: Fleet, timeoutMs: number, logger: Logger): 
       logger.log("warn", "a web server did not finish in time; draining the host", { waitedMs: timeoutMs });
     }
     const leftMs = Math.max(0, timeoutMs - (performance.now() - beganMs));
-    await fleet.stop(false);
+    await connections.stop(false);
     if (!othersListen) {
       process.exit(0);
     }

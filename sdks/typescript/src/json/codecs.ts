@@ -3,7 +3,7 @@ import type { ValueCodec } from "../codec.js";
 import { messageOf } from "../errors.js";
 import { ExactNumber } from "./exact-number.js";
 
-type Members = Readonly<Record<string, unknown>>;
+type JsonObject = Readonly<Record<string, unknown>>;
 
 /** The codecs of a map's keys and values. */
 interface MapCodecs<K, V> {
@@ -25,7 +25,7 @@ function mapCodec<K, V>({ keys, values }: MapCodecs<K, V> = {}): ValueCodec<Map<
       const members = new Map(
         [...plain(map, "Map")].map(([key, value]) => {
           const name = keyText(keys === undefined ? key : keys.encode(key), keys !== undefined);
-          return [name, at(`.${name}`, () => (values === undefined ? valueOf(value) : values.encode(value)))];
+          return [name, withPath(`.${name}`, () => (values === undefined ? valueOf(value) : values.encode(value)))];
         }),
       );
       if (members.size < map.size) {
@@ -35,8 +35,8 @@ function mapCodec<K, V>({ keys, values }: MapCodecs<K, V> = {}): ValueCodec<Map<
     },
     decode: (json) =>
       new Map(
-        Object.entries(membersOf(json)).map(([key, value]) =>
-          at(`.${key}`, () => [
+        Object.entries(objectOf(json)).map(([key, value]) =>
+          withPath(`.${key}`, () => [
             (keys === undefined ? key : keys.decode(key)) as K,
             (values === undefined ? value : values.decode(value)) as V,
           ]),
@@ -51,16 +51,16 @@ export const codecs = {
   date: {
     encode(date: Date): string {
       if (typeof (date as Partial<Date> | null | undefined)?.toISOString !== "function") {
-        return unlike(date, "a Date");
+        return invalid(date, "a Date");
       }
-      return Number.isNaN(date.valueOf()) ? unlike(date, "a valid timestamp") : date.toISOString();
+      return Number.isNaN(date.valueOf()) ? invalid(date, "a valid timestamp") : date.toISOString();
     },
     decode(json: unknown): Date {
       const date = new Date(typeof json === "string" ? json : Number.NaN);
       if (Number.isNaN(date.getTime())) {
-        return unlike(json, "a valid timestamp");
+        return invalid(json, "a valid timestamp");
       }
-      return ZONED.test(json as string) ? date : unlike(json, 'a valid timestamp: it has no time zone; append "Z" or an offset such as "+01:00"');
+      return ZONED.test(json as string) ? date : invalid(json, 'a valid timestamp: it has no time zone; append "Z" or an offset such as "+01:00"');
     },
   },
   /** Encodes a `Uint8Array` as base64. */
@@ -69,7 +69,7 @@ export const codecs = {
     decode: (json: unknown): Uint8Array =>
       typeof json === "string" && BASE64.test(json) && json.replace(/=+$/, "").length % 4 !== 1
         ? new Uint8Array(Buffer.from(json, "base64"))
-        : unlike(json, "base64"),
+        : invalid(json, "base64"),
   },
   /** Encodes a `bigint` of any size as a JSON integer. */
   bigint: {
@@ -77,7 +77,7 @@ export const codecs = {
     decode: (json: unknown): bigint =>
       typeof json === "bigint" || Number.isInteger(json) || (typeof json === "string" && /^-?\d+$/.test(json))
         ? BigInt(json as number)
-        : unlike(json, "an integer"),
+        : invalid(json, "an integer"),
   },
   /** Encodes a decimal as a string with all its digits, such as `"12.50"`. Also decodes JSON numbers. */
   decimal: {
@@ -85,20 +85,20 @@ export const codecs = {
     decode: (json: unknown): string =>
       ["string", "number", "bigint"].includes(typeof json) || json instanceof ExactNumber
         ? new ExactNumber(String(json)).toString()
-        : unlike(json, "a decimal"),
+        : invalid(json, "a decimal"),
   },
   /** Converts a `number`. Use it for numeric map keys. */
   number: {
     encode: (value: number) => value,
     decode(json: unknown): number {
       const value = Number(json === "" ? Number.NaN : json);
-      return Number.isFinite(value) ? value : unlike(json, "a number");
+      return Number.isFinite(value) ? value : invalid(json, "a number");
     },
   },
   /** Encodes an array whose elements need a codec. */
   list: <T>(elements: ValueCodec<T>): ValueCodec<T[]> => ({
-    encode: (list) => Array.from(list, (element, index) => at(`[${index}]`, () => elements.encode(element))),
-    decode: (json) => arrayOf(json).map((element, index) => at(`[${index}]`, () => elements.decode(element))),
+    encode: (list) => Array.from(list, (element, index) => withPath(`[${index}]`, () => elements.encode(element))),
+    decode: (json) => arrayOf(json).map((element, index) => withPath(`[${index}]`, () => elements.decode(element))),
   }),
   /** Encodes a `Set` as an array. */
   set: <T = string>(elements?: ValueCodec<T>): ValueCodec<Set<T>> => ({
@@ -111,19 +111,19 @@ export const codecs = {
    * are passed through, including those that this version of the code does not know.
    */
   object: <T extends object>(members: { readonly [K in keyof T]?: ValueCodec<NonNullable<T[K]>> }): ValueCodec<T> => {
-    const convert = (from: Members, how: "encode" | "decode"): Members => {
+    const convert = (from: JsonObject, how: "encode" | "decode"): JsonObject => {
       const to: Record<string, unknown> = { ...from };
       for (const [name, codec] of Object.entries(members) as [string, ValueCodec<unknown>][]) {
         const value = from[name];
         if (value !== undefined && value !== null) {
-          to[name] = at(`.${name}`, () => codec[how](value));
+          to[name] = withPath(`.${name}`, () => codec[how](value));
         }
       }
       return to;
     };
     return {
-      encode: (value) => convert(value as Members, "encode"),
-      decode: (json) => convert(membersOf(json), "decode") as T,
+      encode: (value) => convert(value as JsonObject, "encode"),
+      decode: (json) => convert(objectOf(json), "decode") as T,
     };
   },
 } as const;
@@ -142,7 +142,7 @@ function plain<T extends object>(collection: T, name: "Map" | "Set"): T {
 
 /** Rejects an undefined map value, because JSON would drop its key. */
 function valueOf(value: unknown): unknown {
-  return value === undefined ? unlike(value, "a JSON value: use null, or delete the key") : value;
+  return value === undefined ? invalid(value, "a JSON value: use null, or delete the key") : value;
 }
 
 /**
@@ -151,7 +151,7 @@ function valueOf(value: unknown): unknown {
 function keyText(key: unknown, hasCodec: boolean): string {
   return typeof key === "string" || hasCodec
     ? String(key)
-    : unlike(key, "a string, and other map keys need a codec: use codecs.map({ keys: codecs.number })");
+    : invalid(key, "a string, and other map keys need a codec: use codecs.map({ keys: codecs.number })");
 }
 
 /**
@@ -160,20 +160,20 @@ function keyText(key: unknown, hasCodec: boolean): string {
 const ZONED = /^\d{4}(?:-\d{2}){0,2}$|:\d{2}.*(?:Z|UTC?|GMT|[ECMP][SD]T|[+-]\d{2}(?::?\d{2})?$)/i;
 const BASE64 = /^[\w+/-]*={0,2}$/;
 
-function unlike(json: unknown, what: string): never {
+function invalid(json: unknown, what: string): never {
   throw new TypeError(`${typeof json === "string" ? JSON.stringify(json) : String(json)} is not ${what}`);
 }
 
 function arrayOf(json: unknown): readonly unknown[] {
-  return Array.isArray(json) ? json : unlike(json, "a list");
+  return Array.isArray(json) ? json : invalid(json, "a list");
 }
 
-function membersOf(json: unknown): Members {
-  return typeof json === "object" && json !== null && !Array.isArray(json) ? (json as Members) : unlike(json, "an object");
+function objectOf(json: unknown): JsonObject {
+  return typeof json === "object" && json !== null && !Array.isArray(json) ? (json as JsonObject) : invalid(json, "an object");
 }
 
 /** Runs a conversion, and prefixes the message of any error with the path. */
-function at<T>(place: string, convert: () => T): T {
+function withPath<T>(place: string, convert: () => T): T {
   try {
     return convert();
   } catch (error) {

@@ -9,7 +9,7 @@ import { ExactNumber } from "./exact-number.js";
 /**
  * Matches a number with 16 or more digits, or with a three-digit exponent. Most JSON has none and takes the fast path.
  */
-const SUSPICIOUS = /(?:^|[[:,\s])-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/;
+const MAYBE_INEXACT = /(?:^|[[:,\s])-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/;
 
 /** Matches strings, which are skipped, and numbers. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/gs;
@@ -20,14 +20,14 @@ const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/gs;
  * @throws SyntaxError if the text is not valid JSON.
  */
 export function readJson(text: string): unknown {
-  if (!SUSPICIOUS.test(text)) {
+  if (!MAYBE_INEXACT.test(text)) {
     return JSON.parse(text) as unknown;
   }
   const exact: unknown[] = [];
   // The placeholder prefix is random, so that no string in the input can be mistaken for a placeholder.
   const mark = randomUUID();
   const marked = text.replace(TOKEN, (token) => {
-    const value = token.startsWith('"') ? undefined : exactly(token);
+    const value = token.startsWith('"') ? undefined : exactValue(token);
     return value === undefined ? token : `"${mark}${exact.push(value) - 1}"`;
   });
   return exact.length === 0
@@ -41,7 +41,7 @@ export function readJson(text: string): unknown {
  * Returns the exact value of a token that a `number` cannot hold. Returns undefined for other numbers and invalid
  * tokens.
  */
-function exactly(token: string): bigint | ExactNumber | undefined {
+function exactValue(token: string): bigint | ExactNumber | undefined {
   if (/^-?0\d/.test(token)) {
     return undefined;
   }

@@ -8,7 +8,7 @@ import { isPlain } from "./plain.js";
 /** How deep objects and arrays may be nested. */
 const DEPTH_MAX = 2_000;
 /** The depth at which the check for circular references starts. */
-const DEPTH_SUSPICIOUS = 100;
+const CYCLE_CHECK_DEPTH = 100;
 /** `JSON.stringify` writes integers of this size and above with an exponent. */
 const EXPONENT_FROM = 1e21;
 
@@ -22,14 +22,14 @@ export function writeJson(value: unknown, name: string): string | undefined {
   if (value === undefined) {
     return undefined;
   }
-  const check = new Check(name);
+  const check = new JsonValidator(name);
   check.visit(value);
   // Fast path: `JSON.stringify` encodes almost all values correctly.
   return check.native ? JSON.stringify(value) : render(value);
 }
 
 /** Walks a value and throws for anything that JSON cannot represent. */
-class Check {
+class JsonValidator {
   /** True as long as `JSON.stringify` would encode every visited value exactly. */
   native = true;
   readonly #name: string;
@@ -64,7 +64,7 @@ class Check {
     if (!Number.isFinite(value)) {
       this.#refuse(String(value), "use null or a string");
     }
-    this.native &&= !needsMark(value);
+    this.native &&= !needsSpecialForm(value);
   }
 
   #bigint(value: bigint): void {
@@ -83,7 +83,7 @@ class Check {
       return;
     }
     const depth = this.#parents.length;
-    if (depth >= DEPTH_SUSPICIOUS) {
+    if (depth >= CYCLE_CHECK_DEPTH) {
       this.#tooDeep(value);
     }
     this.#parents.push(value);
@@ -160,7 +160,7 @@ function describe(value: object): [what: string, instead: string] {
 }
 
 /** Returns true if the output of `JSON.stringify` would not be decoded as the same `number`. */
-function needsMark(value: number): boolean {
+function needsSpecialForm(value: number): boolean {
   return Number.isInteger(value)
     ? (!Number.isSafeInteger(value) && Math.abs(value) < EXPONENT_FROM) || Object.is(value, -0)
     : false;
@@ -173,7 +173,7 @@ function render(value: unknown): string {
   }
   if (typeof value === "number") {
     // A large integer in plain digits would be decoded as a bigint. With an exponent, every SDK decodes it as a float.
-    return needsMark(value) ? (value === 0 ? "-0" : value.toExponential()) : String(value);
+    return needsSpecialForm(value) ? (value === 0 ? "-0" : value.toExponential()) : String(value);
   }
   if (Array.isArray(value)) {
     return `[${value.map(render).join(",")}]`;

@@ -9,7 +9,7 @@ import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import * as frames from "../host/frames.js";
 import type { ActorAddress } from "../invoker.js";
 import type { CallRequest } from "../turn/calls.js";
-import type { TurnEnd } from "../turn/execution.js";
+import type { TurnCompletion } from "../turn/execution.js";
 import type { TurnWorkflow } from "../turn/outputs.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
 import type { KitNamedTimers } from "./named-timers.js";
@@ -91,7 +91,7 @@ export function checkTurnCall(call: CallRequest): void {
 }
 
 /** Returns a turn's result, or the error with which a host or node would discard it. */
-export function checkedEnd(end: TurnEnd, replyMetadata: Texts, timers: KitNamedTimers): TurnEnd {
+export function checkedEnd(end: TurnCompletion, replyMetadata: Texts, timers: KitNamedTimers): TurnCompletion {
   try {
     const { sent } = frames.resultWithin(0n, end, replyMetadata, SIZES, SIZES.messageBytesMax);
     checkMetadata(replyMetadata);

@@ -11,17 +11,17 @@ import { requestIdOf } from "../ids.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import type { CallRequest } from "../turn/calls.js";
-import type { ActorImage, Execution, TurnEnd, TurnOutcome, TurnSpec, TurnWorld } from "../turn/execution.js";
+import type { ActorImage, Execution, TurnCompletion, TurnOutcome, TurnSpec, TurnEnvironment } from "../turn/execution.js";
 import { principalOf } from "../turn/principal.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
 import { checkCall, checkTurnCall, checkType } from "./limits.js";
 import type { PendingTimer } from "./named-timers.js";
 import type { RecordedTurn } from "./recording.js";
-import { isAnswer } from "./retries.js";
+import { isFinalError } from "./retries.js";
 import type { KitEnd } from "./runner.js";
 import { DEFAULT_TIMEOUT_MS, KitRunner } from "./runner.js";
 import { StubRegistry } from "./stubs.js";
-import type { CallMade, OwnTell } from "./outbox.js";
+import type { CallMade, SelfCall } from "./outbox.js";
 import { KitOutbox } from "./outbox.js";
 import type { KitCallOptions } from "./test-kit.js";
 import { KitTimers } from "./timers.js";
@@ -40,7 +40,7 @@ export interface KitCall {
   /** The named timer that makes the call. */
   readonly timer?: PendingTimer | undefined;
   /** Receives the messages of a streaming action. */
-  readonly reader?: TurnWorld["message"];
+  readonly reader?: TurnEnvironment["message"];
 }
 
 /** The result of a successful call. */
@@ -61,7 +61,7 @@ interface Outcome {
   readonly replyMetadata: Record<string, string>;
 }
 
-interface World {
+interface KitEnvironment {
   readonly now: () => number;
   readonly logger: Logger;
 }
@@ -82,7 +82,7 @@ export class KitNode {
 
   readonly #binding: Binding;
   readonly #self: ActorAddress;
-  readonly #world: World;
+  readonly #environment: KitEnvironment;
   readonly #outcomes = new Map<string, Outcome>();
   readonly #idleMs: number;
   readonly #outcomesMs: number;
@@ -93,14 +93,14 @@ export class KitNode {
   #lastCallMs: number;
   #tail: Promise<unknown> = Promise.resolve();
 
-  constructor(binding: Binding, self: ActorAddress, world: World) {
+  constructor(binding: Binding, self: ActorAddress, environment: KitEnvironment) {
     checkType(binding.def);
     this.#binding = binding;
     this.outbox = new KitOutbox(self);
-    this.#runner = new KitRunner(binding, world.logger, this.outbox.timers, (turn, request) => void this.#outgoing(turn, request));
+    this.#runner = new KitRunner(binding, environment.logger, this.outbox.timers, (turn, request) => void this.#outgoing(turn, request));
     this.#self = self;
-    this.#world = world;
-    this.#lastCallMs = world.now();
+    this.#environment = environment;
+    this.#lastCallMs = environment.now();
     this.#timers = new KitTimers(binding.def);
     const { idleTimeout = DEFAULT_IDLE, outcomes = DEFAULT_OUTCOMES } = binding.def.settings ?? {};
     this.#idleMs = toMillis(idleTimeout);
@@ -115,7 +115,7 @@ export class KitNode {
   }
 
   /** Runs a recorded turn in isolation, with its recorded state and time. Commits nothing. */
-  alone(turn: RecordedTurn): Promise<TurnEnd> {
+  replay(turn: RecordedTurn): Promise<TurnCompletion> {
     const { key, action, argument, requestId, arrivedAtMs, attempt, caller } = turn;
     const def = this.#binding.actions.get(action)?.def ?? { name: action, readOnly: false };
     const given = this.#spec(def, argument, requestId, { attempt, ...(caller && { caller }) });
@@ -136,8 +136,8 @@ export class KitNode {
   /** Delivers the actor's due calls to itself. Returns the number of turns that ran. */
   async deliver(fault: KitCallOptions["fault"]): Promise<number> {
     let delivered = 0;
-    for (; (this.outbox.dueMs ?? Infinity) <= this.#world.now(); delivered += 1) {
-      await this.#deliver(this.outbox.shift() as OwnTell, fault);
+    for (; (this.outbox.dueMs ?? Infinity) <= this.#environment.now(); delivered += 1) {
+      await this.#deliver(this.outbox.shift() as SelfCall, fault);
     }
     return delivered;
   }
@@ -156,9 +156,9 @@ export class KitNode {
       if (eventMs > untilMs) {
         break;
       }
-      setNow(Math.max(this.#world.now(), eventMs));
+      setNow(Math.max(this.#environment.now(), eventMs));
       if (eventMs === ownMs) {
-        await this.#deliver(this.outbox.shift() as OwnTell, undefined);
+        await this.#deliver(this.outbox.shift() as SelfCall, undefined);
       } else if (eventMs === timerMs) {
         await this.#tick();
       } else {
@@ -169,7 +169,7 @@ export class KitNode {
     setNow(untilMs);
   }
 
-  async #deliver(told: OwnTell, fault: KitCallOptions["fault"]): Promise<void> {
+  async #deliver(told: SelfCall, fault: KitCallOptions["fault"]): Promise<void> {
     this.#requests += 1;
     const { action, payload, metadata, principal, attempt = 1, requestId = `test-delivery-${this.#requests}` } = told;
     const send = (options: KitCallOptions): Promise<unknown> =>
@@ -188,19 +188,19 @@ export class KitNode {
       error = await send({});
     }
     const { retry } = this.#settingsOf(action);
-    if (isCallboardError(error) && !isAnswer(error, retry) && this.outbox.timers.isCurrent(told.timer)) {
-      this.outbox.failed({ ...told, requestId }, error, retry, this.#world.now());
+    if (isCallboardError(error) && !isFinalError(error, retry) && this.outbox.timers.isCurrent(told.timer)) {
+      this.outbox.failed({ ...told, requestId }, error, retry, this.#environment.now());
     } else {
       this.outbox.timers.ended(told.timer);
     }
   }
 
   async #tick(): Promise<void> {
-    const timer = this.#timers.fire(this.#world.now());
+    const timer = this.#timers.fire(this.#environment.now());
     const last = this.#lastCallMs;
     const metadata = { [TIMER_ENTRY]: timer.name };
     await this.call({ action: timer, argument: undefined, options: { metadata }, waited: false }).catch((error: unknown) => {
-      if (isCallboardError(error) && !isAnswer(error)) {
+      if (isCallboardError(error) && !isFinalError(error)) {
         this.outbox.timerFailed(timer, error);
       }
     });
@@ -240,14 +240,14 @@ export class KitNode {
     if (waited && options.caller === undefined && this.#settingsOf(action).internal) {
       throw isInternal(this.#self.type, action.name);
     }
-    this.#lastCallMs = this.#world.now();
+    this.#lastCallMs = this.#environment.now();
     await this.#activate();
     if (!this.outbox.timers.isCurrent(timer)) {
       // A turn ahead of this call in the mailbox replaced or cancelled its timer.
       return reply({ case: "cancelled" }, requestId, this.revision, {});
     }
     const known = this.#outcomes.get(requestId);
-    if (known !== undefined && this.#world.now() - known.atMs < this.#outcomesMs) {
+    if (known !== undefined && this.#environment.now() - known.atMs < this.#outcomesMs) {
       if (known.action !== action.name || !samePayload(known.argument, payload)) {
         throw reused(requestId);
       }
@@ -258,7 +258,7 @@ export class KitNode {
     }
     const spec = this.#spec(action, payload, requestId, options);
     const callerMs = !waited ? Infinity : options.timeout === undefined ? undefined : toMillis(options.timeout);
-    const turn = { spec, image: this.image, now: this.#world.now, callerMs, signal: options.signal };
+    const turn = { spec, image: this.image, now: this.#environment.now, callerMs, signal: options.signal };
     const lost = options.fault === "before-commit";
     if (lost) {
       await this.#runner.run(turn);
@@ -269,7 +269,7 @@ export class KitNode {
     if (end.workflow?.deactivate === true) {
       this.#deactivate();
     }
-    const { outcome } = await this.#answered(end, spec);
+    const { outcome } = await this.#finalResult(end, spec);
     if (options.fault === "after-commit") {
       throw new CallboardError(
         Code.UNAVAILABLE,
@@ -285,7 +285,7 @@ export class KitNode {
    * Returns the result for the caller. After a pipe or forward, it is the reply of the next actor's stub, if there is
    * one.
    */
-  async #answered(end: TurnEnd, { requestId, argument }: TurnSpec): Promise<TurnEnd> {
+  async #finalResult(end: TurnCompletion, { requestId, argument }: TurnSpec): Promise<TurnCompletion> {
     const next = end.workflow?.next;
     if (next === undefined || end.outcome.case !== "reply") {
       return end;
@@ -306,7 +306,7 @@ export class KitNode {
     if (init !== undefined) {
       this.#requests += 1;
       const spec = this.#spec(init, undefined, `test-init-${this.#requests}`, {});
-      const end = await this.#runner.run({ spec, image: this.image, now: this.#world.now, callerMs: Infinity });
+      const end = await this.#runner.run({ spec, image: this.image, now: this.#environment.now, callerMs: Infinity });
       if (end.outcome.case === "error") {
         const cause = errorFromWire(end.outcome.value);
         throw new CallboardError(
@@ -319,7 +319,7 @@ export class KitNode {
       this.#commit(spec, init, end, false);
     }
     this.active = true;
-    this.#timers.arm(this.#world.now());
+    this.#timers.arm(this.#environment.now());
   }
 
   #spec(
@@ -335,7 +335,7 @@ export class KitNode {
       action: action.name,
       argument,
       requestId,
-      createdAtMs: this.#world.now(),
+      createdAtMs: this.#environment.now(),
       attempt: options.attempt ?? 1,
       timeoutMs: this.#timeoutMs(action),
       caller: caller && { system: this.#self.system, type: "", key: "", ...caller },
@@ -370,7 +370,7 @@ export class KitNode {
     if (end.outcome.case === "reply") {
       this.image = { state: end.state ?? this.image.state, tags: { ...(end.tags ?? this.image.tags) } };
       this.revision += 1n;
-      this.outbox.commit(end, this.#world.now(), spec.principal);
+      this.outbox.commit(end, this.#environment.now(), spec.principal);
       if (end.workflow?.delete === true) {
         this.image = BLANK;
         this.#deactivate();
@@ -384,7 +384,7 @@ export class KitNode {
       argument: spec.argument,
       outcome: end.outcome,
       revision: this.revision,
-      atMs: this.#world.now(),
+      atMs: this.#environment.now(),
       replyMetadata: end.replyMetadata,
     });
   }
@@ -396,7 +396,7 @@ export class KitNode {
     if (error.reason === "TURN_CRASHED_HOST") {
       return true;
     }
-    return told ? isAnswer(error, this.#settingsOf(action).retry) : error.fromActor && error.retry === "never";
+    return told ? isFinalError(error, this.#settingsOf(action).retry) : error.fromActor && error.retry === "never";
   }
 }
 

@@ -5,7 +5,7 @@ import type { AnyAction, RetrySettings } from "../definition.js";
 import type { CallboardError } from "../errors.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
-import type { TurnEnd } from "../turn/execution.js";
+import type { TurnCompletion } from "../turn/execution.js";
 import type { EffectOut, NextOut, TurnWorkflow } from "../turn/outputs.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
 import type { PendingTimer } from "./named-timers.js";
@@ -62,7 +62,7 @@ export interface DeadLetterMade extends CallMade {
 }
 
 /** A queued one-way call from the actor to itself. */
-export interface OwnTell {
+export interface SelfCall {
   /** When it first became due, which decides its position in the queue. */
   readonly dueMs: number;
   /** When its next attempt is due, after a failure. */
@@ -92,7 +92,7 @@ export class KitOutbox {
   next: NextMade | undefined;
   readonly #self: ActorAddress;
   /** One queue for tells and timers, as on a node: while the head waits for a retry, the rest waits too. */
-  #own: OwnTell[] = [];
+  #own: SelfCall[] = [];
   /** The dead letter of each interval timer. Repeated failures update the same entry. */
   readonly #ofTimers = new Map<string, DeadLetterMade>();
 
@@ -101,7 +101,7 @@ export class KitOutbox {
   }
 
   /** Records the side effects of a turn that was committed at `nowMs`. */
-  commit(end: TurnEnd, nowMs: number, principal: string | undefined): void {
+  commit(end: TurnCompletion, nowMs: number, principal: string | undefined): void {
     const { workflow, outcome } = end;
     this.next = workflow?.next && this.#nextOf(workflow.next, outcome.case === "reply" ? outcome.value : undefined);
     if (workflow !== undefined) {
@@ -117,12 +117,12 @@ export class KitOutbox {
   }
 
   /** Removes and returns the first queued call. */
-  shift(): OwnTell | undefined {
+  shift(): SelfCall | undefined {
     return this.#own.shift();
   }
 
   /** Requeues a failed call for its next attempt, or records it as a dead letter. */
-  failed(told: OwnTell, error: CallboardError, policy: RetrySettings | undefined, nowMs: number): void {
+  failed(told: SelfCall, error: CallboardError, policy: RetrySettings | undefined, nowMs: number): void {
     const failures = told.failures + 1;
     const pauseMs = pauseAfter(failures, error, policy);
     if (pauseMs === undefined) {
@@ -140,12 +140,12 @@ export class KitOutbox {
   timerFailed({ name }: AnyAction, error: CallboardError): void {
     const place = this.deadLetters.indexOf(this.#ofTimers.get(name) as DeadLetterMade);
     const attempts = (this.deadLetters[place]?.attempts ?? 0) + 1;
-    const letter = { target: this.#self, action: name, argument: undefined, error, attempts };
-    this.#ofTimers.set(name, letter);
-    this.deadLetters.splice(place < 0 ? this.deadLetters.length : place, 1, letter);
+    const deadLetter = { target: this.#self, action: name, argument: undefined, error, attempts };
+    this.#ofTimers.set(name, deadLetter);
+    this.deadLetters.splice(place < 0 ? this.deadLetters.length : place, 1, deadLetter);
   }
 
-  #keep(told: OwnTell, nowMs: number): void {
+  #enqueue(told: SelfCall, nowMs: number): void {
     // A time in the past counts as now, so that the call cannot overtake earlier ones.
     this.#own.push({ ...told, dueMs: Math.max(told.dueMs, nowMs) });
     // The sort is stable, so calls with the same due time keep their order.
@@ -164,7 +164,7 @@ export class KitOutbox {
         ...withEntries(metadata),
       });
       if (address.system === this.#self.system && address.type === this.#self.type && address.key === this.#self.key) {
-        this.#keep({ dueMs: dueOf({ delayMs, dueAtMs }, nowMs), failures: 0, action, payload, metadata, principal }, nowMs);
+        this.#enqueue({ dueMs: dueOf({ delayMs, dueAtMs }, nowMs), failures: 0, action, payload, metadata, principal }, nowMs);
       }
     }
     for (const { channel, codec, payload, metadata } of broadcasts) {
@@ -182,7 +182,7 @@ export class KitOutbox {
       const dueMs = dueOf(call, nowMs);
       const timer = { name, action: action.name, argument: action.input.decode(payload) as unknown, at: new Date(dueMs) };
       this.timers.set(timer);
-      this.#keep({ dueMs, failures: 0, action, payload, metadata: { ...call.metadata, [TIMER_ENTRY]: name }, principal, timer }, nowMs);
+      this.#enqueue({ dueMs, failures: 0, action, payload, metadata: { ...call.metadata, [TIMER_ENTRY]: name }, principal, timer }, nowMs);
     }
     if (workflow.delete) {
       this.timers.cancelAll();

@@ -3,10 +3,10 @@ import type { DescMessage } from "@bufbuild/protobuf";
 import { fromBinary, toJson } from "@bufbuild/protobuf";
 
 import type { Binding } from "../binding.js";
-import { isNothing, jsonText, messageBytes, samePayload } from "../codec.js";
+import { isNoValue, jsonText, messageBytes, samePayload } from "../codec.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { exactJson } from "../json/index.js";
-import type { TurnEnd } from "../turn/execution.js";
+import type { TurnCompletion } from "../turn/execution.js";
 import type { RecordedTurn } from "./recording.js";
 import { readRecording } from "./recording.js";
 
@@ -47,7 +47,7 @@ const NOTHING = "nothing";
 const SHOWN_CHARS_MAX = 1_000;
 
 /** Replays each turn of a recording with `run`. @internal */
-export async function play(file: string | URL, binding: Binding, run: (turn: RecordedTurn) => Promise<TurnEnd>): Promise<Played> {
+export async function play(file: string | URL, binding: Binding, run: (turn: RecordedTurn) => Promise<TurnCompletion>): Promise<Played> {
   const differences: Difference[] = [];
   let [played, skipped, own] = [0, 0, 0];
   let cutLine: number | undefined;
@@ -73,7 +73,7 @@ export async function play(file: string | URL, binding: Binding, run: (turn: Rec
   return { played, skipped, differences, cutLine };
 }
 
-function compared(turn: RecordedTurn, end: TurnEnd, binding: Binding): [Difference["what"], Place | undefined][] {
+function compared(turn: RecordedTurn, end: TurnCompletion, binding: Binding): [Difference["what"], Place | undefined][] {
   const { outcome } = end;
   const error = outcome.case === "reply" ? undefined : outcome.case === "error" ? outcome.value : { reason: "CANCELLED", message: "" };
   if (outcome.case !== "reply" || turn.error !== undefined) {
@@ -96,7 +96,7 @@ function placeOf(recorded: Payload | undefined, played: Payload | undefined, sch
 }
 
 function valueOf(from: Payload | undefined, schema: DescMessage | undefined): unknown {
-  if (isNothing(from)) {
+  if (isNoValue(from)) {
     return undefined;
   }
   try {

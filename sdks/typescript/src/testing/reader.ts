@@ -3,9 +3,9 @@ import { EventEmitter, on } from "node:events";
 import { setImmediate } from "node:timers/promises";
 
 import { onAbort } from "../abort.js";
-import { callerGaveUp } from "../errors.js";
+import { cancelledByCaller } from "../errors.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
-import { tellReplyMetadata } from "../invoker.js";
+import { reportReplyMetadata } from "../invoker.js";
 import type { Execution } from "../turn/execution.js";
 import type { MessageOut } from "../turn/stream.js";
 import { costOf } from "../turn/stream.js";
@@ -15,7 +15,7 @@ import type { KitCall, KitNode } from "./node.js";
 export async function* readInKit(node: KitNode, call: KitCall): AsyncGenerator<Payload | undefined, void, undefined> {
   const { options } = call;
   if (options.signal?.aborted === true) {
-    throw callerGaveUp(options.signal);
+    throw cancelledByCaller(options.signal);
   }
   const left = new AbortController();
   const leaveSignal = onAbort(options.signal, () => left.abort());
@@ -29,12 +29,12 @@ export async function* readInKit(node: KitNode, call: KitCall): AsyncGenerator<P
   const over = ended.catch(() => undefined).then(() => events.emit("end"));
   try {
     for await (const [turn, { payload, replyMetadata }] of messages) {
-      tellReplyMetadata(options, replyMetadata);
+      reportReplyMetadata(options, replyMetadata);
       yield payload;
       turn.stream?.grant(costOf(payload));
     }
     const { reply, replyMetadata } = await ended;
-    tellReplyMetadata(options, replyMetadata);
+    reportReplyMetadata(options, replyMetadata);
     if (reply !== undefined) {
       yield reply;
     }

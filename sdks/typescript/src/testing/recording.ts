@@ -25,11 +25,11 @@ export interface RecordedTurn {
   readonly stateAfter: Payload | undefined;
 }
 
-type Members = Readonly<Record<string, unknown>>;
+type JsonObject = Readonly<Record<string, unknown>>;
 
 const API_VERSION = "callboard.io/cli/v1";
 /** Error reasons that mean that the turn was interrupted, not that its action failed. */
-const FROM_OUTSIDE = new Set<unknown>(["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"]);
+const INTERRUPTED_REASONS = new Set<unknown>(["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"]);
 const BASE64 = /^[A-Za-z\d+/]*={0,2}$/;
 /** The line length limit. It is well above the size of a turn with four maximum-size values. */
 const LINE_CHARS_MAX = 16 * 1024 * 1024;
@@ -121,7 +121,7 @@ function turnOf(json: unknown, line: number): RecordedTurn {
     attempt: Number(turn["attempt"]) || 1,
     caller: callerType === "" ? undefined : { type: callerType, key: callerKey.join("/") },
     error: error && { reason: textOf(error, "reason"), message: textOf(error, "message", "") },
-    playable: !cut && !FROM_OUTSIDE.has(error?.["reason"]),
+    playable: !cut && !INTERRUPTED_REASONS.has(error?.["reason"]),
     ...values,
   };
 }
@@ -130,14 +130,14 @@ function isAbsent(value: unknown): boolean {
   return value === undefined || value === null;
 }
 
-function objectOf(value: unknown, name: string): Members {
+function objectOf(value: unknown, name: string): JsonObject {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw new TypeError(`${name} is not an object`);
   }
-  return value as Members;
+  return value as JsonObject;
 }
 
-function textOf(members: Members, name: string, absent?: string): string {
+function textOf(members: JsonObject, name: string, absent?: string): string {
   const value = members[name] ?? absent;
   if (typeof value !== "string") {
     throw new TypeError(`${name} is not a string`);

@@ -8,16 +8,16 @@ const PAUSE = "1s";
 const LONGEST_PAUSE = "1m";
 
 /** Error reasons that are retried without an attempt limit, because a later deploy may fix them. */
-const WAITS: ReadonlySet<string> = new Set(["STATE_UNREADABLE", "INIT_FAILED"]);
+const START_FAILURES: ReadonlySet<string> = new Set(["STATE_UNREADABLE", "INIT_FAILED"]);
 
 /** Returns true if the error is the call's final result, and so is not retried. */
-export function isAnswer(error: CallboardError, { reasons = [] }: RetrySettings = {}): boolean {
+export function isFinalError(error: CallboardError, { reasons = [] }: RetrySettings = {}): boolean {
   return error.fromActor && !error.crashed && error.retry !== "safe" && !reasons.includes(error.reason);
 }
 
 /** True if the actor could not start, so that the action did not run. */
 export function isStartFailure(error: CallboardError): boolean {
-  return WAITS.has(error.reason);
+  return START_FAILURES.has(error.reason);
 }
 
 /** Returns the pause before the next attempt in milliseconds, or undefined if the call becomes a dead letter. */

@@ -10,7 +10,7 @@ import { CallboardError, Code, errorToWire } from "../errors.js";
 import { Retry } from "../gen/callboard/type/v1/type_pb.js";
 import * as frames from "../host/frames.js";
 import type { Logger } from "../logger.js";
-import type { ActorImage, TurnEnd, TurnSpec, TurnWorld } from "../turn/execution.js";
+import type { ActorImage, TurnCompletion, TurnSpec, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { checkedEnd, SIZES } from "./limits.js";
 import type { KitNamedTimers } from "./named-timers.js";
@@ -25,7 +25,7 @@ const LAST_ATTEMPT_PAUSE_MS = 3_000;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** The result of a turn, with its reply metadata. */
-export type KitEnd = TurnEnd & { readonly replyMetadata: Record<string, string> };
+export type KitEnd = TurnCompletion & { readonly replyMetadata: Record<string, string> };
 
 /** The inputs of one turn. */
 export interface KitTurn {
@@ -37,20 +37,20 @@ export interface KitTurn {
   readonly callerMs: number | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Receives the messages of a streaming action. */
-  readonly reader?: TurnWorld["message"] | undefined;
+  readonly reader?: TurnEnvironment["message"] | undefined;
 }
 
 /** Runs one turn at a time. */
 export class KitRunner {
   readonly #binding: Binding;
-  readonly #world: Pick<TurnWorld, "call" | "logger">;
+  readonly #environment: Pick<TurnEnvironment, "call" | "logger">;
   readonly #timers: KitNamedTimers;
   #running: { readonly execution: Execution; readonly callerDeadlineMs: number } | undefined;
 
-  constructor(binding: Binding, logger: Logger, timers: KitNamedTimers, call: TurnWorld["call"]) {
+  constructor(binding: Binding, logger: Logger, timers: KitNamedTimers, call: TurnEnvironment["call"]) {
     this.#timers = timers;
     this.#binding = binding;
-    this.#world = { logger, call };
+    this.#environment = { logger, call };
   }
 
   /** True while a turn runs. */
@@ -62,7 +62,7 @@ export class KitRunner {
   async run(turn: KitTurn): Promise<KitEnd> {
     let leftMs = turn.callerMs ?? DEFAULT_TIMEOUT_MS;
     let streamed = false;
-    const reader: TurnWorld["message"] = (execution, message) => {
+    const reader: TurnEnvironment["message"] = (execution, message) => {
       frames.message(0n, message, SIZES);
       streamed = true;
       turn.reader?.(execution, message);
@@ -99,7 +99,7 @@ export class KitRunner {
       if (deadlineMs > untilMs) {
         return;
       }
-      setNow(Math.max(deadlineMs, execution.world.now()));
+      setNow(Math.max(deadlineMs, execution.environment.now()));
       execution.abort("timeout");
       // Lets the next attempt begin.
       await setImmediate();
@@ -111,7 +111,7 @@ export class KitRunner {
     const beganMs = performance.now();
     let activeMs = beganMs;
     const execution = new Execution(this.#binding, spec, {
-      ...this.#world,
+      ...this.#environment,
       now,
       alive: () => undefined,
       active: () => void (activeMs = performance.now()),
@@ -131,7 +131,7 @@ export class KitRunner {
     this.#running = { execution, callerDeadlineMs: now() + callerMs };
     signal?.addEventListener("abort", abort, { once: true });
     try {
-      const end = await new Promise<TurnEnd>((resolve) => {
+      const end = await new Promise<TurnCompletion>((resolve) => {
         const ended = execution.start(image, resolve);
         return ended === undefined ? watch() : resolve(ended);
       });

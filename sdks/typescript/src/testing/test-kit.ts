@@ -6,12 +6,12 @@ import type { Actor } from "../actor.js";
 import type { AnyActor, Binding } from "../binding.js";
 import { bind } from "../binding.js";
 import type { StateOf } from "../client/client.js";
-import { isNothing } from "../codec.js";
+import { isNoValue } from "../codec.js";
 import { storedPayload } from "../state.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
 import { CallboardError, Code } from "../errors.js";
 import type { ActorAddress, CallOptions, Invoked, Invoker, MessagesOf, ResultOf } from "../invoker.js";
-import { refTo, tellReplyMetadata } from "../invoker.js";
+import { refTo, reportReplyMetadata } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import { guarded, silentLogger } from "../logger.js";
 import { VirtualClock } from "./clock.js";
@@ -130,7 +130,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
   /** The committed state, read from its bytes; the initial one if nothing is committed yet. */
   get state(): State {
     const { state } = this.#node.image;
-    return (isNothing(state) ? this.#binding.initial() : this.#binding.state.read(state).value) as State;
+    return (isNoValue(state) ? this.#binding.initial() : this.#binding.state.read(state).value) as State;
   }
 
   /** The committed tags. */
@@ -218,7 +218,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
    * @throws Error if the file is not a recording, or has no turn of the kit's type.
    */
   playRecording(file: string | URL): Promise<Played> {
-    return play(file, this.#binding, (turn) => this.#node.alone(turn));
+    return play(file, this.#binding, (turn) => this.#node.replay(turn));
   }
 
   /** Calls an action. The kit's action methods delegate to this method. */
@@ -233,7 +233,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
       throw new CallboardError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", `"${action.name}" is a streaming action: read its messages with for await. The action did not run.`);
     }
     const { replyMetadata, ...end } = await this.#node.call({ action, argument, options });
-    tellReplyMetadata(options, replyMetadata);
+    reportReplyMetadata(options, replyMetadata);
     return { ...end, reply: action.output.decode(end.reply) as ReplyOf<A> };
   }
 

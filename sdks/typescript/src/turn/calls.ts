@@ -8,12 +8,12 @@ import { onAbort } from "../abort.js";
 import { addressText, checkedAddress } from "../address.js";
 import type { AnyAction } from "../definition.js";
 import { toMillis } from "../duration.js";
-import { callerGaveUp, CallboardError, Code, errorFromWire } from "../errors.js";
+import { cancelledByCaller, CallboardError, Code, errorFromWire } from "../errors.js";
 import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress, CallOptions } from "../invoker.js";
 import type { Execution } from "./execution.js";
 import { withTrace } from "./outputs.js";
-import { errorOf } from "./strays.js";
+import { attributeError } from "./unawaited-errors.js";
 
 /** An outgoing call from a turn. */
 export interface CallRequest {
@@ -36,12 +36,12 @@ export interface CallRequest {
  * gets `PREFIX/I`. A failure that should be retried is stored under that id like any outcome, so the retry needs a new
  * id: `PREFIX/I/R` after R such failures.
  */
-export interface CallNaming {
+export interface CallIdScheme {
   readonly prefix: string;
   /** The number of such failures so far, by call number. */
   readonly again: Readonly<Record<string, number>>;
   /** Returns true if a retry after this error needs a new id. */
-  readonly isUseless: (error: CallboardError) => boolean;
+  readonly needsNewId: (error: CallboardError) => boolean;
   /** Collects the numbers of the calls that need a new id. */
   readonly useless: Set<number>;
   next: number;
@@ -61,7 +61,7 @@ interface Pending {
   readonly target: ActorAddress;
   readonly action: AnyAction;
   /** The id scheme of the call and its number in that scheme, if one was active. */
-  readonly named: { readonly naming: CallNaming; readonly number: number } | undefined;
+  readonly named: { readonly naming: CallIdScheme; readonly number: number } | undefined;
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: unknown) => void;
   reply?: Promise<unknown>;
@@ -73,7 +73,7 @@ export class TurnCalls {
   #pending: Map<number, Pending> | undefined;
   #next = 0;
   /** The id scheme for further calls; undefined to derive ids from the turn. */
-  naming: CallNaming | undefined;
+  naming: CallIdScheme | undefined;
 
   constructor(execution: Execution) {
     this.#execution = execution;
@@ -83,7 +83,7 @@ export class TurnCalls {
   make(target: ActorAddress, action: AnyAction, argument: unknown, options: CallOptions = {}): Promise<unknown> {
     const execution = this.#execution;
     if (execution.ended || execution.aborted !== undefined) {
-      return Promise.reject(execution.over());
+      return Promise.reject(execution.endedError());
     }
     if (options.idempotencyKey !== undefined) {
       return Promise.reject(
@@ -98,7 +98,7 @@ export class TurnCalls {
       return Promise.reject(new TypeError("A call inside a turn cannot receive reply metadata. Remove the onReplyMetadata option."));
     }
     if (options.signal?.aborted === true) {
-      return Promise.reject(callerGaveUp(options.signal));
+      return Promise.reject(cancelledByCaller(options.signal));
     }
     const { naming } = this;
     const named = naming && { naming, number: naming.next++ };
@@ -111,17 +111,17 @@ export class TurnCalls {
       payload: action.input.encode(argument) as Payload | undefined,
       timeoutMs: options.timeout === undefined ? 0 : Math.max(1, toMillis(options.timeout)),
       metadata: { ...withTrace(options.metadata, execution.trace), ...(key && { [KEY_ENTRY]: key }) },
-      requestId: named === undefined || key === undefined ? this.#ownName() : idOf(named.naming, named.number),
+      requestId: named === undefined || key === undefined ? this.#derivedId() : idOf(named.naming, named.number),
     };
     this.#next += 1;
-    const leaveSignal = onAbort(options.signal, () => this.#take(request.index)?.reject(callerGaveUp(options.signal)));
+    const leaveSignal = onAbort(options.signal, () => this.#take(request.index)?.reject(cancelledByCaller(options.signal)));
     const reply = new Promise<unknown>((resolve, reject) => {
       (this.#pending ??= new Map()).set(request.index, { target, action, named, leaveSignal, resolve, reject });
     });
     (this.#pending?.get(request.index) as Pending).reply = reply;
     // An action may return without awaiting its call. The resulting rejection must not crash the process.
-    reply.catch((error: object) => errorOf(execution.spec, error));
-    execution.world.call(execution, request);
+    reply.catch((error: object) => attributeError(execution.spec, error));
+    execution.environment.call(execution, request);
     return reply;
   }
 
@@ -133,7 +133,7 @@ export class TurnCalls {
     }
     if (outcome.case === "error") {
       const error = errorFromWire(outcome.value);
-      if (pending.named?.naming.isUseless(error)) {
+      if (pending.named?.naming.needsNewId(error)) {
         pending.named.naming.useless.add(pending.named.number);
       }
       pending.reject(error);
@@ -197,7 +197,7 @@ export class TurnCalls {
    * Derives the next call's request id from the turn's stable key. Without such a key, returns "" so that the node
    * derives the id.
    */
-  #ownName(): string {
+  #derivedId(): string {
     const { actor, metadata } = this.#execution.spec;
     const key = metadata[KEY_ENTRY];
     if (key === undefined) {
@@ -215,7 +215,7 @@ export class TurnCalls {
   }
 }
 
-function idOf({ prefix, again }: CallNaming, number: number): string {
+function idOf({ prefix, again }: CallIdScheme, number: number): string {
   const useless = again[number] ?? 0;
   return `${prefix}/${number}${useless === 0 ? "" : `/${useless}`}`;
 }

@@ -6,21 +6,21 @@ import { addressText, checkedAddress, keyOf } from "../address.js";
 import type { Ctx, FencingToken } from "../actor.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
 import type { Call, CallTo, ForwardTo, Next } from "../describe.js";
-import { HandOver } from "../describe.js";
+import { NextCall } from "../describe.js";
 import { CallboardError, Code } from "../errors.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress, CallOptions, Invoked, RefTo } from "../invoker.js";
 import { refTo } from "../invoker.js";
 import type { ActorLog } from "../logger.js";
 import { actorLog } from "../logger.js";
-import { isNothing } from "../codec.js";
+import { isNoValue } from "../codec.js";
 import type { AnyChannel, SayOn } from "../message-channel.js";
 import { channelOf } from "../message-channel.js";
-import type { CallNaming } from "./calls.js";
+import type { CallIdScheme } from "./calls.js";
 import type { ActorImage, Execution } from "./execution.js";
 import type { ReadState, WrittenState } from "../state.js";
-import { changedAt } from "./reading.js";
-import { textsOf } from "../texts.js";
+import { changedAt } from "./mutation-check.js";
+import { toStringValues } from "../string-values.js";
 import type { BroadcastOptions, NextOut, TellOptions, TurnWorkflow } from "./outputs.js";
 import { TurnOutputs } from "./outputs.js";
 import { checkTimer, isSelf, TIMER_ENTRY } from "./timers.js";
@@ -36,14 +36,14 @@ export class TurnContext implements Ctx<unknown> {
   /** True if this read-only turn is checked for mutations. */
   readonly #watched: boolean;
   /** A JSON snapshot of the state from before the action ran, for the mutation check. */
-  #shown: unknown;
+  #snapshot: unknown;
   #read: ReadState | undefined;
   #touched = false;
   #state: unknown;
   #tags: Record<string, string> | undefined;
   #log: ActorLog | undefined;
   #outputs: TurnOutputs | undefined;
-  #handOver: HandOver | undefined;
+  #handOver: NextCall | undefined;
 
   constructor(
     execution: Execution,
@@ -59,13 +59,13 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   get state(): unknown {
-    this.#alive();
+    this.#checkNotEnded();
     if (!this.#touched) {
       const { initial, state } = this.#execution.binding;
       this.#state = this.#read === undefined ? initial() : this.#read.value;
       this.#touched = true;
       if (this.#watched) {
-        this.#shown = state.show(this.#state);
+        this.#snapshot = state.show(this.#state);
       }
     }
     return this.#state;
@@ -78,7 +78,7 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   get tags(): Record<string, string> {
-    this.#alive();
+    this.#checkNotEnded();
     return (this.#tags ??= { ...this.#image.tags });
   }
 
@@ -146,7 +146,7 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   get log(): ActorLog {
-    const { spec, world } = this.#execution;
+    const { spec, environment: world } = this.#execution;
     return (this.#log ??= actorLog(world.logger, () => ({
       actor: addressText(spec.actor),
       action: spec.action,
@@ -155,7 +155,7 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   now(): Date {
-    return new Date(this.#execution.world.now());
+    return new Date(this.#execution.environment.now());
   }
 
   ref<Actions extends ActionMap>(def: Pick<ActorDef<Actions>, "type" | "actions">, key?: string): RefTo<Actions> {
@@ -173,61 +173,61 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   tell(call: Call, options: TellOptions = {}): void {
-    this.#setsGoing("tell").tell(call, options);
+    this.#sideEffects("tell").tell(call, options);
   }
 
   setTimer(name: string, call: Call, options: TellOptions = {}): void {
-    const outputs = this.#setsGoing("set a timer");
+    const outputs = this.#sideEffects("set a timer");
     checkTimer(this.#execution.binding, this.self, name, call);
     outputs.setTimer(name, call, options);
   }
 
   cancelTimer(name: string): void {
-    const outputs = this.#setsGoing("cancel a timer");
+    const outputs = this.#sideEffects("cancel a timer");
     checkTimer(this.#execution.binding, this.self, name, undefined);
     outputs.cancelTimer(name);
   }
 
   broadcast<const C extends string | AnyChannel>(channel: C, message: SayOn<C>, options: BroadcastOptions = {}): void {
-    this.#setsGoing("broadcast").broadcast(channelOf(channel), message, options);
+    this.#sideEffects("broadcast").broadcast(channelOf(channel), message, options);
   }
 
   pipe<Reply>(call: Call<Reply>): Next<unknown, Reply> {
-    this.#setsGoing("pipe");
-    return (this.#handOver = new HandOver("pipe", call)) as unknown as Next<unknown, Reply>;
+    this.#sideEffects("pipe");
+    return (this.#handOver = new NextCall("pipe", call)) as unknown as Next<unknown, Reply>;
   }
 
   forward<A extends AnyAction>({ target, action }: CallTo<A>): ForwardTo<A> {
-    this.#setsGoing("forward");
-    return (this.#handOver = new HandOver("forward", { target, action, argument: undefined })) as unknown as ForwardTo<A>;
+    this.#sideEffects("forward");
+    return (this.#handOver = new NextCall("forward", { target, action, argument: undefined })) as unknown as ForwardTo<A>;
   }
 
   checkpoint(): void {
-    this.#setsGoing("checkpoint").checkpoint = true;
+    this.#sideEffects("checkpoint").checkpoint = true;
   }
 
   deactivate(): void {
-    this.#setsGoing("deactivate").deactivate = true;
+    this.#sideEffects("deactivate").deactivate = true;
   }
 
   delete(): void {
-    this.#setsGoing("delete").delete = true;
+    this.#sideEffects("delete").delete = true;
   }
 
   heartbeat(): void {
-    this.#execution.beat();
+    this.#execution.heartbeat();
   }
 
   setReplyMetadata(name: string, value: string): void {
-    this.#alive();
-    Object.assign((this.#execution.replyMetadata ??= {}), textsOf({ [name]: value }, "replyMetadata"));
+    this.#checkNotEnded();
+    Object.assign((this.#execution.replyMetadata ??= {}), toStringValues({ [name]: value }, "replyMetadata"));
   }
 
   /**
    * Returns the target of a pipe or forward and, for a pipe, the encoded argument, which is sent as the turn's reply.
    * @internal
    */
-  handOver({ kind, call }: HandOver): { readonly out: NextOut; readonly payload: Payload | undefined } {
+  handOver({ kind, call }: NextCall): { readonly out: NextOut; readonly payload: Payload | undefined } {
     const { target, action, argument } = call;
     const encoded = kind === "pipe" ? (action.input.encode(argument) as Payload | undefined) : undefined;
     return { out: { kind, target: checkedAddress(target), action }, payload: encoded };
@@ -238,7 +238,7 @@ export class TurnContext implements Ctx<unknown> {
    *
    * @throws TypeError if the action created one but forgot to return it. @internal
    */
-  nextOf(result: unknown): HandOver | undefined {
+  nextOf(result: unknown): NextCall | undefined {
     if (result === undefined && this.#handOver !== undefined) {
       const { kind, call } = this.#handOver;
       const whom = `${addressText(call.target)}.${call.action.name}`;
@@ -247,12 +247,12 @@ export class TurnContext implements Ctx<unknown> {
       }
       throw new TypeError(`"${this.action}" made a ${kind} to ${whom} and did not return it: write return ctx.${kind}(…)`);
     }
-    return result instanceof HandOver ? result : undefined;
+    return result instanceof NextCall ? result : undefined;
   }
 
   /** Returns the turn's side effects, or undefined if it has none. @internal */
   workflow(next: NextOut | undefined): TurnWorkflow | undefined {
-    const outputs = next === undefined ? this.#outputs : this.#setsGoing("hand over");
+    const outputs = next === undefined ? this.#outputs : this.#sideEffects("hand over");
     return outputs?.workflow(next);
   }
 
@@ -264,8 +264,8 @@ export class TurnContext implements Ctx<unknown> {
     if (!this.#watched) {
       return undefined;
     }
-    const shown = this.#shown === undefined ? undefined : this.#execution.binding.state.show(this.#state);
-    const state = shown === undefined ? undefined : changedAt(this.#shown, shown);
+    const shown = this.#snapshot === undefined ? undefined : this.#execution.binding.state.show(this.#state);
+    const state = shown === undefined ? undefined : changedAt(this.#snapshot, shown);
     const tags = this.#tags === undefined ? undefined : changedAt(this.#image.tags, this.#tags);
     return state === undefined ? tags && `tags${tags}` : `state${state}`;
   }
@@ -277,9 +277,9 @@ export class TurnContext implements Ctx<unknown> {
 
   /** Rolls back the turn's changes to state and tags, and discards its side effects. @internal */
   undo(): void {
-    this.#alive();
+    this.#checkNotEnded();
     // Decode the state again, because the action may have modified it in place.
-    this.#read = isNothing(this.#image.state) ? undefined : this.#execution.binding.state.read(this.#image.state);
+    this.#read = isNoValue(this.#image.state) ? undefined : this.#execution.binding.state.read(this.#image.state);
     this.#touched = false;
     this.#state = undefined;
     this.#tags = undefined;
@@ -291,7 +291,7 @@ export class TurnContext implements Ctx<unknown> {
    * Runs `part` with request ids that are stable across turns. Waits for all of its calls, and fails if an unawaited
    * call fails. @internal
    */
-  async named<T>(naming: CallNaming, part: () => T): Promise<Awaited<T>> {
+  async named<T>(naming: CallIdScheme, part: () => T): Promise<Awaited<T>> {
     const { calls } = this.#execution;
     calls.naming = naming;
     try {
@@ -325,7 +325,7 @@ export class TurnContext implements Ctx<unknown> {
     if (this.#tags === undefined || this.#readOnly) {
       return undefined;
     }
-    const after = textsOf(this.#tags, "tags");
+    const after = toStringValues(this.#tags, "tags");
     const before = this.#image.tags;
     const names = Object.keys(after);
     const same =
@@ -334,22 +334,22 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   #writable(): void {
-    this.#mayChange("change state or tags");
+    this.#checkWritable("change state or tags");
   }
 
-  #setsGoing(what: string): TurnOutputs {
-    this.#mayChange(what);
+  #sideEffects(what: string): TurnOutputs {
+    this.#checkWritable(what);
     return (this.#outputs ??= new TurnOutputs(() => this.#execution.trace));
   }
 
-  #mayChange(what: string): void {
-    this.#alive();
+  #checkWritable(what: string): void {
+    this.#checkNotEnded();
     if (this.#readOnly) {
-      throw this.#onlyReads(what);
+      throw this.#readOnlyError(what);
     }
   }
 
-  #onlyReads(what: string): CallboardError {
+  #readOnlyError(what: string): CallboardError {
     return new CallboardError(
       Code.FAILED_PRECONDITION,
       "READ_ONLY_ACTION",
@@ -357,9 +357,9 @@ export class TurnContext implements Ctx<unknown> {
     );
   }
 
-  #alive(): void {
+  #checkNotEnded(): void {
     if (this.#execution.ended) {
-      throw this.#execution.over();
+      throw this.#execution.endedError();
     }
   }
 }

@@ -6,7 +6,7 @@
  */
 import { addressText } from "../address.js";
 import type { Binding, BoundAction } from "../binding.js";
-import { isNothing, payload } from "../codec.js";
+import { isNoValue, payload } from "../codec.js";
 import type { CallboardError } from "../errors.js";
 import { badArgument, errorToWire, isCrash, messageOf, stateUnreadable } from "../errors.js";
 import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
@@ -21,11 +21,11 @@ import { beginSpan } from "../telemetry.js";
 import type { CallRequest } from "./calls.js";
 import { TurnCalls } from "./calls.js";
 import { TurnContext } from "./context.js";
-import { ADVICE, newlyMissingIn, withMissing } from "./older.js";
+import { ADVICE, unreportedMissingFields, withMissingFields } from "./missing-fields.js";
 import type { TurnWorkflow } from "./outputs.js";
-import { isWatched, watchNoMore } from "./reading.js";
-import { abortError, refused, unknownAction } from "./refusals.js";
-import { errorOf, runAs } from "./strays.js";
+import { shouldCheckMutations, stopCheckingMutations } from "./mutation-check.js";
+import { abortError, refused, unknownAction } from "./host-errors.js";
+import { attributeError, runAs } from "./unawaited-errors.js";
 import type { MessageOut } from "./stream.js";
 import { isAsyncIterable, TurnStream } from "./stream.js";
 
@@ -59,7 +59,7 @@ export interface ActorImage {
 }
 
 /** The environment in which a turn runs: a host session or the test kit. */
-export interface TurnWorld {
+export interface TurnEnvironment {
   readonly logger: Logger;
   /** The time in Unix milliseconds. */
   now(): number;
@@ -83,7 +83,7 @@ export type TurnOutcome =
  * The result of a turn. `state` and `tags` are set only if they changed, and `workflow` only if the turn has side
  * effects.
  */
-export interface TurnEnd {
+export interface TurnCompletion {
   readonly outcome: TurnOutcome;
   readonly state?: Payload;
   readonly tags?: Readonly<Record<string, string>>;
@@ -96,7 +96,7 @@ export interface TurnEnd {
 export type AbortCause = "cancelled" | "timeout" | "detached";
 
 const NO_VALUE = payload("", "", new Uint8Array());
-const CANCELLED: TurnEnd = { outcome: { case: "cancelled" } };
+const CANCELLED: TurnCompletion = { outcome: { case: "cancelled" } };
 
 /** A built-in action of every type. It decodes the state and reports whether that succeeded. */
 const CHECK = "$check";
@@ -106,13 +106,13 @@ const HEARTBEAT_MS = 1_000;
  * A cancellation after this fraction of the timeout is logged as a timeout, because the node's timing differs slightly
  * from the host's.
  */
-const TIME_OVER = 0.9;
+const TIMEOUT_FRACTION = 0.9;
 
 /** The execution of one turn. */
 export class Execution {
   readonly binding: Binding;
   readonly spec: TurnSpec;
-  readonly world: TurnWorld;
+  readonly environment: TurnEnvironment;
   /** When the turn was received, in Unix milliseconds. */
   readonly receivedMs: number;
   /** The action's pending calls to other actors. */
@@ -130,7 +130,7 @@ export class Execution {
   stream: TurnStream | undefined;
   #deadlineMs = Number.POSITIVE_INFINITY;
   #controller: AbortController | undefined;
-  #onEnd: ((end: TurnEnd) => void) | undefined;
+  #onEnd: ((end: TurnCompletion) => void) | undefined;
   #context: TurnContext | undefined;
   #read: ReadState | undefined;
   #span: TurnSpan | undefined;
@@ -139,11 +139,11 @@ export class Execution {
   #startedMs = 0;
   #beatMs = 0;
 
-  constructor(binding: Binding, spec: TurnSpec, world: TurnWorld) {
+  constructor(binding: Binding, spec: TurnSpec, environment: TurnEnvironment) {
     this.binding = binding;
     this.spec = spec;
-    this.world = world;
-    this.receivedMs = world.now();
+    this.environment = environment;
+    this.receivedMs = environment.now();
     this.calls = new TurnCalls(this);
   }
 
@@ -152,7 +152,7 @@ export class Execution {
    * arrival, and is suspended while a stream waits for its reader.
    */
   get deadlineMs(): number {
-    return this.stream?.held === true ? this.world.now() + (this.spec.timeoutMs || Infinity) : this.#deadlineMs;
+    return this.stream?.held === true ? this.environment.now() + (this.spec.timeoutMs || Infinity) : this.#deadlineMs;
   }
 
   /** True once the turn has started. */
@@ -180,12 +180,12 @@ export class Execution {
    * Runs the turn on the given state. Returns the result if the turn finishes synchronously; otherwise passes it to
    * `onEnd` later.
    */
-  start(image: ActorImage, onEnd: (end: TurnEnd) => void): TurnEnd | undefined {
+  start(image: ActorImage, onEnd: (end: TurnCompletion) => void): TurnCompletion | undefined {
     if (this.aborted === "cancelled") {
       return this.#end(CANCELLED);
     }
-    this.#startedMs = this.world.now();
-    this.renew();
+    this.#startedMs = this.environment.now();
+    this.restartTimeout();
     this.#span = this.spec.action === CHECK ? undefined : beginSpan(this.spec);
     const action = this.binding.actions.get(this.spec.action);
     if (action === undefined && this.spec.action !== CHECK) {
@@ -202,7 +202,7 @@ export class Execution {
       return this.#notRun(badArgument(this.spec.action, messageOf(error), error), "warn");
     }
     try {
-      this.#read = isNothing(image.state) ? undefined : this.binding.state.read(image.state);
+      this.#read = isNoValue(image.state) ? undefined : this.binding.state.read(image.state);
       if (action === undefined && this.#read !== undefined) {
         checkState(this.#read, this.binding);
       }
@@ -210,7 +210,7 @@ export class Execution {
       return this.#notRun(stateUnreadable(addressText(this.spec.actor), error));
     }
     if (action === undefined) {
-      const missing = newlyMissingIn(this.#read, this.binding);
+      const missing = unreportedMissingFields(this.#read, this.binding);
       if (missing.length > 0) {
         this.log("warn", `a stored state lacks fields of the initial state: ${ADVICE}`, { members: missing.join(", ") });
       }
@@ -218,7 +218,7 @@ export class Execution {
     }
     this.#onEnd = onEnd;
     const readOnly = this.spec.readOnly || action.def.readOnly;
-    this.#context = new TurnContext(this, image, this.#read, { readOnly, watched: readOnly && isWatched(action) });
+    this.#context = new TurnContext(this, image, this.#read, { readOnly, watched: readOnly && shouldCheckMutations(action) });
     let result: unknown;
     try {
       const context = this.#context;
@@ -268,61 +268,61 @@ export class Execution {
   }
 
   /** Handles `ctx.heartbeat()`: restarts the turn's timeout. */
-  beat(): void {
-    this.world.active?.();
-    const now = this.world.now();
+  heartbeat(): void {
+    this.environment.active?.();
+    const now = this.environment.now();
     if (!this.ended && this.aborted === undefined && now - this.#beatMs >= HEARTBEAT_MS) {
       this.#beatMs = now;
-      this.renew();
-      this.world.alive(this);
+      this.restartTimeout();
+      this.environment.alive(this);
     }
   }
 
   /** Writes a log line about the turn. */
   log(level: LogLevel, message: string, fields: LogFields = {}): void {
     const { actor, action, attempt, requestId } = this.spec;
-    this.world.logger.log(level, message, { actor: addressText(actor), action, attempt, requestId, ...fields });
+    this.environment.logger.log(level, message, { actor: addressText(actor), action, attempt, requestId, ...fields });
   }
 
   /**
    * Logs that the turn's result was replaced with an error, for example over a size limit. A one-way call leaves no
    * other trace.
    */
-  logIfDiscarded(end: TurnEnd, sent: TurnEnd): void {
+  logIfDiscarded(end: TurnCompletion, sent: TurnCompletion): void {
     if (sent !== end && sent.outcome.case === "error") {
       this.log("error", "a turn was discarded", { reason: sent.outcome.value.reason, why: sent.outcome.value.message });
     }
   }
 
   /** Returns the error for using a turn after it has ended. */
-  over(): CallboardError {
-    return errorOf(this.spec, abortError("detached"));
+  endedError(): CallboardError {
+    return attributeError(this.spec, abortError("detached"));
   }
 
   /** Restarts the turn's timeout locally, without notifying the node. */
-  renew(): void {
-    this.world.active?.();
+  restartTimeout(): void {
+    this.environment.active?.();
     const { timeoutMs } = this.spec;
-    this.#deadlineMs = timeoutMs > 0 ? this.world.now() + timeoutMs : Number.POSITIVE_INFINITY;
+    this.#deadlineMs = timeoutMs > 0 ? this.environment.now() + timeoutMs : Number.POSITIVE_INFINITY;
   }
 
   #logTimeout(cause: AbortCause, message = "a turn exceeded its timeout and was aborted"): void {
     const { timeoutMs } = this.spec;
-    const leftMs = this.deadlineMs - this.world.now();
-    if (this.#startedMs > 0 && (cause === "timeout" || (cause === "cancelled" && leftMs < (1 - TIME_OVER) * timeoutMs))) {
-      const tookMs = this.world.now() - this.#startedMs;
+    const leftMs = this.deadlineMs - this.environment.now();
+    if (this.#startedMs > 0 && (cause === "timeout" || (cause === "cancelled" && leftMs < (1 - TIMEOUT_FRACTION) * timeoutMs))) {
+      const tookMs = this.environment.now() - this.#startedMs;
       this.log("error", message, { tookMs, timeoutMs });
     }
   }
 
   /** Fails a turn before its action has run. Another host may be able to run it. */
-  #notRun(error: CallboardError, level: LogLevel = "error"): TurnEnd {
+  #notRun(error: CallboardError, level: LogLevel = "error"): TurnCompletion {
     this.log(level, "a turn could not be run", { reason: error.reason, why: error.message });
     this.#thrown = error.cause;
     return this.#end({ ...refused(error), stackTrace: stackTrace(error.cause) });
   }
 
-  #report(end: () => TurnEnd): void {
+  #report(end: () => TurnCompletion): void {
     if (!this.ended) {
       const result = end();
       this.#end(result);
@@ -330,10 +330,10 @@ export class Execution {
     }
   }
 
-  #end(end: TurnEnd): TurnEnd {
+  #end(end: TurnCompletion): TurnCompletion {
     this.ended = true;
     this.#span?.end(end, this.#thrown);
-    if (this.aborted === undefined && this.world.now() > this.deadlineMs) {
+    if (this.aborted === undefined && this.environment.now() > this.deadlineMs) {
       // The deadline timer cannot fire while an action blocks the thread.
       this.#logTimeout("timeout", "a turn exceeded its timeout while blocking the event loop: await regularly, or use worker threads");
     }
@@ -343,12 +343,12 @@ export class Execution {
           calls: this.calls.openNames,
         });
       }
-      this.calls.failAll(this.over());
+      this.calls.failAll(this.endedError());
     }
     return end;
   }
 
-  #success(action: BoundAction, result: unknown): TurnEnd {
+  #success(action: BoundAction, result: unknown): TurnCompletion {
     const context = this.#context as TurnContext;
     try {
       const handOver = context.nextOf(result);
@@ -379,16 +379,16 @@ export class Execution {
   #warnOfDropped(action: BoundAction, context: TurnContext): void {
     const dropped = context.dropped();
     if (dropped !== undefined) {
-      watchNoMore(action);
+      stopCheckingMutations(action);
       this.log("warn", `a read-only action changed ${dropped}, and the change is dropped: move it to actions, or change a copy`);
     }
   }
 
-  #failure(error: unknown): TurnEnd {
+  #failure(error: unknown): TurnCompletion {
     if (this.aborted === "cancelled") {
       return CANCELLED;
     }
-    const outcome = { case: "error", value: errorToWire(withMissing(error, this.#read, this.binding)) } as const;
+    const outcome = { case: "error", value: errorToWire(withMissingFields(error, this.#read, this.binding)) } as const;
     if (!isCrash(error)) {
       return { outcome };
     }

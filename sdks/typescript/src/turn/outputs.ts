@@ -5,14 +5,14 @@
 import { checkedAddress } from "../address.js";
 import type { Codec } from "../codec.js";
 import type { AnyAction } from "../definition.js";
-import type { Call, HandOver } from "../describe.js";
+import type { Call, NextCall } from "../describe.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 import { CallboardError, Code } from "../errors.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import type { AnyChannel } from "../message-channel.js";
-import { textsOf } from "../texts.js";
+import { toStringValues } from "../string-values.js";
 
 /** Options of a tell or a named timer. Without `delay` or `at`, the call is made as soon as the turn commits. */
 export type TellOptions = {
@@ -66,7 +66,7 @@ export interface BroadcastOut {
 
 /** The target of a pipe or forward, which replies to the caller. */
 export interface NextOut {
-  readonly kind: HandOver["kind"];
+  readonly kind: NextCall["kind"];
   readonly target: ActorAddress;
   readonly action: AnyAction;
 }
@@ -173,7 +173,7 @@ export function withTrace(
   own: Readonly<Record<string, string>> | undefined,
   turn: Readonly<Record<string, string>>,
 ): Record<string, string> {
-  const metadata = own === undefined ? {} : textsOf(own, "metadata");
+  const metadata = own === undefined ? {} : toStringValues(own, "metadata");
   for (const key of TRACE_KEYS) {
     const value = turn[key];
     if (value !== undefined && metadata[key] === undefined) {

@@ -67,7 +67,7 @@ export class TurnStream {
     let sliceMs = performance.now();
     for await (const message of messages) {
       if (isRead) {
-        await this.#room();
+        await this.#awaitWindow();
       }
       // Yield before sending: a test may advance its clock on receiving the message, and the turn must be waiting for
       // the window by then.
@@ -85,19 +85,19 @@ export class TurnStream {
     signal.throwIfAborted();
   }
 
-  async #room(): Promise<void> {
+  async #awaitWindow(): Promise<void> {
     const turn = this.#turn;
     while (this.#window <= 0 && !turn.signal.aborted) {
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
     this.#wake = undefined;
-    turn.renew();
+    turn.restartTimeout();
   }
 
   #send(payload: Payload | undefined): void {
     const turn = this.#turn;
     this.#window -= costOf(payload);
-    turn.world.message(turn, { payload, replyMetadata: this.#first ? turn.replyMetadata : undefined });
+    turn.environment.message(turn, { payload, replyMetadata: this.#first ? turn.replyMetadata : undefined });
     if (this.#first) {
       this.#first = false;
       turn.replyMetadata = undefined;

@@ -27,7 +27,7 @@ export function certificatesIn(file: NamedFile): Buffer {
       // Validate each block, because OpenSSL silently skips certificates that it cannot parse.
       new X509Certificate(block);
     } catch (error) {
-      throw wrong(file, `its certificate ${index + 1} is damaged: ${messageOf(error)}`);
+      throw fileError(file, `its certificate ${index + 1} is damaged: ${messageOf(error)}`);
     }
   });
   return Buffer.from(blocks.join("\n"));
@@ -45,7 +45,7 @@ export function privateKeyIn(file: NamedFile): Buffer {
 function blocksIn(file: NamedFile, kind: string): readonly string[] {
   const found = [...read(file).matchAll(BLOCK)].filter(([, label]) => label?.endsWith(kind));
   if (found.length === 0) {
-    throw wrong(file, `it holds no ${kind.toLowerCase()} in PEM form`);
+    throw fileError(file, `it holds no ${kind.toLowerCase()} in PEM form`);
   }
   return found.map(([block]) => `${block.replace(/^[ \t]+|[ \t\r]+$/gm, "")}\n`);
 }
@@ -59,10 +59,10 @@ function read(file: NamedFile): string {
   try {
     return readFileSync(path, "utf8");
   } catch (error) {
-    throw wrong(file, `it cannot be read: ${messageOf(error).split(",")[0]}`);
+    throw fileError(file, `it cannot be read: ${messageOf(error).split(",")[0]}`);
   }
 }
 
-function wrong({ setting, path }: NamedFile, why: string): TypeError {
+function fileError({ setting, path }: NamedFile, why: string): TypeError {
   return new TypeError(`The file ${path}, which ${setting} names, cannot be used: ${why}.`);
 }

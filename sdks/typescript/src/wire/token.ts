@@ -22,7 +22,7 @@ export function callCredentials(source: TokenSource, setting: string): CallCrede
     return metadata && credentials.createFromMetadataGenerator((_call, done) => done(null, metadata));
   }
   return credentials.createFromMetadataGenerator((_call, done) => {
-    ask(source).then(
+    fetchToken(source).then(
       (token) => {
         try {
           done(null, metadataOf(token, `the result of the function in ${setting}`) ?? new Metadata());
@@ -51,7 +51,7 @@ function metadataOf(token: unknown, setting: string): Metadata | undefined {
 }
 
 /** Calls the token function with a timeout. */
-async function ask(source: () => string | PromiseLike<string>): Promise<string> {
+async function fetchToken(source: () => string | PromiseLike<string>): Promise<string> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_resolve, reject) => {
     timer = setTimeout(() => reject(new Error(`it returned no token within ${TOKEN_TIMEOUT_MS} ms`)), TOKEN_TIMEOUT_MS);

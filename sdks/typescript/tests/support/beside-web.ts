@@ -8,9 +8,9 @@ import type { AddressInfo } from "node:net";
 import { defineActor, serve, silentLogger } from "@callboard/sdk";
 
 const actor = defineActor({ type: "Page", initial: () => ({}), actions: { show: () => "shown" } });
-const [, , patience] = process.argv;
-const drainTimeout = Number(patience ?? 600_000);
-const host = await serve({ actors: [actor], drainTimeout, ...(patience === undefined && { logger: silentLogger }) });
+const [, , timeout] = process.argv;
+const drainTimeout = Number(timeout ?? 600_000);
+const host = await serve({ actors: [actor], drainTimeout, ...(timeout === undefined && { logger: silentLogger }) });
 const web = createServer((_request, response) => {
   process.send?.("asked");
   process.once("message", () => {

@@ -13,7 +13,7 @@ import type { AnyActor, Client } from "@callboard/sdk";
 import { connect, serve, silentLogger } from "@callboard/sdk";
 
 /** A generous timeout, even for a busy machine. */
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 const POLL_MS = 20;
 
 const ends: (() => unknown)[] = [];
@@ -47,14 +47,14 @@ export async function realNode(...actors: AnyActor[]): Promise<{ server: string;
   const first = await createInterface(node.stdout)[Symbol.asyncIterator]().next();
   const { address: server } = JSON.parse(first.value as string) as { address: string };
   const host = await serve({ actors, server, logger: silentLogger, handleSignals: false, version: "v7" });
-  const client = connect({ server, timeout: PATIENCE_MS });
+  const client = connect({ server, timeout: TIMEOUT_MS });
   ends.push(() => (client.close(), host.stop()));
   return { server, client };
 }
 
 /** Polls until the result is as wanted. A node may update its turn statistics after it has replied. */
 export async function until<T>(ask: () => Promise<T>, wanted: (answer: T) => boolean): Promise<T> {
-  for (const end = Date.now() + PATIENCE_MS; ; await setTimeout(POLL_MS)) {
+  for (const end = Date.now() + TIMEOUT_MS; ; await setTimeout(POLL_MS)) {
     const answer = await ask();
     if (wanted(answer) || Date.now() > end) {
       return answer;

@@ -1,21 +1,21 @@
 /** Finds fields of the initial state that a stored state lacks, which is a common cause of failures after a deploy. */
 import type { Binding } from "../binding.js";
-import { isNothing, jsonText } from "../codec.js";
+import { isNoValue, jsonText } from "../codec.js";
 import { isCallboardError } from "../errors.js";
 import type { ReadState } from "../state.js";
 
 /** The missing fields that were already reported for each type. */
-const told = new WeakMap<Binding, Set<string>>();
+const reported = new WeakMap<Binding, Set<string>>();
 
 /** Returns the fields of the initial state that a stored state lacks after migration. Only checks JSON states. */
-function missingIn(read: ReadState | undefined, binding: Binding): string[] {
+function missingFields(read: ReadState | undefined, binding: Binding): string[] {
   if (typeof read?.form !== "string") {
     return [];
   }
   try {
     const first = binding.state.write(binding.initial(), undefined)?.payload;
     const stored = JSON.parse(read.form) as unknown;
-    return isNothing(first) || !isObject(stored)
+    return isNoValue(first) || !isObject(stored)
       ? []
       : Object.keys(JSON.parse(jsonText(first)) as object).filter((name) => !Object.hasOwn(stored, name));
   } catch {
@@ -28,10 +28,10 @@ function missingIn(read: ReadState | undefined, binding: Binding): string[] {
  * Returns the missing fields that have not yet been reported for this type. Thousands of states may lack the same
  * field.
  */
-export function newlyMissingIn(read: ReadState | undefined, binding: Binding): string[] {
-  const known = told.get(binding) ?? new Set();
-  const names = missingIn(read, binding).filter((name) => !known.has(name));
-  told.set(binding, new Set([...known, ...names]));
+export function unreportedMissingFields(read: ReadState | undefined, binding: Binding): string[] {
+  const known = reported.get(binding) ?? new Set();
+  const names = missingFields(read, binding).filter((name) => !known.has(name));
+  reported.set(binding, new Set([...known, ...names]));
   return names;
 }
 
@@ -39,8 +39,8 @@ export function newlyMissingIn(read: ReadState | undefined, binding: Binding): s
  * Adds the state's missing fields to an action's error, to explain messages such as "Cannot read properties of
  * undefined".
  */
-export function withMissing(error: unknown, read: ReadState | undefined, binding: Binding): unknown {
-  const names = error instanceof Error && !isCallboardError(error) ? missingIn(read, binding) : [];
+export function withMissingFields(error: unknown, read: ReadState | undefined, binding: Binding): unknown {
+  const names = error instanceof Error && !isCallboardError(error) ? missingFields(read, binding) : [];
   if (!(error instanceof Error) || names.length === 0) {
     return error;
   }

@@ -4,7 +4,7 @@
  * waiting.
  */
 import type { Execution } from "../turn/execution.js";
-import type { Lane } from "./lane.js";
+import type { TurnQueue } from "./turn-queue.js";
 
 /** How long the scheduler starts turns before it yields to the event loop. */
 const SLICE_MS = 20;
@@ -21,24 +21,24 @@ const ALIVE_SHARE = 1 / 3;
 const ROUNDS = 3;
 
 /** Runs ready turn queues in order, in time slices. */
-export class ReadyLanes {
-  readonly #lanes = new Set<Lane>();
-  readonly #sayAlive: (turns: readonly Execution[]) => void;
+export class TurnScheduler {
+  readonly #queues = new Set<TurnQueue>();
+  readonly #sendHeartbeat: (turns: readonly Execution[]) => void;
   #scheduled = false;
   #sinceMs: number | undefined;
-  #saidMs = 0;
+  #lastHeartbeatMs = 0;
 
-  constructor(sayAlive: (turns: readonly Execution[]) => void) {
-    this.#sayAlive = sayAlive;
+  constructor(sendHeartbeat: (turns: readonly Execution[]) => void) {
+    this.#sendHeartbeat = sendHeartbeat;
   }
 
   /** Schedules queues after the ones that are already waiting. */
-  add(lanes: Iterable<Lane>): void {
-    if (this.#lanes.size === 0) {
-      this.#saidMs = Date.now();
+  add(queues: Iterable<TurnQueue>): void {
+    if (this.#queues.size === 0) {
+      this.#lastHeartbeatMs = Date.now();
     }
-    for (const lane of lanes) {
-      this.#lanes.add(lane);
+    for (const queue of queues) {
+      this.#queues.add(queue);
     }
     if (!this.#scheduled) {
       this.#run();
@@ -47,27 +47,27 @@ export class ReadyLanes {
 
   /** Removes all queues. */
   clear(): void {
-    this.#lanes.clear();
+    this.#queues.clear();
   }
 
   #run(): void {
     this.#scheduled = false;
     const sinceMs = (this.#sinceMs ??= this.#beginSlice());
     const hasTime = (): boolean => Date.now() - sinceMs < SLICE_MS;
-    for (const lane of this.#lanes) {
+    for (const queue of this.#queues) {
       if (!hasTime()) {
         this.#scheduled = true;
-        this.#tellWaiting();
+        this.#heartbeatWaitingTurns();
         inRounds(ROUNDS, () => this.#run());
         return;
       }
-      this.#lanes.delete(lane);
-      const { head } = lane;
+      this.#queues.delete(queue);
+      const { head } = queue;
       if (head !== undefined && !head.begun && Date.now() - head.receivedMs > LONG_WAIT_MS) {
-        this.#sayAlive([head]);
+        this.#sendHeartbeat([head]);
       }
-      if (!lane.pump(hasTime)) {
-        this.#lanes.add(lane);
+      if (!queue.pump(hasTime)) {
+        this.#queues.add(queue);
       }
     }
   }
@@ -83,12 +83,12 @@ export class ReadyLanes {
     return Date.now();
   }
 
-  #tellWaiting(): void {
-    const heads = [...this.#lanes].flatMap(({ head }) => (head === undefined || head.begun ? [] : [head]));
+  #heartbeatWaitingTurns(): void {
+    const heads = [...this.#queues].flatMap(({ head }) => (head === undefined || head.begun ? [] : [head]));
     const shortestMs = Math.min(...heads.map(({ spec }) => spec.timeoutMs || Infinity));
-    if (Date.now() - this.#saidMs >= Math.min(shortestMs * ALIVE_SHARE, LONG_WAIT_MS)) {
-      this.#saidMs = Date.now();
-      this.#sayAlive(heads);
+    if (Date.now() - this.#lastHeartbeatMs >= Math.min(shortestMs * ALIVE_SHARE, LONG_WAIT_MS)) {
+      this.#lastHeartbeatMs = Date.now();
+      this.#sendHeartbeat(heads);
     }
   }
 }

@@ -4,12 +4,12 @@
  */
 import type { Client as Channel, ServiceError } from "@grpc/grpc-js";
 
-import { errorFromStatus, SENT_AWAY } from "../client/status.js";
+import { errorFromStatus, AUTH_REASONS } from "../client/status.js";
 import type { CallboardError } from "../errors.js";
 import { isCallboardError } from "../errors.js";
 import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
 import { HostService } from "../gen/callboard/host/v1/host_pb.js";
-import type { Access } from "../wire/access.js";
+import type { ChannelFactory } from "../wire/channel-factory.js";
 import { Backoff, RECONNECT_MAX_MS, REFUSED_MAX_MS } from "../wire/backoff.js";
 import type { SessionConfig } from "./session.js";
 import { Session } from "./session.js";
@@ -23,51 +23,51 @@ const REFUSALS: ReadonlySet<string> = new Set([
   "INCOMPATIBLE_TYPE",
   "INVALID_ARGUMENT",
   "UNKNOWN_SYSTEM",
-  ...SENT_AWAY,
+  ...AUTH_REASONS,
 ]);
 
 const CONNECT_PATH = `/${HostService.typeName}/${HostService.method.connect.name}`;
 
 /** The callbacks from a connection to its `ConnectionManager`. */
-export interface LinkEvents {
+export interface ConnectionEvents {
   /** Returns the credits to announce in the Hello of a new session. */
   credits(): number;
   /** The node sent Welcome. Returns false if another connection already serves that node. */
-  welcomed(link: Link, welcome: Welcome): boolean;
+  welcomed(link: NodeConnection, welcome: Welcome): boolean;
   /** The node sent the cluster's current membership. */
   topology(topology: Topology): void;
   /** The node has registered the types. */
-  registered(link: Link): void;
+  registered(link: NodeConnection): void;
   /** The session ended or could not be opened. `answered` is true if the node had sent Welcome. */
-  lost(link: Link, answered: boolean): void;
+  lost(link: NodeConnection, answered: boolean): void;
   /**
    * The node rejected the host with a non-retryable error. Returns true if the host stops, or false to keep retrying.
    */
   refused(error: CallboardError): boolean;
   /** The connection has stopped permanently. */
-  ended(link: Link): void;
+  ended(link: NodeConnection): void;
 }
 
 /** Keeps a host connected to one node. */
-export class Link {
+export class NodeConnection {
   /** host:port of the node. */
   readonly address: string;
   /** Why there is no session, while `connected` is false. */
   problem = "not connected yet";
   readonly #config: SessionConfig;
-  readonly #access: Access;
-  readonly #events: LinkEvents;
+  readonly #access: ChannelFactory;
+  readonly #events: ConnectionEvents;
   readonly #backoff = new Backoff(RECONNECT_BASE_MS, REFUSED_MAX_MS);
   #session: Session | undefined;
   #timer: NodeJS.Timeout | undefined;
   #welcomed = false;
   #registered = false;
   #everRegistered = false;
-  #complained = false;
+  #failureLogged = false;
   #stopping = false;
-  #over = false;
+  #finished = false;
 
-  constructor(address: string, config: SessionConfig, access: Access, events: LinkEvents) {
+  constructor(address: string, config: SessionConfig, access: ChannelFactory, events: ConnectionEvents) {
     this.address = address;
     this.#config = config;
     this.#access = access;
@@ -119,7 +119,7 @@ export class Link {
     try {
       channel = this.#access.open(this.address);
     } catch (error) {
-      this.#again(error as Error);
+      this.#reconnect(error as Error);
       return;
     }
     const stream = channel.makeBidiStreamRequest(
@@ -158,7 +158,7 @@ export class Link {
       types: [...this.#config.bindings.keys()].join(","),
     });
     this.#everRegistered = true;
-    this.#complained = false;
+    this.#failureLogged = false;
     this.#events.registered(this);
   }
 
@@ -169,7 +169,7 @@ export class Link {
       return;
     }
     const delay = Math.max(error.retryAfterMs, this.#backoff.next(error.retry === "never" ? Infinity : RECONNECT_MAX_MS));
-    this.#complain(error.retry === "never" ? "error" : "warn", "the node rejected the actor types", {
+    this.#logFailure(error.retry === "never" ? "error" : "warn", "the node rejected the actor types", {
       reason: error.reason,
       why: error.message,
     });
@@ -193,16 +193,16 @@ export class Link {
     if (this.#stopping) {
       this.#finish();
     } else {
-      this.#again(error);
+      this.#reconnect(error);
     }
   }
 
-  #again(error: Error | undefined): void {
+  #reconnect(error: Error | undefined): void {
     this.problem = error?.message ?? "the node closed the session";
     if (error === undefined) {
       this.#log("info", "the node closed the session; reconnecting", {});
     } else {
-      this.#complain("warn", "no session with the node; retrying", { reason: error.message });
+      this.#logFailure("warn", "no session with the node; retrying", { reason: error.message });
     }
     const wasRefused = error !== undefined && this.#isRefusal(error);
     this.#timer = setTimeout(() => this.#open(), this.#backoff.next(wasRefused ? Infinity : RECONNECT_MAX_MS));
@@ -219,9 +219,9 @@ export class Link {
   }
 
   /** Logs the first failure at the given level, and later ones at debug level until the types are registered again. */
-  #complain(level: "warn" | "error", message: string, facts: Readonly<Record<string, unknown>>): void {
-    this.#log(this.#complained ? "debug" : level, message, facts);
-    this.#complained = true;
+  #logFailure(level: "warn" | "error", message: string, facts: Readonly<Record<string, unknown>>): void {
+    this.#log(this.#failureLogged ? "debug" : level, message, facts);
+    this.#failureLogged = true;
   }
 
   #log(level: "debug" | "info" | "warn" | "error", message: string, facts: Readonly<Record<string, unknown>>): void {
@@ -229,8 +229,8 @@ export class Link {
   }
 
   #finish(): void {
-    if (!this.#over) {
-      this.#over = true;
+    if (!this.#finished) {
+      this.#finished = true;
       this.#events.ended(this);
     }
   }

@@ -5,20 +5,20 @@
 import type { BoundAction } from "../binding.js";
 
 /** The number of turns to check per action. Each check costs as much as encoding the state twice. */
-const TURNS_WATCHED = 100;
+const TURNS_CHECKED = 100;
 
 /** The number of turns that remain to be checked for each action. */
 const left = new WeakMap<BoundAction, number>();
 
 /** Returns true if the next turn of this read-only action should be checked, and counts that turn. */
-export function isWatched(action: BoundAction): boolean {
-  const turns = left.get(action) ?? TURNS_WATCHED;
+export function shouldCheckMutations(action: BoundAction): boolean {
+  const turns = left.get(action) ?? TURNS_CHECKED;
   left.set(action, turns - 1);
   return turns > 0;
 }
 
 /** Stops checking an action after its warning has been logged. */
-export function watchNoMore(action: BoundAction): void {
+export function stopCheckingMutations(action: BoundAction): void {
   left.set(action, 0);
 }
 
@@ -28,16 +28,16 @@ export function watchNoMore(action: BoundAction): void {
  */
 export function changedAt(before: unknown, after: unknown): string | undefined {
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length) {
-    return inOrder(before) === inOrder(after) ? undefined : changedMember(before, after, (index) => `[${index}]`);
+    return inOrder(before) === inOrder(after) ? undefined : changedField(before, after, (index) => `[${index}]`);
   }
   if (isObject(before) && isObject(after)) {
     const added = Object.keys(after).find((name) => !Object.hasOwn(before, name) && !isEmpty(after[name]));
-    return changedMember(before, after, (name) => `.${name}`) ?? (added === undefined ? undefined : `.${added}`);
+    return changedField(before, after, (name) => `.${name}`) ?? (added === undefined ? undefined : `.${added}`);
   }
   return before === after ? undefined : "";
 }
 
-function changedMember(before: object, after: object, shown: (name: string) => string): string | undefined {
+function changedField(before: object, after: object, shown: (name: string) => string): string | undefined {
   for (const [name, value] of Object.entries(before)) {
     const path = changedAt(value, (after as Readonly<Record<string, unknown>>)[name]);
     if (path !== undefined) {

@@ -2,7 +2,7 @@
  * The turn queue of an activation. Its turns run sequentially, each on the state that the previous one produced. Queues
  * of different activations run concurrently.
  */
-import type { ActorImage, Execution, TurnEnd } from "../turn/execution.js";
+import type { ActorImage, Execution, TurnCompletion } from "../turn/execution.js";
 
 /** Consecutive turns that arrived in one frame, and the state that the first of them starts from. */
 export interface Run {
@@ -11,28 +11,28 @@ export interface Run {
 }
 
 /** The events that a turn queue reports to its session. */
-export interface LaneEvents {
+export interface TurnQueueEvents {
   /** An asynchronous turn has finished, so `pump` can be called again. */
-  ready(lane: Lane): void;
+  ready(queue: TurnQueue): void;
   /** A turn did not finish synchronously, so it needs a timeout timer. */
   started(turn: Execution): void;
   /** A turn finished. Returns the result that was sent, which is an error if the original exceeded a limit. */
-  finished(turn: Execution, end: TurnEnd): TurnEnd;
+  finished(turn: Execution, end: TurnCompletion): TurnCompletion;
   /** The queue is empty. */
-  idle(lane: Lane): void;
+  idle(queue: TurnQueue): void;
 }
 
 /** The turns of one activation, in order. */
-export class Lane {
+export class TurnQueue {
   /** Identifies the actor and its activation. */
   readonly id: string;
-  readonly #events: LaneEvents;
+  readonly #events: TurnQueueEvents;
   readonly #runs: Run[] = [];
   #image: ActorImage | undefined;
   #position = 0;
   #busy = false;
 
-  constructor(id: string, events: LaneEvents) {
+  constructor(id: string, events: TurnQueueEvents) {
     this.id = id;
     this.#events = events;
   }
@@ -79,7 +79,7 @@ export class Lane {
     return true;
   }
 
-  #finish(turn: Execution, run: Run, end: TurnEnd): void {
+  #finish(turn: Execution, run: Run, end: TurnCompletion): void {
     const sent = this.#events.finished(turn, end);
     if (sent.workflow?.delete === true) {
       this.#image = { state: undefined, tags: {} };

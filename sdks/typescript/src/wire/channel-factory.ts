@@ -39,14 +39,14 @@ export interface ServerOptions {
 }
 
 /** A parsed server address. */
-interface Place {
+interface ServerAddress {
   readonly address: string;
   /** True for https://, false for http://, and undefined without a prefix. */
   readonly encrypted: boolean | undefined;
 }
 
 /** Opens the gRPC channels of one client or host. */
-export class Access {
+export class ChannelFactory {
   /** The configured host:port addresses, in order and without duplicates. There is at least one. */
   readonly addresses: readonly string[];
   readonly #own: ChannelCredentials | undefined;
@@ -56,7 +56,7 @@ export class Access {
   readonly #token: CallCredentials | undefined;
   readonly #encrypted: boolean;
   /** True if an address has an explicit http:// prefix, which permits sending the token unencrypted. */
-  readonly #clearIsFine: boolean;
+  readonly #allowsPlaintext: boolean;
 
   /** @throws TypeError if the settings are invalid. They are checked here instead of on the first call. */
   constructor(options: ServerOptions) {
@@ -66,17 +66,17 @@ export class Access {
     this.#certKey = fileOf(options.certKey, "certKey", "CALLBOARD_CERT_KEY");
     const token = options.token ?? variable("CALLBOARD_TOKEN") ?? "";
     this.#token = callCredentials(token, options.token === undefined ? "CALLBOARD_TOKEN" : "token");
-    const places = placesOf(options.server ?? variable("CALLBOARD_SERVER") ?? "");
+    const places = parseAddresses(options.server ?? variable("CALLBOARD_SERVER") ?? "");
     this.addresses = [...new Set(places.map(({ address }) => address))];
     const hasFiles = (this.#ca ?? this.#cert ?? this.#certKey) !== undefined;
     this.#encrypted = this.#own === undefined ? areEncrypted(places, hasFiles) : isSecure(this.#own);
-    this.#clearIsFine = places.some(({ encrypted }) => encrypted === false);
+    this.#allowsPlaintext = places.some(({ encrypted }) => encrypted === false);
     this.#credentials();
     places.forEach(({ address, encrypted }) => this.#checkToken(address, encrypted === false));
   }
 
   /** True if certificates come from files, so a new channel may load newer ones. */
-  get isRenewed(): boolean {
+  get reloadsCertificates(): boolean {
     return this.#own === undefined && this.#encrypted && (this.#ca ?? this.#cert) !== undefined;
   }
 
@@ -87,7 +87,7 @@ export class Access {
    * @throws Error if the address is invalid, or the token would be sent unencrypted.
    */
   open(address: string, failover = false): Client {
-    this.#checkToken(address, this.#clearIsFine);
+    this.#checkToken(address, this.#allowsPlaintext);
     return openChannel(address, this.#credentials(), this.#token, failover);
   }
 
@@ -115,8 +115,8 @@ export class Access {
     }
   }
 
-  #checkToken(address: string, clearIsFine: boolean): void {
-    if (this.#token !== undefined && !this.#encrypted && !clearIsFine && !isLocal(address)) {
+  #checkToken(address: string, allowsPlaintext: boolean): void {
+    if (this.#token !== undefined && !this.#encrypted && !allowsPlaintext && !isLocal(address)) {
       throw new TypeError(
         `The token was not sent to ${address}, because the connection is not encrypted. Prefix the address with https://, ` +
           "set ca (CALLBOARD_CA), or prefix it with http:// if the network is trusted.",
@@ -130,7 +130,7 @@ function fileOf(given: string | undefined, option: string, name: string): NamedF
   return path === "" ? undefined : { setting: given === undefined ? name : option, path };
 }
 
-function placesOf(given: string | readonly string[]): readonly Place[] {
+function parseAddresses(given: string | readonly string[]): readonly ServerAddress[] {
   const places = (typeof given === "string" ? [given] : given)
     .flatMap((text) => text.split(","))
     .map((text) => /^(?:http(s?):\/\/)?(.*?)\/?$/i.exec(text.trim()) ?? [])
@@ -140,7 +140,7 @@ function placesOf(given: string | readonly string[]): readonly Place[] {
 }
 
 /** Returns true if the addresses use TLS. Throws if only some of them do. */
-function areEncrypted(places: readonly Place[], hasFiles: boolean): boolean {
+function areEncrypted(places: readonly ServerAddress[], hasFiles: boolean): boolean {
   const kinds = new Set(places.map(({ encrypted = hasFiles }) => encrypted));
   if (kinds.size > 1) {
     const shown = places.map(({ address, encrypted = hasFiles }) => `${encrypted ? "https" : "http"}://${address}`).join(", ");

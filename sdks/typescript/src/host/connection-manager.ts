@@ -4,10 +4,10 @@
  */
 import type { CallboardError } from "../errors.js";
 import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
-import type { Access } from "../wire/access.js";
-import type { LinkEvents } from "./link.js";
-import { Link } from "./link.js";
-import { Roster } from "./roster.js";
+import type { ChannelFactory } from "../wire/channel-factory.js";
+import type { ConnectionEvents } from "./node-connection.js";
+import { NodeConnection } from "./node-connection.js";
+import { NodeDirectory } from "./node-directory.js";
 import type { SessionConfig } from "./session.js";
 
 /** Which nodes a host serves: all nodes of the cluster, or only the configured one. */
@@ -24,8 +24,8 @@ export interface HostHealth {
 }
 
 /** The configuration of a `ConnectionManager`. */
-export interface FleetConfig extends SessionConfig {
-  readonly access: Access;
+export interface ConnectionManagerConfig extends SessionConfig {
+  readonly access: ChannelFactory;
   readonly mode: HostMode;
   /** The maximum number of concurrent turns across all sessions. */
   readonly credits: number;
@@ -33,30 +33,30 @@ export interface FleetConfig extends SessionConfig {
 }
 
 /** Keeps a host connected to its nodes, and divides its credits among them. */
-export class Fleet implements LinkEvents {
+export class ConnectionManager implements ConnectionEvents {
   /** Resolves when the types are first registered. Rejects if a node rejects them. */
   readonly ready: Promise<void>;
   /** Resolves when the last session has ended. */
   readonly closed: Promise<void>;
 
-  readonly #config: FleetConfig;
-  readonly #roster: Roster;
-  readonly #links = new Map<string, Link>();
+  readonly #config: ConnectionManagerConfig;
+  readonly #directory: NodeDirectory;
+  readonly #connections = new Map<string, NodeConnection>();
   /** Connections that were removed and are finishing their running turns. */
-  readonly #leaving = new Set<Link>();
+  readonly #draining = new Set<NodeConnection>();
   #everRegistered = false;
   #stopping = false;
   #becomeReady!: () => void;
   #failReady!: (error: Error) => void;
   #becomeClosed!: () => void;
 
-  constructor(config: FleetConfig) {
+  constructor(config: ConnectionManagerConfig) {
     const { addresses } = config.access;
     if (config.mode === "sidecar" && addresses.length > 1) {
       throw new TypeError(`A sidecar host serves one node, but it was given ${addresses.join(", ")}.`);
     }
     this.#config = config;
-    this.#roster = new Roster(addresses, config.mode === "cluster");
+    this.#directory = new NodeDirectory(addresses, config.mode === "cluster");
     this.ready = new Promise((resolve, reject) => {
       this.#becomeReady = resolve;
       this.#failReady = reject;
@@ -65,17 +65,17 @@ export class Fleet implements LinkEvents {
     this.closed = new Promise((resolve) => {
       this.#becomeClosed = resolve;
     });
-    this.#adjust();
+    this.#reconcile();
   }
 
   /** True while at least one node can send turns. */
   get connected(): boolean {
-    return [...this.#links.values()].some((link) => link.connected);
+    return [...this.#connections.values()].some((link) => link.connected);
   }
 
   /** Returns the current connection status. */
   health(): HostHealth {
-    const links = [...this.#links.values()];
+    const links = [...this.#connections.values()];
     const nodes = links.filter((link) => link.connected).map(({ address }) => address);
     const problems = links.map(({ address, problem }) => `no session with ${address}: ${problem}`).join("; ");
     const reason = this.#stopping ? "the host is shutting down" : nodes.length === 0 ? problems : undefined;
@@ -86,9 +86,9 @@ export class Fleet implements LinkEvents {
   async stop(permanent: boolean): Promise<void> {
     if (!this.#stopping) {
       this.#stopping = true;
-      const links = [...this.#links.values()];
-      this.#links.clear();
-      links.forEach((link) => this.#leaving.add(link));
+      const links = [...this.#connections.values()];
+      this.#connections.clear();
+      links.forEach((link) => this.#draining.add(link));
       links.forEach((link) => link.stop(this.#config.drainMs, permanent));
       this.#closeIfDone();
     }
@@ -103,21 +103,21 @@ export class Fleet implements LinkEvents {
   }
 
   /** @internal */
-  welcomed(link: Link, { nodeId, nodes }: Welcome): boolean {
-    const serves = this.#roster.welcomed(link.address, nodeId, nodes);
+  welcomed(link: NodeConnection, { nodeId, nodes }: Welcome): boolean {
+    const serves = this.#directory.welcomed(link.address, nodeId, nodes);
     if (!serves) {
-      this.#links.delete(link.address);
-      this.#leaving.add(link);
+      this.#connections.delete(link.address);
+      this.#draining.add(link);
     }
     // Defer, so that the connection is marked as live before the credits are redistributed.
-    queueMicrotask(() => this.#adjust());
+    queueMicrotask(() => this.#reconcile());
     return serves;
   }
 
   /** @internal */
   topology({ viewVersion, nodes }: Topology): void {
-    this.#roster.topology(viewVersion, nodes);
-    this.#adjust();
+    this.#directory.topology(viewVersion, nodes);
+    this.#reconcile();
   }
 
   /** @internal */
@@ -127,13 +127,13 @@ export class Fleet implements LinkEvents {
   }
 
   /** @internal */
-  lost(link: Link, answered: boolean): void {
+  lost(link: NodeConnection, answered: boolean): void {
     if (answered) {
-      this.#roster.closed(link.address);
-    } else if (this.#links.get(link.address) === link) {
-      this.#roster.failed(link.address);
+      this.#directory.closed(link.address);
+    } else if (this.#connections.get(link.address) === link) {
+      this.#directory.failed(link.address);
     }
-    this.#adjust();
+    this.#reconcile();
   }
 
   /** @internal */
@@ -149,35 +149,35 @@ export class Fleet implements LinkEvents {
   }
 
   /** @internal */
-  ended(link: Link): void {
-    this.#leaving.delete(link);
+  ended(link: NodeConnection): void {
+    this.#draining.delete(link);
     this.#closeIfDone();
   }
 
   // === reconciliation ===
 
   /** Opens and closes connections to match the directory's target addresses, then redistributes the credits. */
-  #adjust(): void {
+  #reconcile(): void {
     if (this.#stopping) {
       return;
     }
-    const wanted = this.#roster.wanted();
-    for (const [address, link] of this.#links) {
+    const wanted = this.#directory.wanted();
+    for (const [address, link] of this.#connections) {
       if (!wanted.has(address)) {
-        this.#links.delete(address);
-        this.#leaving.add(link);
+        this.#connections.delete(address);
+        this.#draining.add(link);
         link.stop(this.#config.drainMs, false);
       }
     }
     for (const address of wanted) {
-      if (!this.#links.has(address)) {
-        const link = new Link(address, this.#config, this.#config.access, this);
-        this.#links.set(address, link);
+      if (!this.#connections.has(address)) {
+        const link = new NodeConnection(address, this.#config, this.#config.access, this);
+        this.#connections.set(address, link);
         link.start();
       }
     }
     const share = this.#share(Math.max(1, this.#live()));
-    for (const link of this.#links.values()) {
+    for (const link of this.#connections.values()) {
       if (link.live) {
         link.setCredits(share);
       }
@@ -185,7 +185,7 @@ export class Fleet implements LinkEvents {
   }
 
   #live(): number {
-    return [...this.#links.values()].filter((link) => link.live).length;
+    return [...this.#connections.values()].filter((link) => link.live).length;
   }
 
   #share(sessions: number): number {
@@ -193,7 +193,7 @@ export class Fleet implements LinkEvents {
   }
 
   #closeIfDone(): void {
-    if (this.#stopping && this.#leaving.size === 0) {
+    if (this.#stopping && this.#draining.size === 0) {
       this.#failReady(new Error("The host was stopped before its actor types were registered."));
       this.#becomeClosed();
     }

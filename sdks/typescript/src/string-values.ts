@@ -6,7 +6,7 @@
  * @param name The name of the entries in error messages, such as "tags".
  * @throws TypeError if a value is not a string, number or boolean, because its string form would lose information.
  */
-export function textsOf(entries: Readonly<Record<string, unknown>>, name: string): Record<string, string> {
+export function toStringValues(entries: Readonly<Record<string, unknown>>, name: string): Record<string, string> {
   const texts: Record<string, string> = {};
   for (const [key, value] of Object.entries(entries)) {
     if (typeof value === "string" || typeof value === "boolean" || typeof value === "bigint" || Number.isFinite(value)) {

@@ -10,23 +10,23 @@ import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 
 /** The actor and action that started some work. */
-export interface Caller {
+export interface ActionOrigin {
   readonly actor: ActorAddress;
   readonly action: string;
 }
 
-const callers = new WeakMap<object, Caller>();
+const callers = new WeakMap<object, ActionOrigin>();
 const loggers = new Set<Logger>();
-const running = new AsyncLocalStorage<Caller>();
+const running = new AsyncLocalStorage<ActionOrigin>();
 
 /** Associates an error with its action, because the error may surface after the turn. Returns the error. */
-export function errorOf<E extends object>(caller: Caller, error: E): E {
+export function attributeError<E extends object>(caller: ActionOrigin, error: E): E {
   callers.set(error, caller);
   return error;
 }
 
 /** Runs an action in an async context, so that its unawaited work can be attributed to it. */
-export function runAs<T>(caller: Caller, action: () => T): T {
+export function runAs<T>(caller: ActionOrigin, action: () => T): T {
   return running.run(caller, action);
 }
 
@@ -34,7 +34,7 @@ export function runAs<T>(caller: Caller, action: () => T): T {
  * Installs process handlers that log unhandled errors from actions instead of exiting. Returns a function that removes
  * them.
  */
-export function outliveStrays(logger: Logger): () => void {
+export function handleUnawaitedErrors(logger: Logger): () => void {
   if (loggers.size === 0) {
     process.on("unhandledRejection", onUnhandled);
     process.on("uncaughtExceptionMonitor", onUncaught);
@@ -72,11 +72,11 @@ function onUncaught(error: unknown): void {
   }
 }
 
-function callerOf(error: unknown): Caller | undefined {
+function callerOf(error: unknown): ActionOrigin | undefined {
   return typeof error === "object" && error !== null ? callers.get(error) : undefined;
 }
 
-function report(message: string, { actor, action }: Caller, error: unknown): void {
+function report(message: string, { actor, action }: ActionOrigin, error: unknown): void {
   const [logger] = loggers;
   logger?.log("error", message, { actor: addressText(actor), action, error });
 }

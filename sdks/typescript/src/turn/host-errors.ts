@@ -1,6 +1,6 @@
 /** Errors that the host itself generates for a turn. */
 import { CallboardError, Code, errorToWire } from "../errors.js";
-import type { AbortCause, TurnEnd, TurnSpec } from "./execution.js";
+import type { AbortCause, TurnCompletion, TurnSpec } from "./execution.js";
 
 /** Returns the error for an aborted turn's signal and pending calls. */
 export function abortError(cause: AbortCause): CallboardError {
@@ -23,7 +23,7 @@ export function abortError(cause: AbortCause): CallboardError {
 }
 
 /** Builds the result of a turn that the host rejects without running the action. */
-export function refused(error: CallboardError): TurnEnd {
+export function refused(error: CallboardError): TurnCompletion {
   return { outcome: { case: "error", value: errorToWire(error, false) } };
 }
 

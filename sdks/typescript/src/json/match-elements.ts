@@ -4,7 +4,7 @@
  */
 import { writeJson } from "./write.js";
 
-type Members = Readonly<Record<string, unknown>>;
+type JsonObject = Readonly<Record<string, unknown>>;
 type List = readonly unknown[];
 type Place = number | undefined;
 
@@ -12,8 +12,8 @@ type Place = number | undefined;
  * The fields that can identify an element, if every element has a unique value. The last one covers a `Map` that is
  * stored as an array of entries.
  */
-const NAMES = ["id", "_id", "uuid", "key", "sku", "name", "first of an entry"] as const;
-type Name = (typeof NAMES)[number];
+const ID_FIELDS = ["id", "_id", "uuid", "key", "sku", "name", "first of an entry"] as const;
+type Name = (typeof ID_FIELDS)[number];
 
 /** The positions that an array's elements had before the turn. */
 export interface Origins {
@@ -25,21 +25,21 @@ export interface Origins {
 
 /** Finds the previous index of each element of an array. */
 export function originsOf(before: List, after: List): Origins {
-  const name = NAMES.find((each) => areNamedBy(before, each) && areNamedBy(after, each));
+  const name = ID_FIELDS.find((each) => areNamedBy(before, each) && areNamedBy(after, each));
   if (name !== undefined) {
     const places = new Map(before.map((element, place) => [nameOf(element, name), place]));
     return { origins: after.map((element) => places.get(nameOf(element, name))), sure: true };
   }
-  const said = before.map(textOf);
-  const says = after.map(textOf);
+  const oldText = before.map(textOf);
+  const newTexts = after.map(textOf);
   if (before.length !== after.length) {
-    return { origins: unchanged(said, says), sure: false };
+    return { origins: matchUnchanged(oldText, newTexts), sure: false };
   }
-  const changed = says.filter((text, place) => text !== said[place]).length;
+  const changed = newTexts.filter((text, place) => text !== oldText[place]).length;
   const origins =
     changed <= 1
-      ? after.map((_element, place) => (keepsWords(place, before, after) ? place : undefined))
-      : stayed(before, after, unchanged(said, says));
+      ? after.map((_element, place) => (keepsIdentity(place, before, after) ? place : undefined))
+      : matchByPosition(before, after, matchUnchanged(oldText, newTexts));
   return { origins, sure: false };
 }
 
@@ -47,10 +47,10 @@ export function originsOf(before: List, after: List): Origins {
  * Matches elements whose JSON is unchanged, at any position. Identical elements are matched only if their count is
  * unchanged, because otherwise it is unknown which one was removed.
  */
-function unchanged(said: readonly string[], says: readonly string[]): Place[] {
-  const origins: Place[] = says.map(() => undefined);
-  const earlier = placesOf(said);
-  for (const [text, places] of placesOf(says)) {
+function matchUnchanged(oldText: readonly string[], newTexts: readonly string[]): Place[] {
+  const origins: Place[] = newTexts.map(() => undefined);
+  const earlier = placesOf(oldText);
+  for (const [text, places] of placesOf(newTexts)) {
     const from = earlier.get(text);
     if (from?.length === places.length) {
       places.forEach((place, nth) => (origins[place] = from[nth]));
@@ -63,11 +63,11 @@ function unchanged(said: readonly string[], says: readonly string[]): Place[] {
  * Also matches elements that kept their index and have a unique, unchanged set of string fields, for example because
  * only their numbers changed.
  */
-function stayed(before: List, after: List, origins: readonly Place[]): Place[] {
-  const earlier = placesOf(before.map(wordsOf));
-  const now = placesOf(after.map(wordsOf));
+function matchByPosition(before: List, after: List, origins: readonly Place[]): Place[] {
+  const earlier = placesOf(before.map(signatureOf));
+  const now = placesOf(after.map(signatureOf));
   return after.map((element, place) => {
-    const words = wordsOf(element);
+    const words = signatureOf(element);
     const isAlone = words !== "" && earlier.get(words)?.length === 1 && now.get(words)?.length === 1;
     return origins[place] ?? (isAlone && earlier.get(words)?.[0] === place && !origins.includes(place) ? place : undefined);
   });
@@ -78,7 +78,7 @@ function nameOf(element: unknown, name: Name): unknown {
     // A numeric first item may be a rank that moves between elements, so it does not identify one.
     return Array.isArray(element) && typeof element[0] === "string" ? element[0] : undefined;
   }
-  return isMembers(element) ? element[name] : undefined;
+  return isJsonObject(element) ? element[name] : undefined;
 }
 
 function areNamedBy(list: List, name: Name): boolean {
@@ -105,16 +105,16 @@ export function textOf(element: unknown): string {
 }
 
 /** Returns a signature of an element: its string fields or, for an entry, its key. */
-function wordsOf(element: unknown): string {
+function signatureOf(element: unknown): string {
   if (Array.isArray(element)) {
-    return beginOf(element);
+    return entryKey(element);
   }
-  const words = isMembers(element) ? Object.entries(element).filter(([, value]) => typeof value === "string") : [];
+  const words = isJsonObject(element) ? Object.entries(element).filter(([, value]) => typeof value === "string") : [];
   return words.length === 0 ? "" : JSON.stringify(words);
 }
 
 /** Returns the key of a [key, value] entry, or "" if the array is not an entry. */
-function beginOf([first]: List): string {
+function entryKey([first]: List): string {
   return typeof first === "object" ? "" : textOf(first);
 }
 
@@ -122,21 +122,21 @@ function beginOf([first]: List): string {
  * Returns false if the element at an index was replaced, that is, if it kept none of the old element's unique string
  * fields.
  */
-function keepsWords(place: number, listBefore: List, listAfter: List): boolean {
+function keepsIdentity(place: number, listBefore: List, listAfter: List): boolean {
   const before = listBefore[place];
   const after = listAfter[place];
   if (Array.isArray(before) && Array.isArray(after)) {
-    return beginOf(before) === beginOf(after);
+    return entryKey(before) === entryKey(after);
   }
-  if (!isMembers(before) || !isMembers(after)) {
+  if (!isJsonObject(before) || !isJsonObject(after)) {
     return true;
   }
-  const said = wordsOf(before);
+  const oldText = signatureOf(before);
   const isShared = (name: string, word: unknown): boolean =>
-    listBefore.some((element, at) => at !== place && isMembers(element) && element[name] === word);
+    listBefore.some((element, at) => at !== place && isJsonObject(element) && element[name] === word);
   return (
-    said === "" ||
-    said === wordsOf(after) ||
+    oldText === "" ||
+    oldText === signatureOf(after) ||
     Object.entries(before).some(([name, word]) => typeof word === "string" && after[name] === word && !isShared(name, word))
   );
 }
@@ -147,12 +147,12 @@ export function dropsAny(read: unknown, known: unknown): boolean {
     return !Array.isArray(known) || read.some((element, place) => dropsAny(element, known[place]));
   }
   return (
-    isMembers(read) &&
-    (!isMembers(known) || Object.entries(read).some(([name, value]) => !Object.hasOwn(known, name) || dropsAny(value, known[name])))
+    isJsonObject(read) &&
+    (!isJsonObject(known) || Object.entries(read).some(([name, value]) => !Object.hasOwn(known, name) || dropsAny(value, known[name])))
   );
 }
 
 /** Returns true if the value is a JSON object. */
-export function isMembers(value: unknown): value is Members {
+export function isJsonObject(value: unknown): value is JsonObject {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }

@@ -4,14 +4,14 @@
 import { isPlain } from "./plain.js";
 
 /** An object or array instance, as it was decoded. */
-export interface Part {
+export interface IdentityTree {
   readonly value: object;
   /** The nested objects and arrays, keyed by field name or index. */
-  readonly inner: Readonly<Record<string, Part>>;
+  readonly inner: Readonly<Record<string, IdentityTree>>;
 }
 
 /** Returns the tree of object identities in a value, or undefined if it is neither a plain object nor an array. */
-export function partsOf(value: unknown, known = new Map<object, Part>()): Part | undefined {
+export function partsOf(value: unknown, known = new Map<object, IdentityTree>()): IdentityTree | undefined {
   if (!isPlain(value) && !Array.isArray(value)) {
     return undefined;
   }
@@ -19,7 +19,7 @@ export function partsOf(value: unknown, known = new Map<object, Part>()): Part |
   if (again !== undefined) {
     return again;
   }
-  const inner = Object.create(null) as Record<string, Part>;
+  const inner = Object.create(null) as Record<string, IdentityTree>;
   const part = { value, inner };
   known.set(value, part);
   for (const [name, member] of Object.entries(value)) {

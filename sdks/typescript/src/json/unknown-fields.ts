@@ -2,11 +2,11 @@
  * Preserves state fields that this version of the code does not know. A codec may drop such fields when it decodes.
  * During a rolling deploy they belong to the newer version, and must survive a turn on an older host.
  */
-import { dropsAny, isMembers, originsOf, textOf } from "./elements.js";
-import type { Part } from "./parts.js";
+import { dropsAny, isJsonObject, originsOf, textOf } from "./match-elements.js";
+import type { IdentityTree } from "./identity-tree.js";
 
 /** One value of the state before and after a turn, both as JSON and in decoded form. */
-interface Carried {
+interface StateVersions {
   /** The stored JSON. */
   readonly read: unknown;
   /** The stored JSON after decoding and encoding it again. It has only the fields that the codec knows. */
@@ -17,7 +17,7 @@ interface Carried {
    * The identities of the decoded objects before the turn; undefined if the decoded value is not a plain object or
    * array.
    */
-  readonly was: Part | undefined;
+  readonly was: IdentityTree | undefined;
   /** The decoded value after the turn. */
   readonly is: unknown;
 }
@@ -29,17 +29,17 @@ interface Carried {
  * @returns The paths of arrays and objects whose unknown fields were lost, because their owner could not be identified
  *   after the turn. Attaching them to the wrong element would corrupt the state.
  */
-export function carryUnknown(value: Carried, place: string): string[] {
+export function carryUnknown(value: StateVersions, place: string): string[] {
   const { read, known, written, was, is } = value;
   if (Array.isArray(read) && Array.isArray(known) && Array.isArray(written)) {
     return carryElements(read, known, written, value, place);
   }
-  if (!isMembers(read) || !isMembers(known) || !isMembers(written) || isAnother(known, written)) {
+  if (!isJsonObject(read) || !isJsonObject(known) || !isJsonObject(written) || hasDifferentId(known, written)) {
     return [];
   }
   return Object.entries(read).flatMap(([name, member]) => {
     if (Object.hasOwn(known, name)) {
-      const inner = { read: member, known: known[name], written: written[name], was: was?.inner[name], is: memberOf(is, name) };
+      const inner = { read: member, known: known[name], written: written[name], was: was?.inner[name], is: fieldOf(is, name) };
       const at = `${place}.${name}`;
       return isReplaced(inner) ? (dropsAny(member, inner.known) ? [at] : []) : carryUnknown(inner, at);
     }
@@ -54,7 +54,7 @@ function carryElements(
   read: readonly unknown[],
   known: readonly unknown[],
   written: readonly unknown[],
-  { was, is }: Carried,
+  { was, is }: StateVersions,
   place: string,
 ): string[] {
   const { origins, sure } =
@@ -64,22 +64,22 @@ function carryElements(
     if (origin === undefined) {
       return [];
     }
-    const inner = { read: read[origin], known: known[origin], written: element, was: was?.inner[origin], is: memberOf(is, index) };
+    const inner = { read: read[origin], known: known[origin], written: element, was: was?.inner[origin], is: fieldOf(is, index) };
     return carryUnknown(inner, `${place}[${index}]`);
   });
   // The unknown fields of a removed element are not a loss. Report one only if an unmatched element might be that
   // element.
-  const mayBeThere = !sure && origins.some((origin, index) => origin === undefined && isMembers(written[index]));
+  const mayBeThere = !sure && origins.some((origin, index) => origin === undefined && isJsonObject(written[index]));
   const left = mayBeThere && read.some((element, index) => !origins.includes(index) && dropsAny(element, known[index]));
   return left ? [...lost, place] : lost;
 }
 
-function memberOf(value: unknown, name: string | number): unknown {
+function fieldOf(value: unknown, name: string | number): unknown {
   return typeof value === "object" && value !== null ? (value as Record<string | number, unknown>)[name] : undefined;
 }
 
 /** Returns true if the two objects have different ids, which means that one replaced the other. */
-function isAnother(before: Readonly<Record<string, unknown>>, after: Readonly<Record<string, unknown>>): boolean {
+function hasDifferentId(before: Readonly<Record<string, unknown>>, after: Readonly<Record<string, unknown>>): boolean {
   return before["id"] !== undefined && after["id"] !== undefined && before["id"] !== after["id"];
 }
 
@@ -87,17 +87,17 @@ function isAnother(before: Readonly<Record<string, unknown>>, after: Readonly<Re
  * Returns true if the object may have been replaced with an unrelated one: it is a new instance, and shares no
  * distinctive field value with the old one. A modified copy, such as `{ ...card, name }`, does share one.
  */
-function isReplaced({ known, written, was, is }: Carried): boolean {
-  if (was === undefined || was.value === is || !isMembers(known) || !isMembers(written)) {
+function isReplaced({ known, written, was, is }: StateVersions): boolean {
+  if (was === undefined || was.value === is || !isJsonObject(known) || !isJsonObject(written)) {
     return false;
   }
-  const hasKept = ([name, before]: [string, unknown]): boolean => saysSomething(before) && textOf(before) === textOf(written[name]);
+  const hasKept = ([name, before]: [string, unknown]): boolean => isDistinctive(before) && textOf(before) === textOf(written[name]);
   return textOf(known) !== textOf(written) && !Object.entries(known).some(hasKept);
 }
 
 /**
  * Returns false for values too common to identify an object: booleans, zero, null, and empty strings and collections.
  */
-function saysSomething(value: unknown): boolean {
+function isDistinctive(value: unknown): boolean {
   return typeof value === "object" && value !== null ? Object.keys(value).length > 0 : Boolean(value) && value !== true;
 }

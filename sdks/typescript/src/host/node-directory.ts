@@ -13,18 +13,18 @@ export interface Member {
 }
 
 /** Tracks the cluster's nodes and the addresses that reach them. */
-export class Roster {
+export class NodeDirectory {
   readonly #configured: readonly string[];
   readonly #discovers: boolean;
   readonly #members = new Map<bigint, string>();
   /** Nodes that a Topology frame removed. An older Welcome must not add them again. */
   readonly #departed = new Set<bigint>();
   /** The node that last responded at each address. */
-  readonly #answered = new Map<string, bigint>();
+  readonly #nodeByAddress = new Map<string, bigint>();
   /** The address of each node's current session. */
-  readonly #held = new Map<bigint, string>();
+  readonly #sessionAddresses = new Map<bigint, string>();
   /** The address of each node's most recent session. It is tried first when that session is lost. */
-  readonly #last = new Map<bigint, string>();
+  readonly #lastAddresses = new Map<bigint, string>();
   /** Addresses at which the last connection attempt failed. */
   readonly #failing = new Set<string>();
   #live = 0;
@@ -41,12 +41,12 @@ export class Roster {
    */
   welcomed(address: string, nodeId: bigint, nodes: readonly Member[]): boolean {
     this.#failing.delete(address);
-    const before = this.#answered.get(address);
-    if (before !== undefined && before !== nodeId && this.#last.get(before) === address) {
-      this.#last.delete(before);
+    const before = this.#nodeByAddress.get(address);
+    if (before !== undefined && before !== nodeId && this.#lastAddresses.get(before) === address) {
+      this.#lastAddresses.delete(before);
     }
-    this.#answered.set(address, nodeId);
-    const holder = this.#held.get(nodeId);
+    this.#nodeByAddress.set(address, nodeId);
+    const holder = this.#sessionAddresses.get(nodeId);
     if (this.#discovers && nodeId !== 0n && holder !== undefined && holder !== address) {
       return false;
     }
@@ -56,8 +56,8 @@ export class Roster {
     }
     this.#live += 1;
     if (nodeId !== 0n) {
-      this.#held.set(nodeId, address);
-      this.#last.set(nodeId, address);
+      this.#sessionAddresses.set(nodeId, address);
+      this.#lastAddresses.set(nodeId, address);
     }
     for (const node of nodes) {
       if (this.#version === 0n || !(this.#members.has(node.nodeId) || this.#departed.has(node.nodeId))) {
@@ -88,9 +88,9 @@ export class Roster {
   /** Records the end of a session that had received a Welcome. */
   closed(address: string): void {
     this.#live -= 1;
-    const nodeId = this.#answered.get(address);
-    if (nodeId !== undefined && this.#held.get(nodeId) === address) {
-      this.#held.delete(nodeId);
+    const nodeId = this.#nodeByAddress.get(address);
+    if (nodeId !== undefined && this.#sessionAddresses.get(nodeId) === address) {
+      this.#sessionAddresses.delete(nodeId);
     }
     if (this.#live === 0) {
       // The next node to respond may belong to a new cluster, whose view versions start again from the beginning.
@@ -114,31 +114,31 @@ export class Roster {
     if (!this.#discovers) {
       return new Set(this.#configured);
     }
-    const told = new Set(this.#members.values());
+    const advertised = new Set(this.#members.values());
     const wanted = new Set<string>();
     for (const address of this.#configured) {
-      const server = this.#server(this.#answered.get(address), told);
+      const server = this.#server(this.#nodeByAddress.get(address), advertised);
       if (server === undefined || server === address) {
         wanted.add(address);
       }
     }
     for (const [nodeId, address] of this.#members) {
-      wanted.add(this.#server(nodeId, told) ?? address);
+      wanted.add(this.#server(nodeId, advertised) ?? address);
     }
     return wanted;
   }
 
   /** Returns the address to use for a node, or undefined if all of its addresses may be tried. */
-  #server(nodeId: bigint | undefined, told: ReadonlySet<string>): string | undefined {
+  #server(nodeId: bigint | undefined, advertised: ReadonlySet<string>): string | undefined {
     if (nodeId === undefined || nodeId === 0n) {
       return undefined;
     }
-    const held = this.#held.get(nodeId);
+    const held = this.#sessionAddresses.get(nodeId);
     if (held !== undefined) {
       return held;
     }
-    const last = this.#last.get(nodeId);
-    const tried = last !== undefined && !this.#failing.has(last) && (told.has(last) || this.isConfigured(last));
+    const last = this.#lastAddresses.get(nodeId);
+    const tried = last !== undefined && !this.#failing.has(last) && (advertised.has(last) || this.isConfigured(last));
     return tried ? last : undefined;
   }
 
