@@ -61,7 +61,7 @@ function client(options: Parameters<typeof connect>[0]): Client {
 
 const say = (from: Client, text = "hello"): Promise<string> => from.ref(echo, "k").say(text, { timeout: "2m" });
 
-test("a host serves all nodes of a cluster that encrypts and asks, and its actors know who called", async () => {
+test("a host serves all nodes of a cluster with TLS and authentication, and actors see the principal", async () => {
   const [one, two] = [await start(), await start()];
   const options = { actors: [who], logger: silentLogger, handleSignals: false };
   const serving = serve({ ...options, server: one.server, ca, token: "of-the-host" });
@@ -83,7 +83,7 @@ test("a host serves all nodes of a cluster that encrypts and asks, and its actor
   assert.deepEqual(reply(await first.next("result")), { principal: null, metadata: { tenant: "t" } });
 });
 
-test("calls over a stream and without one say who makes them, by token or certificate", async () => {
+test("stream and unary calls authenticate by token or certificate", async () => {
   const { server, visitors } = await start({ credentials: shows(ofNode, authority) });
   const identity = certify("cart", authority);
   let tokens = 0;
@@ -100,7 +100,7 @@ test("calls over a stream and without one say who makes them, by token or certif
   );
 });
 
-test("the environment says all of it, for programs that say nothing", async () => {
+test("all connection options can come from the environment", async () => {
   const { node, visitors } = await start();
   const given = { SERVER: node.address, CA: ca, TOKEN: "Bearer of-the-environment\r\n" };
   const names = Object.entries(given).map(([name, value]) => [`CALLBOARD_${name}`, value] as const);
@@ -117,7 +117,7 @@ test("the environment says all of it, for programs that say nothing", async () =
   assert.equal(visitors[0]?.authorization, "Bearer of-the-environment");
 });
 
-test("whoever is refused is told so, and is not sent again", async () => {
+test("a rejected call returns the auth error and is not retried", async () => {
   for (const reason of ["UNAUTHENTICATED", "PERMISSION_DENIED"] as const) {
     const code = Code[reason];
     const { server, visitors } = await start({ refuses: () => code });
@@ -129,7 +129,7 @@ test("whoever is refused is told so, and is not sent again", async () => {
   }
 });
 
-test("a host that is refused ends when it starts, and goes on trying once it has served", async () => {
+test("a rejected host fails at start-up, but keeps retrying if it was connected before", async () => {
   let isKnown = false;
   const lines: string[] = [];
   const { node, server } = await start({ refuses: () => (isKnown ? undefined : Code.UNAUTHENTICATED) });
@@ -165,7 +165,7 @@ test("a host that is refused ends when it starts, and goes on trying once it has
   assert.ok(!lines.join("\n").includes("of-the-host"));
 });
 
-test("calls under way outlive the end of a token that is renewed", async () => {
+test("pending calls survive the expiry of a token that is renewed", async () => {
   const ended = new Set<string>();
   const { node, server } = await start({
     refuses: ({ authorization = "" }) => (ended.has(authorization) ? Code.UNAUTHENTICATED : undefined),
@@ -207,7 +207,7 @@ test("files and tokens work as people paste them", async () => {
   assert.deepEqual(new Set(visitors.map(({ authorization }) => authorization)), new Set(["Bearer abc.def"]));
 });
 
-test("files that are no certificates are refused by their names, and nothing of a key is told", () => {
+test("invalid certificate files are rejected by name, without revealing the key", () => {
   const [empty, key] = [join(folder, "empty.pem"), readFileSync(ofNode.certKey, "utf8")];
   writeFileSync(empty, "");
   const server = "https://127.0.0.1:1";
@@ -227,7 +227,7 @@ test("files that are no certificates are refused by their names, and nothing of 
   refused({ cert: ofNode.cert, certKey: key }, /^certKey must be the path of a file/);
 });
 
-test("a token that no header can hold is refused without being told", async () => {
+test("a token that is not a valid header value is rejected without revealing it", async () => {
   for (const token of ["sesame\nopen", "sesame\u0007", "sésame", 17 as unknown as string]) {
     const isSilent = (error: Error): boolean => /^token is not a valid token/.test(error.message) && !/s.same/.test(inspect(error));
     assert.throws(() => connect({ token }), isSilent);
@@ -238,7 +238,7 @@ test("a token that no header can hold is refused without being told", async () =
   assert.ok(!inspect(client({ token: "sesame" }), { depth: 9, showHidden: true }).includes("sesame"));
 });
 
-test("a token goes in the clear only to this machine, or where somebody wrote http://", async () => {
+test("a token is sent unencrypted only to loopback or to an explicit http:// address", async () => {
   const node = await FakeNode.start(answer);
   nodes.push(node);
   assert.equal(await say(client({ server: node.address, token: "t" })), "hello");

@@ -54,7 +54,7 @@ function answer(batch: InvokeStreamRequest): InvokeStreamResponse {
   return create(InvokeStreamResponseSchema, { replies });
 }
 
-test("an invocation tells what the reply stands on", async () => {
+test("invoke returns the revision of its reply", async () => {
   const client = await start();
   const target = { system: "default", type: "Echo", key: "k" };
   const invoked = await client.invoke(target, echo.actions.say, "hello", { idempotencyKey: "id-1" });
@@ -141,7 +141,7 @@ test("a proxy of the environment is not asked for a server on this machine", asy
   }
 });
 
-test("what the node says when the caller's time is over is what the caller hears", async (t) => {
+test("a timed-out call fails with the node's own error", async (t) => {
   const value = new CallboardError(Code.UNAVAILABLE, "NO_HOST", "No host is connected; it was not run.", { retry: "safe" });
   let say: (end: AttemptResult<never>) => void = () => undefined;
   const attempt = (_leftMs: number, done: typeof say): (() => void) => {

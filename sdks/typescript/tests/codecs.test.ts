@@ -66,7 +66,7 @@ test("a date is the same point in time wherever it is read", () => {
   assert.equal(codecs.date.decode("2026-12-24").toISOString(), "2026-12-24T00:00:00.000Z");
 });
 
-test("what is no such value is refused with its place", () => {
+test("an invalid value is rejected with its path", () => {
   const json = eventCodec.encode(event) as Record<string, unknown>;
   for (const [wrong, why] of [
     [{ at: "soon" }, /^\.at: "soon" is not a valid timestamp/],
@@ -127,7 +127,7 @@ test("schemas of zod are codecs as they are, and what they do not know is kept",
   assert.deepEqual(stateFormat({}).read(written).value, { ...stored.state, at: "1970-01-01T00:00:00.005Z" });
 });
 
-test("an error names the whole path, and what belongs there", async () => {
+test("an error has the full path and the expected type", async () => {
   const diary = defineActor({
     type: "Diary",
     codec: codecs.object<{ days: Date[] }>({ days: codecs.list(codecs.date) }),

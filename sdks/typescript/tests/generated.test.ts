@@ -41,13 +41,13 @@ test("a generated message keeps every field through its encoding", () => {
   assert.deepEqual(toJson(EverythingSchema, create(EverythingSchema, { choice: message.choice })), { mode: "MODE_FAST" });
 });
 
-test("descriptors of nested types stand at the place that the runtime looks at", () => {
+test("descriptors of nested types are at the index that the runtime reads", () => {
   assert.equal(EverythingSchema.typeName, "acme.v1.Everything");
   assert.equal(Everything_NestedSchema.typeName, "acme.v1.Everything.Nested");
   assert.equal(create(LegacySchema).count, 7);
 });
 
-test("settings in code go before those of the proto, under the names on the wire", () => {
+test("settings in code override those of the proto, and are registered under wire names", () => {
   const create = () => ({ initial: () => ({}), ...methods }) as unknown as Actor<unknown>;
   const methods = Object.fromEntries(Object.keys(ShopDef.actions).map((name) => [name, () => undefined]));
   const settings = {

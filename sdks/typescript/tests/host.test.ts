@@ -53,7 +53,7 @@ test("two actors of one name are refused before anything is opened", async () =>
   await assert.rejects(serve({ ...options, actors: [] }), /^TypeError: A host needs at least one actor type/);
 });
 
-test("the log says of an action named setup that it runs by itself, and nothing of init", async () => {
+test("the host warns that an action named setup runs automatically, but not for init", async () => {
   const lines: string[] = [];
   const logger = { log: (level: string, message: string) => void lines.push(`${level}: ${message}`) };
   const setup = defineActor({ type: "Hall", actions: { setup() {} } });
@@ -78,7 +78,7 @@ test("a reply or state over the node's limits is an error, and the state stays a
   assert.equal(reply(await session.next("result")), 11);
 });
 
-test("errors and calls that no message can hold cost their turn and not the session", async () => {
+test("oversized errors and calls fail their turn, not the session", async () => {
   const { session } = await start();
   session.send(
     run("k", [

@@ -67,7 +67,7 @@ test("actors are listed by prefix, tag and size", async () => {
   await assert.rejects(keys(client, { largest: "state", limit: 1_001 }), RangeError);
 });
 
-test("a type may be given by its name, and what is no type does not pass for all types", async () => {
+test("a type may be given by name, and an invalid type does not select all types", async () => {
   await client.ref(shelf, "named").put("x");
   assert.deepEqual((await all(client.actors.list("Shelf", { prefix: "named" }))).map(({ actor }) => actor.key), ["named"]);
   assert.equal((await client.actors.get("Shelf", "named")).revision, 1n);
@@ -75,7 +75,7 @@ test("a type may be given by its name, and what is no type does not pass for all
   await assert.rejects(client.failures({ name: "Shelf" } as never), /actor type name or definition/);
 });
 
-test("a busy actor tells which call runs on which host, and what waits", async () => {
+test("a busy actor reports its running call, its host and its waiting calls", async () => {
   const held = once(door, "held");
   const calls: Promise<unknown>[] = [client.ref(shelf, "busy").hold(undefined, { idempotencyKey: "first" })];
   await held;
@@ -126,7 +126,7 @@ test("a trace has the turns that were asked for with their values, and ends at i
   assert.deepEqual([second?.argument?.cut, second?.argument?.bytes, more], [true, 32, []]);
 });
 
-test("whoever waits for a turn is let go when the trace is closed or aborted", async () => {
+test("closing or aborting a trace wakes its reader", async () => {
   const closed = await client.trace(shelf, { key: "quiet", lasts: "10m" });
   const waiting = all(closed);
   closed.close();
@@ -156,7 +156,7 @@ async function scripted<M extends DescMethod>(
 const ends: (() => void)[] = [];
 after(() => ends.forEach((end) => end()));
 
-test("lists go on behind empty pages, and the largest states are those of all pages", async () => {
+test("listing continues past empty pages, and sorts the largest states across all pages", async () => {
   const pages = [{ a: 5, b: 3 }, {}, { c: 9, d: 1 }];
   const asked: ListActorsRequest[] = [];
   const paged = await scripted(ActorsService.method.listActors, (call) => {
@@ -174,7 +174,7 @@ test("lists go on behind empty pages, and the largest states are those of all pa
   assert.deepEqual([asked[2]?.only, asked[5]?.only, asked[8]?.order], [ActorFilter.STUCK, ActorFilter.FAILING, ActorOrder.STATE]);
 });
 
-test("a trace is asked for again until it has begun, and tells what is missing and that it broke", async () => {
+test("a trace is retried until it starts, and reports missing turns and a broken stream", async () => {
   let attempts = 0;
   const breaking = await scripted(InsightService.method.traceTurns, (call) => {
     if (++attempts === 2) {

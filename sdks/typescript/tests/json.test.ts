@@ -66,7 +66,7 @@ const REFUSED: readonly [unknown, RegExp][] = [
   [deep, /nested more than/],
 ];
 
-test("what JSON would lose or change is refused with its path, wherever it is written", async () => {
+test("values that JSON would lose or change are rejected with their path", async () => {
   const shelf = defineActor({
     type: "Shelf",
     initial: () => ({ cart: { items: [{ price: 1 as unknown }] } }),

@@ -13,21 +13,21 @@ function wanted(directory: NodeDirectory): string[] {
   return [...directory.wanted()].sort();
 }
 
-test("a host wants the nodes that it was given and those that they tell of", () => {
+test("a host connects to the configured nodes and to those that they advertise", () => {
   const directory = new NodeDirectory(["a:1", "x:1"], true);
   assert.deepEqual(wanted(directory), ["a:1", "x:1"]);
   assert.equal(directory.welcomed("a:1", 1n, CLUSTER), true);
   assert.deepEqual(wanted(directory), ["a:1", "b:1", "c:1", "x:1"]);
 });
 
-test("a sidecar host wants what it was given and nothing else", () => {
+test("a sidecar host connects only to the configured node", () => {
   const directory = new NodeDirectory(["a:1"], false);
   directory.welcomed("a:1", 1n, CLUSTER);
   directory.topology(9n, CLUSTER);
   assert.deepEqual(wanted(directory), ["a:1"]);
 });
 
-test("a node is served once, and its other names get their turn when that session is lost", () => {
+test("a node has one session, and its other addresses are tried when that session is lost", () => {
   const directory = new NodeDirectory(["public:1"], true);
   directory.welcomed("public:1", 1n, CLUSTER);
   assert.deepEqual(wanted(directory), ["b:1", "c:1", "public:1"]);
@@ -40,7 +40,7 @@ test("a node is served once, and its other names get their turn when that sessio
   assert.deepEqual(wanted(directory), ["a:1", "b:1", "c:1"]);
 });
 
-test("an address behind which another node answers now leaves the old one to its own address", () => {
+test("when another node takes over an address, the old node is reached at its own address", () => {
   const directory = new NodeDirectory(["balancer:1"], true);
   directory.welcomed("balancer:1", 2n, CLUSTER);
   directory.welcomed("a:1", 1n, CLUSTER);
@@ -62,7 +62,7 @@ test("a Topology replaces what was known, an older one and an old Welcome do not
   assert.deepEqual(wanted(directory), ["a:1", "b:1", "c:2"], "a session that works is not given up for a new name");
 });
 
-test("a host that lost every node believes the first that answers", () => {
+test("a host that lost every node uses the membership from the first one that responds", () => {
   const directory = new NodeDirectory(["a:1"], true);
   directory.welcomed("a:1", 1n, CLUSTER);
   directory.topology(40n, CLUSTER);

@@ -77,7 +77,7 @@ test("the code that was recorded does the same again, and the kit's own actor st
   assert.deepEqual([kit.state.lines, kit.revision], [[{ price: 9 }], 1n]);
 });
 
-test("changed code is told by line and place", async () => {
+test("differences are reported by line and path", async () => {
   const { differences } = await TestKit.of(tillOf(true)).playRecording(file);
   const at = (action: string) => ({ line: lines.findIndex((line) => line.includes(`"action":"${action}"`)) + 1, key: "t/1", action });
   const expected = [
@@ -99,7 +99,7 @@ test("protobuf messages are compared by their fields", async () => {
   assert.deepEqual([one?.path, one?.recorded, one?.played], [".contentType", '"text/plain"', '"text/html"']);
 });
 
-test("what editors do to a file changes nothing, and a last line that is cut is named", async () => {
+test("editor changes to a recording are tolerated, and a truncated last line is reported", async () => {
   const cut = Buffer.from('{"key":"é').subarray(0, -1);
   const path = edited(Buffer.concat([Buffer.from(`\ufeff${lines.join("\r\n\r\n")}\r\n`), cut]));
   assert.deepEqual(await TestKit.of(till).playRecording(path), { played: 4, skipped: 1, differences: [], cutLine: 10 });
@@ -110,7 +110,7 @@ test("a turn whose host was lost is not played", async () => {
   assert.deepEqual([played, skipped, differences], [3, 2, []]);
 });
 
-test("what is no recording of the type is refused, and no test passes on it", async () => {
+test("a file that is not a recording of the type is rejected", async () => {
   const kit = TestKit.of(till);
   await assert.rejects(kit.playRecording(edited([lines[0], "{", lines[1]].join("\n"))), /Line 2 of .*edited.jsonl is not a turn/);
   await assert.rejects(kit.playRecording(edited(`${lines[0]}\n{"kind":"Actor"}`)), /Line 2 of .* no "Turn"/);

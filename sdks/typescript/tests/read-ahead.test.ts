@@ -38,7 +38,7 @@ test("a slow reader gets an action's error after all of its messages", async () 
   assert.deepEqual(read, numbers);
 });
 
-test("only so much is taken ahead of a reader", async () => {
+test("the read-ahead buffer is bounded", async () => {
   const bytes = Buffer.from(toBinary(RenderRequestSchema, create(RenderRequestSchema, { name: "x".repeat(1 << 20) })));
   const stream = new Readable({ objectMode: true, read: () => undefined });
   for (let count = 0; count < 10; count += 1) {

@@ -13,7 +13,7 @@ test("the code in the README is the code of the samples", () => {
   }
 });
 
-test("the version is told the same everywhere", async () => {
+test("SDK_VERSION matches package.json", async () => {
   const { SDK_VERSION } = await import("@callboard/sdk");
   const manifest = JSON.parse(read("package.json")) as { version: string };
   assert.equal(manifest.version, SDK_VERSION);

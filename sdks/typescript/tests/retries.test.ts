@@ -56,7 +56,7 @@ const crash = () => new TypeError("fetch failed");
 const refusal = (reason: string, tryAgain: boolean | "40s" = false) => () =>
   new ActorError(Code.UNAVAILABLE, reason, "No.", { tryAgain });
 
-test("a told call whose action crashes is tried again with growing pauses, and applied once", async () => {
+test("a one-way call whose action crashes is retried with growing pauses, and applied once", async () => {
   const kit = staged(crash, 3);
   await kit.order("hello");
   assert.equal(await kit.deliver(), 1);
@@ -66,7 +66,7 @@ test("a told call whose action crashes is tried again with growing pauses, and a
   assert.deepEqual(kit.deadLetters, []);
 });
 
-test("it becomes a dead letter when its attempts are used up, ten of them if nothing else is said", async () => {
+test("a one-way call becomes a dead letter after its attempts, ten by default", async () => {
   const kit = staged(crash, Infinity);
   await kit.order("hello");
   await kit.clock.advance("1h");
@@ -81,7 +81,7 @@ test("it becomes a dead letter when its attempts are used up, ten of them if not
   assert.equal(kit.deadLetters[0]?.attempts, 10);
 });
 
-test("an error that the action declares is its answer, unless it says otherwise", async () => {
+test("an ActorError is final unless it asks for a retry", async () => {
   for (const [error, expected] of [
     [refusal("NO_ADDRESS"), [0]],
     [refusal("FULL"), [0, 10]],
@@ -96,7 +96,7 @@ test("an error that the action declares is its answer, unless it says otherwise"
   }
 });
 
-test("a caller who repeats a key gets an answer again, but runs what asked to be tried again", async () => {
+test("a repeated key returns the stored error, but reruns a call that asked for a retry", async () => {
   const kit = staged(refusal("NO_ADDRESS"), 1);
   await assert.rejects(kit.send("a", { idempotencyKey: "k" }), { reason: "NO_ADDRESS" });
   await assert.rejects(kit.send("a", { idempotencyKey: "k" }), { reason: "NO_ADDRESS" });
@@ -116,7 +116,7 @@ test("a key counts as new when its outcome is forgotten", async () => {
   assert.equal(kit.state.sent.length, 2);
 });
 
-test("a timer whose action fails is seen by the test, once with how often", async () => {
+test("a failing timer is recorded once, with its failure count", async () => {
   const shop = defineActor({
     type: "Shop",
     initial: () => ({}),

@@ -279,7 +279,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
   });
 }
 
-test("a step ends with its calls: a refusal that it did not await takes the saga back", async () => {
+test("a step waits for its calls, so an unawaited ActorError starts compensation", async () => {
   const hasty = defineSaga<Travel, Trip>({
     load: (state) => state.saga,
     save: (state, progress) => (state.saga = progress),
@@ -322,7 +322,7 @@ test("a late turn and a repeated one do nothing", async () => {
   assert.equal(await kit.status(), "done");
 });
 
-test("a turn that vanished is handed out again by the watch", async () => {
+test("the watchdog reschedules a lost turn", async () => {
   const { kit, counters } = staged();
   await kit.book(1);
   // The turn times out before its action ends: its changes are discarded, but its delivery is consumed.
@@ -388,7 +388,7 @@ function version(steps: readonly { name: string; formerly?: string[] }[], add: (
   });
 }
 
-test("a saga waits at a step that a host does not know, and goes on where it is known, under another name too", async () => {
+test("a saga waits at an unknown step, and continues on a host that defines it, even under a new name", async () => {
   const ids: string[] = [];
   const stubs = {
     add: (_days: number, _target: unknown, { requestId }: { requestId: string }) => {
@@ -478,7 +478,7 @@ test("the text of an exception goes to the log and not into the progress", async
   }
 });
 
-test("an actor that is called anew after it crashed sees one key, and names its own calls by it", async () => {
+test("an actor that is retried after a crash sees one key, and derives its own call ids from it", async () => {
   const payment = defineActor({
     type: "Payment",
     initial: () => 0,

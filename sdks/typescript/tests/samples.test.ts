@@ -7,7 +7,7 @@ import { TestKit } from "@callboard/sdk/testing";
 import { event } from "../samples/event.js";
 import { primes } from "../samples/primes.js";
 
-test("a state of before, a date and a map are kept", async () => {
+test("the event sample migrates an old state, and stores a date and a map", async () => {
   const stored = { state: { name: "Faust", at: "2026-12-18T19:30:00.000Z", seats: { a1: "Ada" } } };
   const kit = TestKit.of(event, "e", { stored });
   await kit.hold({ seat: "a2", guest: "Bo" });
@@ -15,7 +15,7 @@ test("a state of before, a date and a map are kept", async () => {
   assert.deepEqual(kit.state, { title: "Faust", at: new Date(5), seats: new Map([["a1", "Ada"], ["a2", "Bo"]]) });
 });
 
-test("work in threads leaves the host its own, and ends with the call", async () => {
+test("work in a thread pool does not block the host, and is cancelled with the call", async () => {
   const kit = TestKit.of(primes, "p");
   assert.equal(await kit.count(100), 25);
   const abort = new AbortController();

@@ -31,7 +31,7 @@ test("after SIGTERM a host stays connected until the web server beside it has fi
   assert.deepEqual(await exit, [0, null]);
 });
 
-test("a process that has to end though a web server goes on says so", async (t) => {
+test("a process logs a warning if it exits while a web server is still open", async (t) => {
   const node = await FakeNode.start();
   t.after(() => node.stop());
   const program = fileURLToPath(new URL("support/beside-web.js", import.meta.url));

@@ -99,7 +99,7 @@ test("a state that its own codec cannot read back is not committed", async () =>
   assert.equal(kit.revision, 0n);
 });
 
-test("members that a codec drops outlive a turn of the version that does not know them", async () => {
+test("fields that a codec drops survive a turn on a version that does not know them", async () => {
   const stored = {
     at: "2026-01-01T00:00:00.000Z",
     seats: { a1: { held: false, price: 5 }, a2: { held: false, price: 6 } },
@@ -149,7 +149,7 @@ const guestsCodec: ValueCodec<Guest[]> = {
   decode: (list) => (list as Guest[]).map(({ who, n }) => ({ who, n })),
 };
 
-test("what a codec drops never comes to another element", () => {
+test("unknown fields never move to another element", () => {
   const format = stateFormat({ settings: { codec: guestsCodec } });
   const stored = ["ann", "bob", "cid"].map((who) => ({ who, n: 1, note: `of ${who}` }));
   const changes: Record<string, [change: (list: Guest[]) => void, kept: string[], isLost: boolean]> = {
@@ -173,7 +173,7 @@ test("what a codec drops never comes to another element", () => {
   }
 });
 
-test("what a codec drops never comes to another object, nor to an element that only shares a word", () => {
+test("unknown fields never move to another object, or to an element that only shares a string", () => {
   interface Order {
     card: { last4: string; bank?: string | boolean };
     lines: { sku: string; size: string }[];
@@ -258,7 +258,7 @@ test("lists in lists keep what a codec drops", () => {
   assert.equal(Buffer.from(written?.data ?? []).toString(), '[[{"n":7,"new":1},{"n":2,"new":2}],[{"n":3,"new":3}]]');
 });
 
-test("the log says where something was lost that this version does not know", async () => {
+test("the log has the path at which unknown fields were lost", async () => {
   const lines: [string, unknown][] = [];
   const party = defineActor({
     type: "Party",
@@ -333,7 +333,7 @@ test("a state of an older version goes through migrate first", async () => {
   }
 });
 
-test("what an action answered from is the actor's state, whatever later versions begin with", async () => {
+test("the initial state is stored by the first turn, so later changes to initial do not affect it", async () => {
   const greeter = (greeting: string) =>
     defineActor({
       type: "Greeter",
@@ -352,7 +352,7 @@ test("what an action answered from is the actor's state, whatever later versions
   assert.equal(Buffer.from(written?.data ?? []).toString(), '{"greeting":"hello"}');
 });
 
-test("an action that fails for want of a new member says so, and so does a check of stored states, once", async () => {
+test("a missing new field is named in the action's error, and once by a state check", async () => {
   const lines: string[] = [];
   const logger = { log: (_level: string, message: string, { members }: { members?: unknown }) => void lines.push(`${message} ${members}`) };
   const counter = defineActor({
@@ -412,7 +412,7 @@ test("a state of a newer version, or one that cannot be read, runs nothing and s
   JSON.stringify(lines);
 });
 
-test("what migrate throws is told as its own", async () => {
+test("an exception from migrate is attributed to migrate", async () => {
   const migrate = (stored: { name: { last: string } }): object => ({ title: stored.name.last });
   const book = defineActor({ type: "Book", stateVersion: 1, migrate, initial: () => ({ title: "" }), actions: { open() {} } });
   const why = { reason: "STATE_UNREADABLE", message: /cannot be read: migrate failed on its version 0: TypeError: Cannot read/ };
@@ -423,7 +423,7 @@ test("a migrate without a version is refused", () => {
   assert.throws(() => defineActor({ type: "T", migrate: () => 0, initial: () => 0, actions: {} }), /needs a stateVersion/);
 });
 
-test("fields that a proto does not know yet outlive a turn, in messages that the action made anew too", () => {
+test("unknown protobuf fields survive a turn, even in messages that the action replaced", () => {
   const unknown = [{ no: 9_999, wireType: 0, data: new Uint8Array([7]) }];
   const nested = create(PartSchema, { count: 1 });
   nested.$unknown = unknown;

@@ -85,7 +85,7 @@ test("a subscription outlives the end of its token if that was renewed, and ends
   stop();
 });
 
-test("a message that its channel cannot read costs itself and not the subscription", async () => {
+test("an undecodable message does not end the subscription", async () => {
   const { client, stop } = await gateway((stream) => {
     stream.write(said("m1", Buffer.from("{}"), "application/json"));
     stream.write(said("m2", toBinary(LoneSchema, create(LoneSchema)), "application/protobuf"));
@@ -107,7 +107,7 @@ test("a message that its channel cannot read costs itself and not the subscripti
   stop();
 });
 
-test("JSON is read by the codec of its channel, also if a node of an older version took it apart", async () => {
+test("JSON is decoded by its channel's codec, even if an older node sends it as a Value", async () => {
   const { client, stop } = await gateway((stream) => {
     assert.ok(stream.request.asJsonText);
     const text = '{"at":"2026-12-18T09:30:00.123Z","cents":9007199254740993}';

@@ -66,7 +66,7 @@ function span(name: string): ReadableSpan {
 
 const idOf = (name: string): string => span(name).spanContext().spanId;
 
-test("one trace goes from the caller through an action and its own spans to what it calls, tells and says", async () => {
+test("one trace covers the caller, the action, its spans, calls, tells and broadcasts", async () => {
   register();
   const noted = once(events, "note");
   await trace.getTracer("caller").startActiveSpan("outer", async (outer) => {
@@ -119,7 +119,7 @@ test("a provider without a propagator and a context manager is joined too", asyn
   assert.equal(span("Clerk/ask").parentSpanContext?.spanId, GIVEN.spanId);
 });
 
-test("without a set-up, and with one that throws, calls go as ever", async () => {
+test("calls work without OpenTelemetry, and with a provider that throws", async () => {
   assert.deepEqual(await ref.ask(), {});
   const shouldSample = (): never => assert.fail("the user's sampler");
   register(new NodeTracerProvider({ sampler: { shouldSample } }));

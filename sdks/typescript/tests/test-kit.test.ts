@@ -83,7 +83,7 @@ test("an action's changes are committed when it returns and discarded when it th
   assert.equal(await kit.balance(), 5);
 });
 
-test("calls inside a turn reach their stand-ins and are kept", async () => {
+test("calls inside a turn reach their stubs and are recorded", async () => {
   const kit = TestKit.of(account, "a");
   kit.stub(account, { add: (amount) => amount + 100 });
   kit.stub(audit, { note: ({ text }) => text.length });
@@ -107,7 +107,7 @@ test("an error of a called actor that is not caught fails the turn with its own 
   assert.equal(kit.state.balance, 10);
 });
 
-test("a call to an actor without a stand-in says what is missing", async () => {
+test("a call to an actor without a stub names the missing stub", async () => {
   const kit = TestKit.of(account, "a");
   await assert.rejects(kit.transfer({ to: "b", amount: 1 }), { reason: "UNKNOWN_TYPE", message: /kit\.stub/ });
 });
@@ -148,7 +148,7 @@ test("a fault after the commit loses the reply and nothing else", async () => {
   assert.equal(await kit.add(5, { idempotencyKey: "k", attempt: 2 }), 5);
 });
 
-test("init runs once in each life, and a failing one is tried again by the next call", async () => {
+test("init runs once per activation, and the next call retries a failed init", async () => {
   const kit = TestKit.of(account, "a");
   initFails = true;
   await assert.rejects(kit.add(1), { reason: "INIT_FAILED", retry: "safe" });
@@ -162,7 +162,7 @@ test("init runs once in each life, and a failing one is tried again by the next 
   assert.equal(kit.state.lives, 2);
 });
 
-test("an actor is put away once it was idle long enough", async () => {
+test("an idle actor is deactivated", async () => {
   const kit = TestKit.of(account, "a", { now: new Date(0) });
   await kit.add(1);
   await kit.clock.advance("9m");
@@ -173,7 +173,7 @@ test("an actor is put away once it was idle long enough", async () => {
   assert.equal(kit.active, false);
 });
 
-test("a volatile actor forgets when it is put away", async () => {
+test("a volatile actor loses its state when it is deactivated", async () => {
   const session = defineActor({
     type: "Session",
     durability: "volatile",
@@ -273,7 +273,7 @@ test("an aborted signal reaches the action", async () => {
   await refused;
 });
 
-test("a reading action cannot replace the state", async () => {
+test("a read-only action cannot replace the state", async () => {
   const kit = TestKit.of(account, "a");
   await kit.add(1);
   await assert.rejects(kit.cheat(), { reason: "READ_ONLY_ACTION", message: /Move it from reads to actions/ });
@@ -281,7 +281,7 @@ test("a reading action cannot replace the state", async () => {
   assert.equal(kit.revision, 2n);
 });
 
-test("what a reading action does to its state is for its answer alone, and the log says once that it is dropped", async () => {
+test("a read-only action's state changes are dropped, with one warning", async () => {
   const lines: string[] = [];
   const logger = { log: (level: string, message: string) => void lines.push(`${level}: ${message}`) };
   const scores = defineActor({
@@ -314,7 +314,7 @@ test("an empty idempotency key is refused, and does not pass for none", async ()
   assert.equal(await kit.balance(), 0);
 });
 
-test("the context tells the facts of the call", async () => {
+test("the context exposes the properties of the call", async () => {
   const kit = TestKit.of(account, "a", { system: "shop" });
   const facts = await kit.facts(undefined, {
     caller: { type: "Audit", key: "main" },
@@ -335,7 +335,7 @@ test("the context tells the facts of the call", async () => {
   });
 });
 
-test("a tag is text, a number becomes it, and what is undefined is no tag", async () => {
+test("tag values are converted to strings, and undefined values are omitted", async () => {
   let tags: Record<string, unknown> = { count: 5, gone: undefined };
   const tagged = defineActor({
     type: "Tagged",
@@ -384,7 +384,7 @@ test("an action may call another one of its own literal", async () => {
   assert.equal(kit.state.total, 2);
 });
 
-test("an initialisation that misses its argument says that it runs by itself", async () => {
+test("the error of an init action that needs an argument explains that init runs automatically", async () => {
   const setup = (_ctx: unknown, { title }: { title: string }) => title;
   const hall = defineActor({ type: "Hall", actions: { setup, open() {} } } as never) as never;
   const kit = TestKit.of(hall, "h") as unknown as { open(): Promise<void> };
@@ -407,7 +407,7 @@ test("a name that is both an action and a read is refused", () => {
   );
 });
 
-test("rules about who called are tested by saying who does, and hold for what the actor told itself", async () => {
+test("the principal option sets ctx.principal, including in the actor's calls to itself", async () => {
   const itself = { type: "Door", actions: { open: jsonAction("open") } };
   const door = defineActor({
     type: "Door",

@@ -9,7 +9,7 @@ import { connect } from "@callboard/sdk";
 import type { CancelCallRequest, CancelCallResponse } from "#sdk/gen/callboard/control/v1/control_pb";
 import { CancelCallRequestSchema, CancelCallResponseSchema } from "#sdk/gen/callboard/control/v1/control_pb";
 
-test("a call is cancelled by its id however often it takes, and the one that runs only at the first attempt", async () => {
+test("cancelling by request id is retried, but cancelling the running call is not", async () => {
   const asked: string[] = [];
   const server = new Server();
   const cancelCall = {

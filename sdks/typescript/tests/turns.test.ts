@@ -66,7 +66,7 @@ function listening(): { logger: Logger; lines: (LogFields & { message: string })
   return { logger: { log }, lines };
 }
 
-test("whoever is to blame for a failed turn is told, and whether it may be tried again", async () => {
+test("a failed turn reports the source of its error and whether it may be retried", async () => {
   const { session } = await startHost({ actors: [worker] });
   session.send(runOf("Worker", "w", [[1n, "refuse"], [2n, "later"], [3n, "crash"], [4n, "call"]]));
   const facts = async (): Promise<unknown[]> => {
@@ -85,7 +85,7 @@ test("whoever is to blame for a failed turn is told, and whether it may be tried
   assert.deepEqual(await facts(), ["ACTION_ERROR", true, true, Retry.NEVER, 0], "the crash of a called actor is one too");
 });
 
-test("what a host cannot run is refused before any code runs, and logged", async () => {
+test("a turn that the host cannot run is rejected before any code runs, and logged", async () => {
   const { logger, lines } = listening();
   const { session } = await startHost({ actors: [worker], logger });
   const unreadable = { ...json(0), data: Buffer.from("{no json") };
@@ -137,7 +137,7 @@ test("a turn that both the node and the host end for its time is logged once", a
   assert.deepEqual(lines.map(({ message }) => message), ["a turn exceeded its timeout and was aborted"]);
 });
 
-test("the time of a turn begins when it does, and the node hears of those that waited long", async (t) => {
+test("a turn's timeout starts with the turn, and waiting turns get heartbeats", async (t) => {
   clockMs = Date.now();
   t.mock.method(Date, "now", () => clockMs);
   const { session } = await startHost({ actors: [worker] });
@@ -168,7 +168,7 @@ test("the result of an action that kept the thread leaves before the next one ta
   assert.match(log, new RegExp(`exceeded its timeout.* actor=Spinner/${first.turnId === 1n ? "a" : "b"} action=spin attempt=1 `));
 });
 
-test("an action says that it is at work, at most once a second", async () => {
+test("an action sends at most one heartbeat per second", async () => {
   const { session } = await startHost({ actors: [worker] });
   session.send(runOf("Worker", "w", [[1n, "beat"], [2n, "refuse"]]));
   assert.deepEqual((await session.next("alive")).turnIds, [1n]);
@@ -176,7 +176,7 @@ test("an action says that it is at work, at most once a second", async () => {
   assert.equal(turnId, 1n);
 });
 
-test("an actor can delete itself, and begins anew with the next turn", async () => {
+test("an actor can delete itself, and the next turn starts with a new state", async () => {
   const { session } = await startHost({ actors: [worker] });
   session.send(runOf("Worker", "w", [[1n, "add", 5], [2n, "leave"], [3n, "add", 1]]));
   assert.equal(reply(await session.next("result")), 5);
@@ -185,7 +185,7 @@ test("an actor can delete itself, and begins anew with the next turn", async () 
   assert.equal(reply(await session.next("result")), 1);
 });
 
-test("what an action forgot to await ends no host; other errors that nobody handles still do", async () => {
+test("unawaited work does not crash the host, but other unhandled errors do", async () => {
   const program = fileURLToPath(new URL("support/forgetful.js", import.meta.url));
   const { stdout } = await promisify(execFile)(process.execPath, [program], { timeout: 180_000 });
   const lines = stdout.trim().split("\n").sort();

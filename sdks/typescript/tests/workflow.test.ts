@@ -82,7 +82,7 @@ test("what a turn told and broadcast is recorded when it commits", async () => {
   assert.equal(kit.effects.length, 3, "a turn that is run again tells once");
 });
 
-test("a pipe and a forward are recorded, and answered by a stand-in", async () => {
+test("a pipe and a forward are recorded, and a stub replies", async () => {
   const kit = TestKit.of(shelf, "s");
   assert.equal(await kit.piped(1), undefined);
   assert.deepEqual(kit.next, { kind: "pipe", target: actor("Next", "n"), action: "grow", argument: 2 });
@@ -101,7 +101,7 @@ test("an action that forgets to return its pipe fails, and says so", async () =>
   assert.equal(kit.state.total, 0);
 });
 
-test("a reading action sets nothing going", async () => {
+test("a read-only action cannot have side effects", async () => {
   const kit = TestKit.of(shelf, "s");
   await assert.rejects(kit.sneak(), { reason: "READ_ONLY_ACTION" });
   assert.deepEqual(kit.effects, []);
@@ -143,7 +143,7 @@ test("the only actor of a type with timers stays in memory", async () => {
   assert.equal(kit.active, true);
 });
 
-test("what an actor told itself for later comes when it is due", async () => {
+test("an actor's delayed call to itself runs when it is due", async () => {
   const kit = TestKit.of(shelf, "s");
   await kit.later();
   assert.equal(await kit.deliver(), 0);
@@ -162,7 +162,7 @@ test("an actor that asks for it leaves memory", async () => {
   assert.equal(await kit.add(1), 2);
 });
 
-test("a timer or a channel of an action that there is not is refused", () => {
+test("a timer or channel that refers to an unknown action is rejected", () => {
   const untyped = defineActor as (spec: unknown) => unknown;
   const spec = { type: "T", initial: () => 0, actions: { tick: () => undefined } };
   assert.throws(() => untyped({ ...spec, timers: { tock: "1s" } }), /a timer refers to the action "tock"/);
@@ -170,7 +170,7 @@ test("a timer or a channel of an action that there is not is refused", () => {
   assert.throws(() => untyped({ ...spec, channels: { news: {} } }), /"news" refers to the action "receive"/);
 });
 
-test("a key that is missing or no text names no actor, and a number is taken as its text", async () => {
+test("a missing or invalid key is rejected, and a numeric key is converted to a string", async () => {
   const { unknown, found } = { unknown: {} as { id: string }, found: { id: 7 as unknown as string } };
   const seat = { type: "Seat", settings: {}, actions: { hold: jsonAction("hold") } };
   const keyed = defineActor({
