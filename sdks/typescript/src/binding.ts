@@ -135,7 +135,7 @@ export function checkSettings(def: ActorDef): void {
 
 const DELIVERS: Record<DeliverName, Deliver> = { active: Deliver.ACTIVE, every: Deliver.EVERY };
 
-const KINDS: Record<KindName, Kind> = { named: Kind.NAMED, unnamed: Kind.UNNAMED };
+const KINDS: Record<KindName, Kind> = { named: Kind.NAMED, keyed: Kind.UNNAMED, unnamed: Kind.UNNAMED };
 const DURABILITIES: Record<DurabilityName, Durability> = {
   durable: Durability.DURABLE,
   snapshot: Durability.SNAPSHOT,

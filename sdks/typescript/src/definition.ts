@@ -16,8 +16,8 @@ import type { Duration } from "./duration.js";
 import type { NonJson } from "./json/type-check.js";
 import type { ActorSchemas } from "./schema.js";
 
-/** How many actors a type has: exactly one ("named"), or one per key ("unnamed"). */
-export type Kind = "named" | "unnamed";
+/** How many actors a type has: exactly one ("named"), or one per key ("keyed", or its synonym "unnamed"). */
+export type Kind = "named" | "keyed" | "unnamed";
 
 /**
  * How an actor's state is stored: committed before each reply ("durable"), saved at an interval ("snapshot"), or never
@@ -110,7 +110,7 @@ export interface ActorSettings<Names extends string = string> {
   readonly pooled?: PoolSettings;
   /** How much state history to retain. Default: none. */
   readonly history?: HistorySettings;
-  /** Default "unnamed". Fixed once the type is registered. */
+  /** One actor, or one per key. Default "keyed", which nodes report as "unnamed". Fixed once the type is registered. */
   readonly kind?: Kind;
   /** Default "durable". Fixed once the type is registered. */
   readonly durability?: Durability;
