@@ -7,7 +7,7 @@ export const offers = defineChannel<{ item: string; price: number }>("offers");
 export const shop = defineActor({
   type: "Shop",
   timers: { clean: "1m" },
-  channels: { offers: { action: "heard", deliver: "every" } },
+  channels: { offers: { action: "onOffer", deliver: "every" } },
   history: { revisions: 100, age: "24h" },
   initial: () => ({ sold: 0, prices: {} as Record<string, number> }),
   actions: {
@@ -18,11 +18,11 @@ export const shop = defineActor({
       return ctx.pipe(to(cashier, "front").pay(count * (ctx.state.prices[item] ?? 1)));
     },
     pay: (ctx, _amount: number) => ctx.forward(to(cashier, "front").pay),
-    heard(ctx, { item, price }: { item: string; price: number }) {
+    onOffer(ctx, { item, price }: { item: string; price: number }) {
       ctx.state.prices[item] = price;
     },
     clean(ctx) {
-      ctx.log.info("once a minute, while the shop is in memory");
+      ctx.log.info("runs once a minute while the shop is in memory");
     },
   },
 });
