@@ -1,9 +1,9 @@
 #!/bin/sh
-# Writes the generated Java anew, or with --check compares it with what is committed and writes nothing.
+# Regenerates the Java sources. With --check, compares them with the committed files and writes nothing.
 #
 #   sdks/java/gen.sh [--check]
 #
-# CALLBOARD names the callboard program; by default the one that cargo built last in target/debug.
+# CALLBOARD is the path of the callboard binary. Default: target/debug/callboard.
 set -eu
 
 cd "$(dirname "$0")/../.."

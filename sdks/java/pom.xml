@@ -18,7 +18,7 @@
     </license>
   </licenses>
 
-  <!-- The examples stand on their own, as a user's project does. They are modules so that a fresh clone finds the SDK
+  <!-- The examples are standalone projects, like a user's. They are modules so that a fresh clone finds the SDK
        without installing it anywhere. -->
   <modules>
     <module>sdk</module>
@@ -35,7 +35,7 @@
     <protobuf.version>3.25.9</protobuf.version>
     <grpc.version>1.85.1</grpc.version>
     <jackson.version>2.22.4</jackson.version>
-    <!-- The README promises it: frameworks choose the version of the applications that are built with them. -->
+    <!-- The oldest version that the README supports. Frameworks often dictate an application's Jackson version. -->
     <jackson.oldest.version>2.16.2</jackson.oldest.version>
     <opentelemetry.version>1.57.0</opentelemetry.version>
     <junit.version>5.13.4</junit.version>
@@ -69,7 +69,7 @@
           <version>3.5.4</version>
           <configuration>
             <trimStackTrace>false</trimStackTrace>
-            <!-- The tests end before the optimising compiler pays. -->
+            <!-- The tests are too short to benefit from the optimising JIT compiler. -->
             <argLine>-XX:+UseSerialGC -XX:TieredStopAtLevel=1</argLine>
           </configuration>
         </plugin>

@@ -45,7 +45,7 @@
       <artifactId>jackson-datatype-jdk8</artifactId>
       <version>${jackson.version}</version>
     </dependency>
-    <!-- Used if the application has it. -->
+    <!-- Optional: the SDK uses it only if the application depends on it. -->
     <dependency>
       <groupId>io.opentelemetry</groupId>
       <artifactId>opentelemetry-api</artifactId>
@@ -103,7 +103,7 @@
                 <sourceDirectory>${project.basedir}/../../../sdk-gen/tests/matrix</sourceDirectory>
                 <sourceDirectory>${project.basedir}/../../../sdk-gen/proto</sourceDirectory>
               </sourceDirectories>
-              <!-- Their classes come with gRPC, as they do for users. -->
+              <!-- gRPC provides the classes of these protos, as it does for users. -->
               <excludes>
                 <exclude>google/api/*.proto</exclude>
               </excludes>
@@ -231,7 +231,7 @@
   </build>
 
   <profiles>
-    <!-- What `make packages` adds: the licence, and the jars with sources and javadoc. -->
+    <!-- Used by `make packages`. Adds the licence, and the source and Javadoc jars. -->
     <profile>
       <id>packages</id>
       <build>
@@ -265,7 +265,7 @@
             <artifactId>maven-javadoc-plugin</artifactId>
             <version>3.11.2</version>
             <configuration>
-              <!-- The API alone: the protocol's messages are told in its protos. -->
+              <!-- Only the public API. The protocol's messages are documented in the protos. -->
               <excludePackageNames>*.v1,*.internal,*.internal.*</excludePackageNames>
               <doclint>none</doclint>
               <quiet>true</quiet>

@@ -53,7 +53,10 @@ final class ClientProgram {
     program.clients.values().forEach(Client::close);
   }
 
-  /** Makes a call that stays unanswered, to a port that this process holds, for an archive of the classes that it loads. */
+  /**
+   * Loads the classes that a call needs, for the class data sharing archive. The call goes to a port that this process
+   * opens and never responds on.
+   */
   static void loadClasses() throws Exception {
     try (ServerSocket silent = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
         Client client = Client.builder().server("127.0.0.1:" + silent.getLocalPort()).timeout(Duration.ofMillis(300)).build()) {
@@ -89,7 +92,7 @@ final class ClientProgram {
     return clients.computeIfAbsent(transport, kind -> Client.builder().transport(kind).build());
   }
 
-  /** The argument of a command, with what it says in few words. */
+  /** Returns the argument of a command, with the shorthand fields {@code pad} and {@code whole} expanded. */
   private static JsonNode argument(JsonNode command) {
     JsonNode said = command.get("argument");
     if (!command.has("pad") && !command.has("whole")) {
@@ -187,7 +190,7 @@ final class ClientProgram {
     return print(id, Map.of("error", describe(error instanceof CompletionException ? error.getCause() : error)));
   }
 
-  /** One line, whole, whoever prints at the same time. */
+  /** Prints one JSON line. Synchronized so that lines from different threads do not interleave. */
   private static synchronized Void print(long id, Map<String, ?> facts) {
     Map<String, Object> line = new LinkedHashMap<>();
     line.put("id", id);

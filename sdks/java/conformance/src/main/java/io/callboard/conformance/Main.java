@@ -1,14 +1,14 @@
 package io.callboard.conformance;
 
-/** The program that the conformance suite plays with: a host, or a client if CALLBOARD_CONFORMANCE says so. */
+/** The program that the conformance suite runs: a host by default, or a client if CALLBOARD_CONFORMANCE is "client". */
 public final class Main {
   private Main() {}
 
   /**
    * Runs the host or the client.
    *
-   * @param arguments none
-   * @throws Exception if it cannot go on; the process then ends with a code other than 0
+   * @param arguments ignored
+   * @throws Exception on a fatal error; the process then exits with a non-zero code
    */
   public static void main(String[] arguments) throws Exception {
     if ("client".equals(System.getenv("CALLBOARD_CONFORMANCE"))) {

@@ -9,7 +9,7 @@ import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.JsonActor;
 import io.callboard.sdk.Reply;
 
-/** The actor that streams, and attaches reply metadata. */
+/** The actor type that tests streaming actions and reply metadata. */
 final class StreamActor {
   private StreamActor() {}
 

@@ -12,11 +12,14 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
-/** The command {@code subscribe}: a thread that takes items and prints them. */
+/** Implements the {@code subscribe} command with a thread that prints each item of the subscription. */
 final class Subscriber {
   private Subscriber() {}
 
-  /** Completes only by the error that ends the subscription; cancelling it closes the subscription. */
+  /**
+   * Starts the subscription. The returned future completes only if the subscription fails. Cancelling the future closes
+   * the subscription.
+   */
   static CompletableFuture<Void> start(Client client, JsonNode command, Consumer<Map<String, ?>> print) {
     String[] channels = Tools.texts(command.get("channels"));
     Subscription subscription = client.subscribe(channels);

@@ -38,7 +38,7 @@ final class Tools {
 
   private Tools() {}
 
-  /** Runs a command beside the others, for the SDK's tools wait for their answers. */
+  /** Runs a command on its own thread, because the SDK's management methods block until the node responds. */
   static CompletableFuture<Object> run(Client client, String op, JsonNode command) {
     return CompletableFuture.supplyAsync(() -> answer(client, op, command), THREADS);
   }

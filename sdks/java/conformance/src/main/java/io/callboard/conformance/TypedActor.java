@@ -90,7 +90,7 @@ final class TypedActor {
     return new Seen(state.count(), state.any());
   }
 
-  @SuppressWarnings("unchecked") // It is called with a list only.
+  @SuppressWarnings("unchecked") // This action is only called when the field holds a list.
   private static Reply<Integer> meddle(ReadContext<State> context, Void none) {
     List<Object> list = (List<Object>) context.state().any();
     list.add(0);

@@ -14,7 +14,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 
-/** The usual types of Java, with the values of tests/conformance.md. */
+/** One field for each common Java type, with the values that tests/conformance.md specifies. */
 record Usual(
     long whole,
     double real,
@@ -55,7 +55,7 @@ record Usual(
           Optional.of(7),
           Optional.empty());
 
-  /** The members that differ from {@link #VALUES}; all of them if there is nothing to compare. */
+  /** Returns the names of the fields that differ from {@link #VALUES}, or all names if {@code other} is null. */
   static List<String> differing(Usual other) {
     List<String> names = new ArrayList<>();
     for (var member : Usual.class.getRecordComponents()) {

@@ -3,10 +3,10 @@ package io.callboard.sdk;
 import java.util.Optional;
 
 /**
- * Says that a call was accepted and will run.
+ * The node's confirmation that a one-way call was accepted and will run.
  *
- * @param requestId the request id that it runs under
- * @param durable true if the acceptance is committed and survives any crash, false if it is only in memory
- * @param schedule the one-shot schedule that will make the call; empty if it is made at once
+ * @param requestId the request id of the call
+ * @param durable true if the call is stored and survives any crash, false if it is only in memory
+ * @param schedule the name of the one-shot schedule that will make a delayed call; empty if the call is not delayed
  */
 public record Accepted(String requestId, boolean durable, Optional<String> schedule) {}

@@ -4,11 +4,11 @@ import com.google.protobuf.Message;
 import java.util.Objects;
 
 /**
- * One action of an actor type: its name on the wire, and how its argument and reply are encoded.
+ * An action of an actor type: its name, and the codecs of its argument and reply.
  *
- * @param name the name exactly as callers in any language write it
- * @param input how arguments are encoded
- * @param output how replies are encoded
+ * @param name the action name, exactly as callers in any language specify it
+ * @param input the codec for arguments
+ * @param output the codec for replies
  * @param <I> the type of arguments
  * @param <O> the type of replies
  */
@@ -21,13 +21,13 @@ public record Action<I, O>(String name, Codec<I> input, Codec<O> output) {
   }
 
   /**
-   * An action with protobuf messages.
+   * Creates an action whose argument and reply are protobuf messages.
    *
    * @param name the rpc's name as written in the proto
    * @param input the default instance of the request message
    * @param output the default instance of the reply message
-   * @param <I> the request message
-   * @param <O> the reply message
+   * @param <I> the type of the request message
+   * @param <O> the type of the reply message
    * @return the action
    */
   public static <I extends Message, O extends Message> Action<I, O> protobuf(String name, I input, O output) {
@@ -35,11 +35,11 @@ public record Action<I, O>(String name, Codec<I> input, Codec<O> output) {
   }
 
   /**
-   * An action with JSON values.
+   * Creates an action whose argument and reply are JSON values.
    *
    * @param name the action's name
-   * @param input the type of arguments; {@code Void.class} if there are none
-   * @param output the type of replies; {@code Void.class} if there are none
+   * @param input the type of the argument; {@code Void.class} if the action takes none
+   * @param output the type of the reply; {@code Void.class} if the action returns none
    * @param <I> the type of arguments
    * @param <O> the type of replies
    * @return the action

@@ -3,13 +3,13 @@ package io.callboard.sdk;
 import java.util.Map;
 
 /**
- * The turns of an action.
+ * Turn statistics for one action.
  *
- * @param action its name; {@code (other)} for all that a node has no room to count apart
- * @param waitTime from a call's arrival at its actor until its turn began
- * @param hostTime from then until the host's answer was back; its count is the number of turns
- * @param commitTime from then until the turn was durable
- * @param failures turns that failed, by the reason of their error
+ * @param action the action name, or {@code (other)} for all actions beyond the number that a node tracks individually
+ * @param waitTime the time from a call's arrival at its actor to the start of its turn
+ * @param hostTime the time from the start of a turn to the host's result; its count is the number of turns
+ * @param commitTime the time from the host's result until the turn was durable
+ * @param failures the number of failed turns, by error reason
  */
 public record ActionActivity(
     String action,

@@ -3,7 +3,7 @@ package io.callboard.sdk;
 import java.util.Iterator;
 
 /**
- * The messages of a streaming action, to be read once, by one thread at a time.
+ * The messages of a streaming action. The stream can be iterated once, by one thread at a time.
  *
  * <pre>{@code
  * try (ActionStream<Line> lines = journal.tail(range)) {
@@ -29,7 +29,9 @@ public interface ActionStream<O> extends Iterator<O>, Iterable<O>, AutoCloseable
     return this;
   }
 
-  /** Cancels the action, unless it has ended. Any thread may close the stream of a client. */
+  /**
+   * Cancels the action if it is still running. A stream that a {@link Client} returned may be closed from any thread.
+   */
   @Override
   void close();
 }

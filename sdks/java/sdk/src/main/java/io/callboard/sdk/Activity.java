@@ -5,11 +5,12 @@ import java.time.Instant;
 import java.util.List;
 
 /**
- * Counters, which only rise while a node runs: subtract two answers for rates.
+ * Cumulative statistics of a system. The counters only increase while a node runs, so subtract two results to compute
+ * rates.
  *
- * @param at when they were read
- * @param types by name
- * @param bounds the upper bounds of the buckets of every {@link Timing}; a last bucket has the rest
- * @param silentNodes nodes that did not answer; their share is missing
+ * @param at the time at which the counters were read
+ * @param types the statistics of each actor type, sorted by name
+ * @param bounds the upper bounds of the histogram buckets of every {@link Timing}; one more bucket counts longer times
+ * @param silentNodes the ids of nodes that did not respond; their counts are missing
  */
 public record Activity(Instant at, List<TypeActivity> types, List<Duration> bounds, List<Long> silentNodes) {}

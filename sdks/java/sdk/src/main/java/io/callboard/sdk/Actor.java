@@ -1,25 +1,26 @@
 package io.callboard.sdk;
 
 /**
- * An actor that a host can run. Classes generated from a proto service implement it; so does {@link JsonActor}.
+ * An actor implementation that a host can run. Classes generated from a proto service implement this interface, and so
+ * does {@link JsonActor}.
  *
- * <p>A host makes a new object for each turn. What an actor must remember belongs to its state; what it needs from
- * outside, such as a database pool, is passed to its constructor by the supplier that the host is given.
+ * <p>A host gets the object for each turn from the supplier that it was given, so instance fields do not persist. Keep
+ * persistent data in the actor's state. Pass dependencies, such as a database pool, to the constructor in the supplier.
  *
  * @param <S> the type of the actor's state
  */
 public interface Actor<S> {
   /**
-   * The actor's type: its name, settings and actions.
+   * Returns the definition of the actor type: its name, settings and actions.
    *
-   * @return always the same definition
+   * @return the definition, which must be the same on every call
    */
   ActorDefinition<?, S> definition();
 
   /**
-   * What the type asks for beyond the running of calls: timers, channels, a pool, a history.
+   * Returns the optional settings of the actor type, such as timers, channel subscriptions, pool size and history.
    *
-   * @return nothing by default; always the same settings
+   * @return the settings, which must be the same on every call; {@link ActorSettings#NONE} by default
    */
   default ActorSettings settings() {
     return ActorSettings.NONE;

@@ -4,11 +4,11 @@ import java.util.Map;
 import java.util.Objects;
 
 /**
- * An action of one actor, as a value: what {@link Context#forward} takes, and with an argument what {@link Context#tell},
- * {@link Context#pipe} and {@link Schedules} take.
+ * An action of a specific actor. Pass it to {@link Context#forward}, or add an argument with {@link #with} and pass the
+ * result to {@link Context#tell}, {@link Context#pipe} or {@link Schedules}.
  *
- * @param target the actor
- * @param action its action
+ * @param target the actor to call
+ * @param action the action to call
  * @param <I> the type of the argument
  * @param <O> the type of the reply
  */
@@ -20,10 +20,10 @@ public record ActorAction<I, O>(ActorId target, Action<I, O> action) {
   }
 
   /**
-   * The call of this action with an argument. Describes it, and makes no call.
+   * Describes a call of this action with an argument. Does not make the call.
    *
    * @param argument the argument
-   * @return the call as a value
+   * @return the description of the call
    */
   public ActorCall<I, O> with(I argument) {
     return new ActorCall<>(target, action, argument, Map.of());

@@ -14,10 +14,10 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * An actor type: what its actors are called, how they live, and which actions they have. Generated code makes one for
- * each actor service.
+ * The definition of an actor type: its name, kind, durability and actions. Generated code creates one for each actor
+ * service.
  *
- * @param <A> the class of the objects that run the actions
+ * @param <A> the class of the actor objects
  * @param <S> the type of the state
  */
 public final class ActorDefinition<A, S> {
@@ -30,11 +30,11 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * Begins a definition.
+   * Returns a builder for a definition.
    *
-   * @param name the type's name within its system
-   * @param state how the state is encoded
-   * @param <A> the class of the objects that run the actions
+   * @param name the name of the actor type, unique within its system
+   * @param state the codec for the state
+   * @param <A> the class of the actor objects
    * @param <S> the type of the state
    * @return a builder
    */
@@ -43,9 +43,9 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * Runs an action that may change the state.
+   * The implementation of an action that may change the state.
    *
-   * @param <A> the class of the object that runs it
+   * @param <A> the class of the actor object
    * @param <S> the type of the state
    * @param <I> the type of the argument
    * @param <O> the type of the reply
@@ -55,19 +55,19 @@ public final class ActorDefinition<A, S> {
     /**
      * Runs the action.
      *
-     * @param actor the object that runs it
-     * @param context the turn
+     * @param actor the actor object
+     * @param context the context of the turn
      * @param argument the argument
-     * @return the reply; null is "no value"
+     * @return the reply; null means "no value"
      * @throws Exception if the action fails
      */
     Reply<O> handle(A actor, Context<S> context, I argument) throws Exception;
   }
 
   /**
-   * Runs an action that only reads.
+   * The implementation of a read-only action.
    *
-   * @param <A> the class of the object that runs it
+   * @param <A> the class of the actor object
    * @param <S> the type of the state
    * @param <I> the type of the argument
    * @param <O> the type of the reply
@@ -77,23 +77,23 @@ public final class ActorDefinition<A, S> {
     /**
      * Runs the action.
      *
-     * @param actor the object that runs it
-     * @param context the turn
+     * @param actor the actor object
+     * @param context the context of the turn
      * @param argument the argument
-     * @return the reply; null is "no value"
+     * @return the reply; null means "no value"
      * @throws Exception if the action fails
      */
     Reply<O> handle(A actor, ReadContext<S> context, I argument) throws Exception;
   }
 
   /**
-   * An action together with the code that runs it.
+   * An action and its handler.
    *
    * @param action the action
-   * @param handler the code
-   * @param readOnly whether it only reads
-   * @param speculationOff whether it never runs on state that is not yet committed
-   * @param <A> the class of the object that runs it
+   * @param handler the code that runs the action
+   * @param readOnly whether the action is read-only
+   * @param speculationOff whether the action runs only on committed state
+   * @param <A> the class of the actor object
    * @param <S> the type of the state
    * @param <I> the type of the argument
    * @param <O> the type of the reply
@@ -102,16 +102,16 @@ public final class ActorDefinition<A, S> {
       Action<I, O> action, Handler<A, S, I, O> handler, boolean readOnly, boolean speculationOff) {}
 
   /**
-   * The type's name.
+   * Returns the name of the actor type.
    *
-   * @return the name within its system
+   * @return the name, unique within its system
    */
   public String name() {
     return from.name;
   }
 
   /**
-   * What kind of life its actors lead.
+   * Returns the kind of the actor type: keyed, named or pooled.
    *
    * @return the kind
    */
@@ -120,7 +120,7 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * What happens to their state.
+   * Returns how the state is persisted.
    *
    * @return the durability
    */
@@ -129,43 +129,43 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * How many instances a pooled type has.
+   * Returns the size limits of a pooled type.
    *
-   * @return null if the definition says nothing of it
+   * @return the limits, or null if the definition does not set them
    */
   public ActorSettings.Pool pool() {
     return from.pool;
   }
 
   /**
-   * The full name of the proto service.
+   * Returns the full name of the proto service that the type implements.
    *
-   * @return empty if the type has none
+   * @return the name, or an empty string if the type has no service
    */
   public String service() {
     return from.service;
   }
 
   /**
-   * The proto file that holds the service.
+   * Returns the proto file that defines the service.
    *
-   * @return empty if the type has none
+   * @return the file, or empty if the type has no service
    */
   public Optional<FileDescriptor> file() {
     return Optional.ofNullable(from.file);
   }
 
   /**
-   * The comments of its proto, for reflection and OpenAPI.
+   * Returns the comments from the proto file, which the node serves in gRPC reflection and OpenAPI.
    *
-   * @return by full name
+   * @return the comments, by the full name of the proto element
    */
   public Map<String, String> comments() {
     return Collections.unmodifiableMap(from.comments);
   }
 
   /**
-   * How the state is encoded.
+   * Returns the codec for the state.
    *
    * @return the codec
    */
@@ -174,81 +174,81 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * The state of an actor that has none yet.
+   * Returns the initial state, which is used when an actor has no stored state.
    *
    * @param actor the object that runs the turn
-   * @return the state
+   * @return the initial state
    */
   public S initial(A actor) {
     return from.initial.apply(actor);
   }
 
   /**
-   * The action with a name.
+   * Looks up an action by name.
    *
-   * @param name the name on the wire
-   * @return null if there is none
+   * @param name the action name
+   * @return the action and its handler, or null if the type has no such action
    */
   public Binding<A, S, ?, ?> binding(String name) {
     return bindings.get(name);
   }
 
   /**
-   * All actions.
+   * Returns all actions and their handlers.
    *
-   * @return in the order in which they were added
+   * @return the actions in the order in which they were added
    */
   public Collection<Binding<A, S, ?, ?>> bindings() {
     return bindings.values();
   }
 
   /**
-   * How long an actor may stay without a call before it is deactivated.
+   * Returns how long an actor may be idle before it is deactivated.
    *
-   * @return zero for the server's default
+   * @return the timeout, or zero for the server's default
    */
   public Duration idleTimeout() {
     return from.idleTimeout;
   }
 
   /**
-   * How often a snapshot actor is saved.
+   * Returns how often the state of a snapshot actor is saved.
    *
-   * @return zero for the server's default
+   * @return the interval, or zero for the server's default
    */
   public Duration snapshotInterval() {
     return from.snapshotInterval;
   }
 
   /**
-   * How long one turn may take.
+   * Returns how long one turn may take.
    *
-   * @return zero for the server's default
+   * @return the timeout, or zero for the server's default
    */
   public Duration turnTimeout() {
     return from.turnTimeout;
   }
 
   /**
-   * How many calls may wait for one actor.
+   * Returns the maximum number of calls that may wait for one actor.
    *
-   * @return 0 for the server's default
+   * @return the limit, or 0 for the server's default
    */
   public int mailboxLimit() {
     return from.mailboxLimit;
   }
 
   /**
-   * How many shards the keys are spread over.
+   * Returns the number of shards that the keys are distributed over.
    *
-   * @return 0 for the server's default
+   * @return the number, or 0 for the server's default
    */
   public int shards() {
     return from.shards;
   }
 
   /**
-   * Whether no action runs on state that is not yet committed.
+   * Returns whether all actions run only on committed state.
    *
    * @return false by default
    */
@@ -257,9 +257,9 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * Puts a definition together.
+   * Builds an {@link ActorDefinition}.
    *
-   * @param <A> the class of the objects that run the actions
+   * @param <A> the class of the actor objects
    * @param <S> the type of the state
    */
   public static final class Builder<A, S> {
@@ -287,10 +287,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets the state of an actor that has none yet.
+     * Sets the initial state, which is used when an actor has no stored state.
      *
-     * @param initial makes it
-     * @return this
+     * @param initial a function that creates the state
+     * @return this builder
      */
     public Builder<A, S> initial(Function<A, S> initial) {
       this.initial = initial;
@@ -301,36 +301,36 @@ public final class ActorDefinition<A, S> {
      * Adds an action that may change the state.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the reply
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<A, S> action(Action<I, O> action, Handler<A, S, I, O> handler) {
       return add(new Binding<>(action, handler, false, false));
     }
 
     /**
-     * Adds an action that may change the state and never runs on state that is not yet committed.
+     * Adds an action that may change the state and runs only on committed state.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the reply
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<A, S> committedAction(Action<I, O> action, Handler<A, S, I, O> handler) {
       return add(new Binding<>(action, handler, false, true));
     }
 
     /**
-     * Adds an action that only reads.
+     * Adds a read-only action.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the reply
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<A, S> readOnly(Action<I, O> action, ReadHandler<A, S, I, O> handler) {
       return add(new Binding<>(action, handler::handle, true, false));
@@ -340,36 +340,36 @@ public final class ActorDefinition<A, S> {
      * Adds a streaming action that may change the state.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the messages
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<A, S> streaming(Action<I, O> action, StreamingHandler.Of<A, Context<S>, I, O> handler) {
       return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), false, false));
     }
 
     /**
-     * Adds a streaming action that only reads.
+     * Adds a read-only streaming action.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the messages
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<A, S> readOnlyStreaming(Action<I, O> action, StreamingHandler.Of<A, ReadContext<S>, I, O> handler) {
       return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), true, false));
     }
 
     /**
-     * Adds a streaming action that never runs on state that is not yet committed.
+     * Adds a streaming action that runs only on committed state.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the messages
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<A, S> committedStreaming(Action<I, O> action, StreamingHandler.Of<A, Context<S>, I, O> handler) {
       return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), false, true));
@@ -383,10 +383,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets what kind of life the actors lead.
+     * Sets the kind of the actor type.
      *
-     * @param kind {@link Kind#UNNAMED} by default
-     * @return this
+     * @param kind the kind; keyed ({@link Kind#UNNAMED}) by default
+     * @return this builder
      */
     public Builder<A, S> kind(Kind kind) {
       this.kind = Objects.requireNonNull(kind, "kind");
@@ -394,10 +394,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets what happens to the state.
+     * Sets how the state is persisted.
      *
-     * @param durability {@link Durability#DURABLE} by default
-     * @return this
+     * @param durability the durability; {@link Durability#DURABLE} by default
+     * @return this builder
      */
     public Builder<A, S> durability(Durability durability) {
       this.durability = Objects.requireNonNull(durability, "durability");
@@ -405,12 +405,13 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Makes the type a pooled one: no state that is kept and no keys, many instances at once, each call to any of them.
-     * Takes the place of kind and durability. Bounds in the actor's own settings count instead of these.
+     * Makes the type pooled. A pooled type has no keys and no stored state, and each call goes to any one of its
+     * instances. This overrides the kind and durability. Limits set with {@link ActorSettings#withPool} take precedence
+     * over these.
      *
-     * @param min instances that are always in memory
-     * @param max instances that run at a time in the whole cluster; 0 for the server's default
-     * @return this
+     * @param min the number of instances that always stay in memory
+     * @param max the maximum number of concurrent instances in the cluster; 0 for the server's default
+     * @return this builder
      */
     public Builder<A, S> pooled(int min, int max) {
       this.pool = ActorSettings.NONE.withPool(min, max).pool();
@@ -419,11 +420,11 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Names the proto service that the type implements.
+     * Sets the proto service that the type implements.
      *
-     * @param service its full name
-     * @param file the proto file that holds it
-     * @return this
+     * @param service the full name of the service
+     * @param file the proto file that defines the service
+     * @return this builder
      */
     public Builder<A, S> service(String service, FileDescriptor file) {
       this.service = Objects.requireNonNull(service, "service");
@@ -432,10 +433,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Adds comments of the proto.
+     * Adds comments from the proto file.
      *
-     * @param pairs a full name, its comment, the next name, and so on
-     * @return this
+     * @param pairs alternating full names of proto elements and their comments
+     * @return this builder
      */
     public Builder<A, S> comments(String... pairs) {
       for (int i = 0; i < pairs.length; i += 2) {
@@ -445,10 +446,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets how long an actor may stay without a call before it is deactivated.
+     * Sets how long an actor may be idle before it is deactivated.
      *
-     * @param idleTimeout zero for the server's default
-     * @return this
+     * @param idleTimeout the timeout, or zero for the server's default
+     * @return this builder
      */
     public Builder<A, S> idleTimeout(Duration idleTimeout) {
       this.idleTimeout = idleTimeout;
@@ -456,10 +457,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets how often a snapshot actor is saved.
+     * Sets how often the state of a snapshot actor is saved.
      *
-     * @param snapshotInterval zero for the server's default
-     * @return this
+     * @param snapshotInterval the interval, or zero for the server's default
+     * @return this builder
      */
     public Builder<A, S> snapshotInterval(Duration snapshotInterval) {
       this.snapshotInterval = snapshotInterval;
@@ -469,8 +470,8 @@ public final class ActorDefinition<A, S> {
     /**
      * Sets how long one turn may take.
      *
-     * @param turnTimeout zero for the server's default
-     * @return this
+     * @param turnTimeout the timeout, or zero for the server's default
+     * @return this builder
      */
     public Builder<A, S> turnTimeout(Duration turnTimeout) {
       this.turnTimeout = turnTimeout;
@@ -478,10 +479,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets how many calls may wait for one actor.
+     * Sets the maximum number of calls that may wait for one actor.
      *
-     * @param mailboxLimit 0 for the server's default
-     * @return this
+     * @param mailboxLimit the limit, or 0 for the server's default
+     * @return this builder
      */
     public Builder<A, S> mailboxLimit(int mailboxLimit) {
       this.mailboxLimit = mailboxLimit;
@@ -489,10 +490,11 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets how many shards the keys are spread over. Only the first registration of a type counts.
+     * Sets the number of shards that the keys are distributed over. The number is fixed when the type is first
+     * registered.
      *
-     * @param shards 0 for the server's default
-     * @return this
+     * @param shards the number, or 0 for the server's default
+     * @return this builder
      */
     public Builder<A, S> shards(int shards) {
       this.shards = shards;
@@ -500,10 +502,10 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Keeps every action from running on state that is not yet committed.
+     * Disables speculative execution, so that all actions run only on committed state.
      *
-     * @param speculationOff true to keep them
-     * @return this
+     * @param speculationOff true to disable speculative execution
+     * @return this builder
      */
     public Builder<A, S> speculationOff(boolean speculationOff) {
       this.speculationOff = speculationOff;
@@ -511,7 +513,7 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Ends the definition.
+     * Builds the definition.
      *
      * @return the definition
      * @throws IllegalStateException if two actions have the same name

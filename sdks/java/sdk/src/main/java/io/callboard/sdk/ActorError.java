@@ -9,8 +9,9 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * A failure that an action reports to its caller. Thrown by an action, it discards the turn's changes and reaches the
- * caller with code, reason, message and details as they are; a retry with the same request id gets the same error.
+ * An application error that an action reports to its caller. Throwing it from an action discards the turn's changes.
+ * The caller receives the code, reason, message and details unchanged. A retry with the same request id receives the
+ * same error.
  */
 public final class ActorError extends CallException {
   private static final long serialVersionUID = 1L;
@@ -18,24 +19,24 @@ public final class ActorError extends CallException {
   private final boolean crashed;
 
   /**
-   * Makes an error.
+   * Creates an error.
    *
-   * @param code the kind of failure
-   * @param reason stable and machine readable, in UPPER_SNAKE_CASE, for example {@code "INSUFFICIENT_FUNDS"}
-   * @param message for people
+   * @param code the category of the failure
+   * @param reason a stable, machine-readable identifier in UPPER_SNAKE_CASE, for example {@code "INSUFFICIENT_FUNDS"}
+   * @param message a human-readable description
    */
   public ActorError(ErrorCode code, String reason, String message) {
     this(code, reason, message, Map.of(), List.of());
   }
 
   /**
-   * Makes an error with facts and details.
+   * Creates an error with metadata and details.
    *
-   * @param code the kind of failure
-   * @param reason stable and machine readable, in UPPER_SNAKE_CASE
-   * @param message for people
-   * @param metadata structured facts
-   * @param details typed details
+   * @param code the category of the failure
+   * @param reason a stable, machine-readable identifier in UPPER_SNAKE_CASE
+   * @param message a human-readable description
+   * @param metadata key-value pairs that describe the error
+   * @param details protobuf messages that describe the error
    */
   public ActorError(
       ErrorCode code, String reason, String message, Map<String, String> metadata, List<Any> details) {
@@ -56,8 +57,8 @@ public final class ActorError extends CallException {
   }
 
   /**
-   * The same error, saying that the call may well succeed if it is made again: callers try it again within their timeout, and
-   * calls that nobody waits for by the action's {@link RetryPolicy}.
+   * Returns a copy of this error that is marked as retryable. Clients retry the call within their timeout. The node
+   * retries one-way calls according to the action's {@link RetryPolicy}.
    *
    * @return a new error
    */
@@ -66,22 +67,23 @@ public final class ActorError extends CallException {
   }
 
   /**
-   * The same error, saying that the call may well succeed if it is made again after a pause. Callers see the result, so
-   * the text, metadata and details of a {@link #crashed} error are left out.
+   * Returns a copy of this error that is marked as retryable after a delay. Because callers see the copy, it omits the
+   * message, metadata and details of a {@link #crashed} error.
    *
-   * @param pause how long to wait at least
+   * @param pause the minimum delay before the retry
    * @return a new error
    */
   public ActorError tryAgain(Duration pause) {
     if (crashed) {
-      String message = "an action failed with an unexpected error; the log of its host has the cause";
+      String message = "an action failed with an unexpected error; see the host's log for the cause";
       return new ActorError(code(), reason(), message, RetryAdvice.SAFE, pause, Map.of(), List.of(), false);
     }
     return new ActorError(code(), reason(), getMessage(), RetryAdvice.SAFE, pause, metadata(), details(), false);
   }
 
   /**
-   * The same error as callers get it of an action that did not mean to fail: for stubs in tests.
+   * Returns a copy of this error that is marked as {@link #crashed}. Use it in test stubs to simulate an action that
+   * threw an unexpected exception.
    *
    * @return a new error
    */
@@ -91,10 +93,10 @@ public final class ActorError extends CallException {
   }
 
   /**
-   * The same error with one more fact.
+   * Returns a copy of this error with an additional metadata entry.
    *
-   * @param name the fact's name
-   * @param value the fact
+   * @param name the name of the entry
+   * @param value the value of the entry
    * @return a new error
    */
   public ActorError with(String name, String value) {
@@ -104,7 +106,7 @@ public final class ActorError extends CallException {
   }
 
   /**
-   * The same error with one more typed detail.
+   * Returns a copy of this error with an additional detail message.
    *
    * @param detail any protobuf message
    * @return a new error
@@ -120,7 +122,7 @@ public final class ActorError extends CallException {
     return crashed;
   }
 
-  /** Always true: the actor's own code returned it. */
+  /** Returns true, because the error comes from the actor's own code. */
   @Override
   public boolean fromActor() {
     return true;

@@ -3,22 +3,22 @@ package io.callboard.sdk;
 import java.util.Objects;
 
 /**
- * Names one actor.
+ * Identifies an actor.
  *
- * @param system the group of actors that it belongs to; empty means the system of the caller or host
+ * @param system the system that the actor belongs to; empty for the system of the client or host that uses the id
  * @param type the actor type, for example {@code "Counter"}
- * @param key which actor of the type
+ * @param key the key that identifies the actor within its type
  */
 public record ActorId(String system, String type, String key) {
-  /** Checks that nothing is null. Names and keys are judged by the server. */
+  /** Checks that nothing is null. The server validates names and keys. */
   public ActorId {
-    Objects.requireNonNull(system, "the system is null; leave it out for your own");
+    Objects.requireNonNull(system, "the system is null; use ActorId.of(type, key) for the system of the client or host");
     Objects.requireNonNull(type, "the actor type is null");
-    Objects.requireNonNull(key, () -> "the key of a " + type + " is null; say which one is meant");
+    Objects.requireNonNull(key, () -> "the key of a " + type + " is null; specify the key of the actor");
   }
 
   /**
-   * The actor of a NAMED type, or any instance of a POOLED one.
+   * Returns the id of the single actor of a NAMED type, or of any instance of a POOLED type.
    *
    * @param type the actor type
    * @return the id, without a key
@@ -28,29 +28,29 @@ public record ActorId(String system, String type, String key) {
   }
 
   /**
-   * An action of this actor, as a value.
+   * Binds an action to this actor, to describe a call that is made later.
    *
    * @param action the action
    * @param <I> the type of the argument
    * @param <O> the type of the reply
-   * @return the action of this actor
+   * @return the bound action
    */
   public <I, O> ActorAction<I, O> action(Action<I, O> action) {
     return new ActorAction<>(this, action);
   }
 
   /**
-   * An actor in the system of whoever uses the id.
+   * Returns the id of an actor in the system of the client or host that uses the id.
    *
    * @param type the actor type
-   * @param key which actor of the type
+   * @param key the key that identifies the actor within its type
    * @return the id
    */
   public static ActorId of(String type, String key) {
     return new ActorId("", type, key);
   }
 
-  /** Prints {@code Type/key}, with the system in front where one is named. */
+  /** Returns {@code Type/key}, or {@code system:Type/key} if the id has a system. */
   @Override
   public String toString() {
     return system.isEmpty() ? type + "/" + key : system + ":" + type + "/" + key;

@@ -5,22 +5,23 @@ import java.util.List;
 import java.util.Optional;
 
 /**
- * An actor as its node sees it.
+ * The status of an actor, as reported by its node.
  *
- * @param actor its name
- * @param active whether it is in memory
- * @param revision the revision of its committed state; 0 if it has none
- * @param stateBytes the size of that state
- * @param updatedAt when it was last committed
- * @param nodeId the node that owns it; 0 if none does
- * @param mailbox how many calls wait for it or run
- * @param condition what it is doing
- * @param stuck whether it holds calls and has ended none for five seconds
- * @param running the call whose turn runs
- * @param waiting the first 20 calls that wait; lists leave them out
- * @param trouble the newest error that keeps its calls waiting; not thrown
- * @param pending its first 100 undelivered timers, tells and broadcasts, by due time; lists leave them out
- * @param morePending whether it has more of them
+ * @param actor the actor's id
+ * @param active whether the actor is in memory
+ * @param revision the revision of the committed state; 0 if there is none
+ * @param stateBytes the size of the committed state in bytes
+ * @param updatedAt the time of the last commit
+ * @param nodeId the id of the node that owns the actor; 0 if it has no owner
+ * @param mailbox the number of waiting and running calls
+ * @param condition the actor's current condition
+ * @param stuck whether the actor has calls and has completed none for five seconds
+ * @param running the call that is running
+ * @param waiting the first 20 waiting calls; empty in the results of {@link ActorTools#list}
+ * @param trouble the most recent error that blocks the actor's calls
+ * @param pending the first 100 undelivered timers, tells and broadcasts, by due time; empty in the results of
+ *     {@link ActorTools#list}
+ * @param morePending whether the actor has more pending calls than {@code pending} contains
  */
 public record ActorInfo(
     ActorId actor,
@@ -37,7 +38,7 @@ public record ActorInfo(
     Optional<CallException> trouble,
     List<PendingCall> pending,
     boolean morePending) {
-  /** An actor without pending calls. */
+  /** Creates the status of an actor that has no pending calls. */
   public ActorInfo(
       ActorId actor,
       boolean active,
@@ -56,25 +57,25 @@ public record ActorInfo(
         List.of(), false);
   }
 
-  /** What an actor is doing, or what its next call waits for. */
+  /** The current activity of an actor, or the reason why its next call is waiting. */
   public enum Condition {
-    /** It is not in memory. */
+    /** The actor is not in memory. */
     INACTIVE,
-    /** It holds no calls. */
+    /** The actor has no calls. */
     IDLE,
-    /** A host runs a turn. */
+    /** A host is running a turn. */
     RUNNING,
-    /** It waits for the store to read its state, or an outcome. */
+    /** The actor is waiting for the store to load its state or a stored outcome. */
     LOADING,
-    /** It waits for the store to make turns durable. */
+    /** The actor is waiting for the store to commit its turns. */
     COMMITTING,
-    /** No host that has the next action is connected. */
+    /** No connected host implements the next action. */
     NO_HOST,
-    /** Its hosts run as many turns as they take, or the node holds new turns back. */
+    /** The hosts are at capacity, or the node is delaying new turns. */
     QUEUED,
-    /** A call that failed waits for its next attempt. */
+    /** A failed call is waiting to be retried. */
     RETRYING,
-    /** A caller waits for the actor that its call was passed on to. */
+    /** The actor piped or forwarded a call, and the caller is waiting for the target's reply. */
     PASSED_ON
   }
 }

@@ -7,7 +7,10 @@ import java.util.List;
 import java.util.Objects;
 import java.util.function.Consumer;
 
-/** Which actors {@link ActorTools#list} lists: {@code ActorQuery.of("Cart").withPrefix("eu-").onlyStuck()}. Immutable. */
+/**
+ * An immutable filter for {@link ActorTools#list}, for example {@code
+ * ActorQuery.of("Cart").withPrefix("eu-").onlyStuck()}.
+ */
 public final class ActorQuery {
   private static final int PAGE_MAX = 1_000;
 
@@ -20,9 +23,9 @@ public final class ActorQuery {
   }
 
   /**
-   * All actors of a type, by key.
+   * Creates a query for all actors of a type, sorted by key.
    *
-   * @param type its name
+   * @param type the name of the actor type
    * @return the query
    */
   public static ActorQuery of(String type) {
@@ -30,78 +33,79 @@ public final class ActorQuery {
   }
 
   /**
-   * Only keys that begin alike.
+   * Selects only actors whose key starts with a prefix.
    *
-   * @param prefix their beginning
-   * @return the changed query
+   * @param prefix the key prefix
+   * @return the modified query
    */
   public ActorQuery withPrefix(String prefix) {
     return with(request.toBuilder().setKeyPrefix(prefix));
   }
 
   /**
-   * Only actors that have a tag, and those that were asked for before.
+   * Selects only actors that have a tag. If this is called several times, an actor must have all the tags.
    *
-   * @param name its name
-   * @param value its value
-   * @return the changed query
+   * @param name the name of the tag
+   * @param value the value of the tag
+   * @return the modified query
    */
   public ActorQuery withTag(String name, String value) {
     return with(request.toBuilder().putTags(name, value));
   }
 
   /**
-   * Only actors that hold calls.
+   * Selects only actors that have waiting or running calls.
    *
-   * @return the changed query
+   * @return the modified query
    */
   public ActorQuery onlyBusy() {
     return with(request.toBuilder().setOnly(ActorFilter.ACTOR_FILTER_BUSY));
   }
 
   /**
-   * Only actors that hold calls and have ended none for five seconds.
+   * Selects only actors that have calls and have completed none for five seconds.
    *
-   * @return the changed query
+   * @return the modified query
    */
   public ActorQuery onlyStuck() {
     return with(request.toBuilder().setOnly(ActorFilter.ACTOR_FILTER_STUCK));
   }
 
   /**
-   * Only actors that have a trouble.
+   * Selects only actors whose calls are blocked by an error. See {@link ActorInfo#trouble}.
    *
-   * @return the changed query
+   * @return the modified query
    */
   public ActorQuery onlyFailing() {
     return with(request.toBuilder().setOnly(ActorFilter.ACTOR_FILTER_FAILING));
   }
 
   /**
-   * The actors that hold the most calls, the largest first.
+   * Selects the actors with the most calls in their mailbox, in descending order.
    *
-   * @param count how many, 1 to 1,000
-   * @return the changed query
+   * @param count the number of actors, 1 to 1,000
+   * @return the modified query
    */
   public ActorQuery largestMailboxes(int count) {
     return with(request.toBuilder().setOrder(ActorOrder.ACTOR_ORDER_MAILBOX).setPageSize(checked(count)));
   }
 
   /**
-   * The actors with the largest states, the largest first. The node reads every key for that.
+   * Selects the actors with the largest states, in descending order. This makes the node scan every key of the type.
    *
-   * @param count how many, 1 to 1,000
-   * @return the changed query
+   * @param count the number of actors, 1 to 1,000
+   * @return the modified query
    */
   public ActorQuery largestStates(int count) {
     return with(request.toBuilder().setOrder(ActorOrder.ACTOR_ORDER_STATE).setPageSize(checked(count)));
   }
 
   /**
-   * Hears of nodes that did not answer for a page: what they have in memory is missing.
+   * Sets a listener that is called when nodes do not respond to the request for a page. The page then lacks the
+   * in-memory data of those nodes.
    *
-   * @param listener told their ids
-   * @return the changed query
+   * @param listener receives the ids of the unresponsive nodes
+   * @return the modified query
    */
   public ActorQuery onSilent(Consumer<List<Long>> listener) {
     return new ActorQuery(request, Objects.requireNonNull(listener, "listener"));
@@ -121,7 +125,7 @@ public final class ActorQuery {
 
   private static int checked(int count) {
     if (count < 1 || count > PAGE_MAX) {
-      throw new IllegalArgumentException("the largest 1 to " + PAGE_MAX + " can be listed, not " + count);
+      throw new IllegalArgumentException("count must be between 1 and " + PAGE_MAX + ", got " + count);
     }
     return count;
   }

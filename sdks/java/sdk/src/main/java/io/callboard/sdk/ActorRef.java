@@ -2,16 +2,16 @@ package io.callboard.sdk;
 
 import java.util.Objects;
 
-/** One actor as a caller sees it. Generated references extend it with a method for each action. */
+/** A reference through which an actor is called. Generated subclasses add a method for each action. */
 public abstract class ActorRef {
   private final Caller caller;
   private final ActorId id;
 
   /**
-   * For generated code.
+   * Creates a reference. Used by generated code.
    *
-   * @param caller who calls
-   * @param id whom
+   * @param caller the client, context or test kit that makes the calls
+   * @param id the actor to call
    */
   protected ActorRef(Caller caller, ActorId id) {
     this.caller = Objects.requireNonNull(caller, "caller");
@@ -19,36 +19,36 @@ public abstract class ActorRef {
   }
 
   /**
-   * Which actor this is.
+   * Returns the id of the actor.
    *
-   * @return its id
+   * @return the id
    */
   public final ActorId id() {
     return id;
   }
 
   /**
-   * An action of this actor, as a value: for calls that are described and made later.
+   * Binds an action to this actor, to describe a call that is made later.
    *
-   * @param action the action, a constant of the type's definition
+   * @param action the action, a constant from the type's generated definition class
    * @param <I> the type of the argument
    * @param <O> the type of the reply
-   * @return the action of this actor
+   * @return the bound action
    */
   public final <I, O> ActorAction<I, O> action(Action<I, O> action) {
     return id.action(action);
   }
 
   /**
-   * Who calls.
+   * Returns the caller that this reference uses.
    *
-   * @return the client, context or test kit that the reference was made with
+   * @return the client, context or test kit that the reference was created with
    */
   protected final Caller caller() {
     return caller;
   }
 
-  /** Prints the actor's id. */
+  /** Returns the actor's id as a string. */
   @Override
   public String toString() {
     return id.toString();

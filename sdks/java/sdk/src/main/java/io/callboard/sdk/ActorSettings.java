@@ -8,15 +8,16 @@ import java.util.Map;
 import java.util.Objects;
 
 /**
- * What an actor type asks for beyond the running of calls: timers, channels, a pool, a history, retries and time limits of its
- * actions, how long outcomes are kept, the version of its state. Immutable; each {@code with} method answers a changed copy.
+ * The optional settings of an actor type: timers, channel subscriptions, pool size, history, retry policies and
+ * timeouts of actions, outcome retention, and the state version. Immutable; each {@code with} method returns a modified
+ * copy.
  *
- * @param timers actions at a fixed interval
- * @param subscriptions channels whose messages the actors get
- * @param pool how many instances a pooled type has; null for other types
- * @param history which committed revisions are kept; null for none
- * @param actions what single actions ask for, by their names
- * @param outcomes how long outcomes of calls are remembered; zero for the server's default
+ * @param timers the actions that run at a fixed interval
+ * @param subscriptions the channels that the actors subscribe to
+ * @param pool the size limits of a pooled type; null for other types
+ * @param history the retention of committed revisions; null to keep no history
+ * @param actions the settings of individual actions, by action name
+ * @param outcomes how long the outcomes of calls are retained; zero for the server's default
  * @param version the version of the state
  */
 public record ActorSettings(
@@ -27,7 +28,7 @@ public record ActorSettings(
     Map<String, ActionSettings> actions,
     Duration outcomes,
     StateVersion version) {
-  /** Nothing. */
+  /** The default settings. */
   public static final ActorSettings NONE = new ActorSettings(List.of(), List.of(), null, null);
 
   private static final String RECEIVE = "receive";
@@ -45,32 +46,32 @@ public record ActorSettings(
   }
 
   /**
-   * Settings of which the others are defaults.
+   * Creates settings with the defaults for action settings, outcome retention and state version.
    *
-   * @param timers actions at a fixed interval
-   * @param subscriptions channels whose messages the actors get
-   * @param pool how many instances a pooled type has; null for other types
-   * @param history which committed revisions are kept; null for none
+   * @param timers the actions that run at a fixed interval
+   * @param subscriptions the channels that the actors subscribe to
+   * @param pool the size limits of a pooled type; null for other types
+   * @param history the retention of committed revisions; null to keep no history
    */
   public ActorSettings(List<Timer> timers, List<Subscribed> subscriptions, Pool pool, History history) {
     this(timers, subscriptions, pool, history, Map.of(), Duration.ZERO, new StateVersion(0, null));
   }
 
   /**
-   * What one action asks for.
+   * The settings of one action.
    *
-   * @param retry how calls that nobody waits for are tried again; null for the default
+   * @param retry the retry policy for one-way calls; null for the default
    * @param turnTimeout how long a turn may take; zero for the type's limit
-   * @param internal whether callers from outside are refused
+   * @param internal whether calls from clients are rejected
    */
   public record ActionSettings(RetryPolicy retry, Duration turnTimeout, boolean internal) {
     private static final ActionSettings NONE = new ActionSettings(null, Duration.ZERO);
 
     /**
-     * Settings of an action that is not internal.
+     * Creates the settings of an action that is not internal.
      *
-     * @param retry null for the default
-     * @param turnTimeout zero for the type's limit
+     * @param retry the retry policy for one-way calls; null for the default
+     * @param turnTimeout how long a turn may take; zero for the type's limit
      */
     public ActionSettings(RetryPolicy retry, Duration turnTimeout) {
       this(retry, turnTimeout, false);
@@ -78,92 +79,93 @@ public record ActorSettings(
   }
 
   /**
-   * The version of the state's shape.
+   * The schema version of the state.
    *
-   * @param number 0 if it has none
-   * @param migration brings states of lower versions into today's shape; null if they need no change
+   * @param number the version; 0 for unversioned state
+   * @param migration converts states of earlier versions to this version; null if they need no conversion
    */
   public record StateVersion(int number, Migration migration) {}
 
   /**
-   * An action at a fixed interval while the actor is in memory.
+   * A timer that runs an action at a fixed interval while the actor is in memory.
    *
    * @param action the action's name
-   * @param interval at least 10 ms
+   * @param interval the interval, at least 10 ms
    */
   public record Timer(String action, Duration interval) {}
 
   /**
-   * What the actors hear of a channel.
+   * A subscription of an actor type to a channel.
    *
    * @param channel the channel's name
-   * @param action the action that gets the messages
-   * @param deliver which actors get them
+   * @param action the name of the action that receives the messages
+   * @param deliver which actors of the type receive the messages
    */
   public record Subscribed(String channel, String action, Deliver deliver) {}
 
   /**
-   * How many instances of a pooled type there are in the whole cluster.
+   * The size limits of a pooled type, for the whole cluster.
    *
-   * @param min those that are always in memory
-   * @param max those that run at a time; 0 for the server's default
+   * @param min the number of instances that always stay in memory
+   * @param max the maximum number of concurrent instances; 0 for the server's default
    */
   public record Pool(int min, int max) {}
 
   /**
-   * Which committed revisions are kept, to be read and restored.
+   * The retention of committed revisions, which can be read and restored.
    *
-   * @param revisions how many; 0 for as many as the age allows
-   * @param age for how long; zero for as long as the number allows
+   * @param revisions the number of revisions to keep; 0 to limit by age only
+   * @param age how long to keep revisions; zero to limit by number only
    */
   public record History(int revisions, Duration age) {}
 
   /**
-   * Runs an action at a fixed interval while the actor is in memory. It gets no argument, and the metadata entry {@code
-   * callboard-timer}. Intervals that pass while an earlier one is late count as one.
+   * Adds a timer that runs an action at a fixed interval while the actor is in memory. The action receives no argument,
+   * and its metadata contains {@code callboard-timer}. Ticks that become due while an earlier tick is late are merged
+   * into one.
    *
    * @param action the action
-   * @param interval at least 10 ms
-   * @return the changed settings
+   * @param interval the interval, at least 10 ms
+   * @return the modified settings
    */
   public ActorSettings withTimer(Action<?, ?> action, Duration interval) {
     if (interval.compareTo(INTERVAL_MIN) < 0) {
-      throw new IllegalArgumentException("the interval of a timer is at least 10 ms, not " + interval);
+      throw new IllegalArgumentException("a timer interval must be at least 10 ms, got " + interval);
     }
     return new ActorSettings(
         added(timers, new Timer(action.name(), interval)), subscriptions, pool, history, actions, outcomes, version);
   }
 
   /**
-   * Gives the actors what is said on a channel.
+   * Subscribes the actors to a channel.
    *
    * @param channel the channel
-   * @param action gets the messages, and the metadata entry {@code callboard-channel}
-   * @param deliver which actors get them
+   * @param action the action that receives the messages; its metadata contains {@code callboard-channel}
+   * @param deliver which actors of the type receive the messages
    * @param <T> the type of the messages
-   * @return the changed settings
+   * @return the modified settings
    */
   public <T> ActorSettings withChannel(Channel<T> channel, Action<T, ?> action, Deliver deliver) {
     return subscribed(channel.name(), action.name(), deliver);
   }
 
   /**
-   * Gives the actors what is said on a channel.
+   * Subscribes the actors to a channel with {@link Deliver#DEFAULT}.
    *
    * @param channel the channel
-   * @param action gets the messages
+   * @param action the action that receives the messages
    * @param <T> the type of the messages
-   * @return the changed settings
+   * @return the modified settings
    */
   public <T> ActorSettings withChannel(Channel<T> channel, Action<T, ?> action) {
     return subscribed(channel.name(), action.name(), Deliver.DEFAULT);
   }
 
   /**
-   * Gives the action {@code receive} of the actors what is said on a channel.
+   * Subscribes the actors to a channel. The action named {@code receive} receives the messages.
    *
    * @param channel the channel
-   * @return the changed settings
+   * @return the modified settings
    */
   public ActorSettings withChannel(Channel<?> channel) {
     return subscribed(channel.name(), RECEIVE, Deliver.DEFAULT);
@@ -176,26 +178,26 @@ public record ActorSettings(
   }
 
   /**
-   * Makes the type a pooled one: no state that is kept and no keys, many instances at once, each call to any of them.
-   * Takes the place of the type's kind and durability.
+   * Makes the type pooled. A pooled type has no keys and no stored state, and each call goes to any one of its
+   * instances. This overrides the type's kind and durability.
    *
-   * @param min instances that are always in memory
-   * @param max instances that run at a time in the whole cluster; 0 for the server's default
-   * @return the changed settings
+   * @param min the number of instances that always stay in memory
+   * @param max the maximum number of concurrent instances in the cluster; 0 for the server's default
+   * @return the modified settings
    */
   public ActorSettings withPool(int min, int max) {
     if (min < 0 || max < 0 || max > 0 && min > max) {
-      throw new IllegalArgumentException("a pool has 0 <= min <= max instances, not " + min + " to " + max);
+      throw new IllegalArgumentException("pool limits must satisfy 0 <= min <= max, got " + min + " to " + max);
     }
     return new ActorSettings(timers, subscriptions, new Pool(min, max), history, actions, outcomes, version);
   }
 
   /**
-   * Keeps committed revisions, to be read and restored.
+   * Keeps a history of committed revisions, which can be read and restored.
    *
-   * @param revisions how many; 0 for as many as the age allows
-   * @param age for how long; zero for as long as the number allows
-   * @return the changed settings
+   * @param revisions the number of revisions to keep; 0 to limit by age only
+   * @param age how long to keep revisions; zero to limit by number only
+   * @return the modified settings
    */
   public ActorSettings withHistory(int revisions, Duration age) {
     if (revisions < 0 || age.isNegative() || revisions == 0 && age.isZero()) {
@@ -205,11 +207,11 @@ public record ActorSettings(
   }
 
   /**
-   * Sets how calls of an action that nobody waits for are tried again when it fails.
+   * Sets how one-way calls (tells, delayed calls and scheduled calls) of an action are retried after a failure.
    *
    * @param action the action
-   * @param retry how
-   * @return the changed settings
+   * @param retry the retry policy
+   * @return the modified settings
    */
   public ActorSettings withRetry(Action<?, ?> action, RetryPolicy retry) {
     ActionSettings own = actions.getOrDefault(action.name(), ActionSettings.NONE);
@@ -217,15 +219,15 @@ public record ActorSettings(
   }
 
   /**
-   * Sets how long one turn of an action may take, in place of the type's limit.
+   * Sets how long one turn of an action may take. This overrides the type's limit.
    *
    * @param action the action
-   * @param timeout how long
-   * @return the changed settings
+   * @param timeout the timeout, at least 1 ms
+   * @return the modified settings
    */
   public ActorSettings withTurnTimeout(Action<?, ?> action, Duration timeout) {
     if (timeout.toMillis() < 1) {
-      throw new IllegalArgumentException("a turn timeout is at least 1 ms, not " + timeout);
+      throw new IllegalArgumentException("a turn timeout must be at least 1 ms, got " + timeout);
     }
     ActionSettings own = actions.getOrDefault(action.name(), ActionSettings.NONE);
     return with(action, new ActionSettings(own.retry(), timeout, own.internal()));
@@ -236,7 +238,7 @@ public record ActorSettings(
    * PERMISSION_DENIED}.
    *
    * @param action the action
-   * @return the changed settings
+   * @return the modified settings
    */
   public ActorSettings withInternal(Action<?, ?> action) {
     ActionSettings own = actions.getOrDefault(action.name(), ActionSettings.NONE);
@@ -250,38 +252,38 @@ public record ActorSettings(
   }
 
   /**
-   * Sets how long the outcomes of calls are remembered, so that a call which is made again with its old idempotency key is
-   * still applied once.
+   * Sets how long the outcomes of calls are retained. During this time, a call that is repeated with the same
+   * idempotency key does not run again.
    *
-   * @param outcomes 10 minutes, which is the default, to 7 days
-   * @return the changed settings
+   * @param outcomes the retention time, from 10 minutes (the default) to 7 days
+   * @return the modified settings
    */
   public ActorSettings withOutcomes(Duration outcomes) {
     if (outcomes.compareTo(OUTCOMES_MIN) < 0 || outcomes.compareTo(OUTCOMES_MAX) > 0) {
-      throw new IllegalArgumentException("outcomes are remembered for 10 minutes to 7 days, not " + outcomes);
+      throw new IllegalArgumentException("outcome retention must be between 10 minutes and 7 days, got " + outcomes);
     }
     return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version);
   }
 
   /**
-   * Says which version the shape of the state has, and how states of lower versions come to it.
+   * Sets the schema version of the state, and the migration from earlier versions.
    *
-   * @param number higher than that of every earlier shape; states without a version have 0
-   * @param migration runs before any other code sees an older state
-   * @return the changed settings
+   * @param number the version, which must be higher than all earlier ones; unversioned state has version 0
+   * @param migration converts an older state before any action sees it
+   * @return the modified settings
    */
   public ActorSettings withVersion(int number, Migration migration) {
     if (number < 1) {
-      throw new IllegalArgumentException("the versions of a state count from 1, not " + number);
+      throw new IllegalArgumentException("a state version must be at least 1, got " + number);
     }
     StateVersion next = new StateVersion(number, Objects.requireNonNull(migration, "migration"));
     return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, next);
   }
 
   /**
-   * Checks that the actions exist.
+   * Checks that every action that these settings refer to exists.
    *
-   * @param definition the type that has these settings
+   * @param definition the actor type that uses these settings
    * @throws IllegalStateException if a setting names an action that the type does not have
    */
   public void check(ActorDefinition<?, ?> definition) {
@@ -292,14 +294,14 @@ public record ActorSettings(
       check(definition, "channel " + subscribed.channel(), subscribed.action());
     }
     for (String action : actions.keySet()) {
-      check(definition, "a retry policy or turn timeout, or to make internal", action);
+      check(definition, "a retry policy, turn timeout or internal setting", action);
     }
   }
 
   private static void check(ActorDefinition<?, ?> definition, String who, String action) {
     if (definition.binding(action) == null) {
       throw new IllegalStateException(
-          "actor type " + definition.name() + " has no action \"" + action + "\" for " + who + "; it has "
+          "actor type " + definition.name() + " has no action \"" + action + "\" for " + who + "; its actions are "
               + definition.bindings().stream().map(binding -> binding.action().name()).toList());
     }
   }

@@ -25,8 +25,8 @@ import java.util.List;
 import java.util.stream.Stream;
 
 /**
- * Tools for single actors. All methods wait for the node, are repeated where that is safe, and throw {@link
- * CallException}.
+ * Operations for inspecting and managing actors. All methods block until the node responds, retry when that is safe,
+ * and throw {@link CallException} on failure.
  */
 public final class ActorTools {
   private final Queries queries;
@@ -38,10 +38,9 @@ public final class ActorTools {
   }
 
   /**
-   * The actors of a type: those that are stored, and those that hold calls or a state. Asks for a page at a time, as the
-   * stream needs them.
+   * Lists the actors of a type, including those that exist only in memory. The stream fetches pages lazily.
    *
-   * @param query which, and in which order
+   * @param query the filter and sort order
    * @return the actors
    */
   public Stream<ActorInfo> list(ActorQuery query) {
@@ -49,7 +48,7 @@ public final class ActorTools {
     if (query.request().getOrder() != ActorOrder.ACTOR_ORDER_STATE) {
       return actors;
     }
-    // A page has the largest of its own keys only.
+    // Each page is sorted by size only within its own key range, so the pages must be merged here.
     List<ActorInfo> best = new ArrayList<>();
     actors.forEach(
         actor -> {
@@ -70,10 +69,10 @@ public final class ActorTools {
   }
 
   /**
-   * What an actor is doing: which call runs and where, what waits, and what keeps it from getting on.
+   * Returns the status of an actor: the running call and its host, the waiting calls, and any error that blocks them.
    *
-   * @param actor which
-   * @return what its node sees
+   * @param actor the id of the actor
+   * @return the status
    */
   public ActorInfo get(ActorId actor) {
     GetActorRequest request = GetActorRequest.newBuilder().setActor(wire(actor)).build();
@@ -81,10 +80,10 @@ public final class ActorTools {
   }
 
   /**
-   * Saves a snapshot actor now. Without effect for durable ones, which are always saved.
+   * Saves the state of a snapshot actor immediately. Has no effect on durable actors, which are saved after every turn.
    *
-   * @param actor which
-   * @return the revision that is saved
+   * @param actor the id of the actor
+   * @return the saved revision
    */
   public long checkpoint(ActorId actor) {
     CheckpointActorRequest request = CheckpointActorRequest.newBuilder().setActor(wire(actor)).build();
@@ -92,9 +91,9 @@ public final class ActorTools {
   }
 
   /**
-   * Takes an actor out of memory once nothing waits for it. A NAMED actor comes back at once.
+   * Removes an actor from memory as soon as it has no waiting calls. A NAMED actor is reactivated immediately.
    *
-   * @param actor which
+   * @param actor the id of the actor
    */
   public void deactivate(ActorId actor) {
     DeactivateActorRequest request = DeactivateActorRequest.newBuilder().setActor(wire(actor)).build();
@@ -102,9 +101,10 @@ public final class ActorTools {
   }
 
   /**
-   * Deletes an actor's state, tags and history. Its pending effects still go; calls that come later meet a fresh actor.
+   * Deletes an actor's state, tags and history. Its pending side effects are still delivered. Later calls start from
+   * the initial state.
    *
-   * @param actor which
+   * @param actor the id of the actor
    * @return the revision of the deletion
    */
   public long delete(ActorId actor) {
@@ -113,22 +113,22 @@ public final class ActorTools {
   }
 
   /**
-   * Cancels the call that runs at an actor: its action hears of it by its {@link CancellationToken}, nothing of the turn counts,
-   * and the call does not come again.
+   * Cancels the running call of an actor. The action is notified through its {@link CancellationToken}, the turn's
+   * changes are discarded, and the call is not retried.
    *
-   * @param actor which
-   * @return false if no call runs
+   * @param actor the id of the actor
+   * @return false if no call is running
    */
   public boolean cancel(ActorId actor) {
     return cancel(actor, "");
   }
 
   /**
-   * Cancels a call of an actor, which may run or still wait; see {@link #cancel(ActorId)}.
+   * Cancels a running or waiting call of an actor. See {@link #cancel(ActorId)}.
    *
-   * @param actor which
-   * @param requestId names the call, for example by {@link Accepted#requestId}
-   * @return false if there is no such call any more
+   * @param actor the id of the actor
+   * @param requestId the request id of the call, for example from {@link Accepted#requestId}
+   * @return false if no such call is running or waiting
    */
   public boolean cancel(ActorId actor, String requestId) {
     CancelCallRequest request =
@@ -137,9 +137,9 @@ public final class ActorTools {
   }
 
   /**
-   * The revisions of an actor that are kept, the newest first. Asks for a page at a time, as the stream needs them.
+   * Lists the revisions in an actor's history, newest first. The stream fetches pages lazily.
    *
-   * @param actor which
+   * @param actor the id of the actor
    * @return the revisions
    */
   public Stream<Revision> history(ActorId actor) {
@@ -162,11 +162,11 @@ public final class ActorTools {
   }
 
   /**
-   * Reads an actor's state at a kept revision.
+   * Reads an actor's state at a revision in its history.
    *
-   * @param actor which
+   * @param actor the id of the actor
    * @param revision the revision
-   * @param codec how the state is encoded
+   * @param codec the codec for the state
    * @param <S> the type of the state
    * @return the state
    */
@@ -175,11 +175,12 @@ public final class ActorTools {
   }
 
   /**
-   * Reads an actor's state at a time: the newest kept revision that was committed at or before it.
+   * Reads an actor's state at a point in time: the newest revision in its history that was committed at or before that
+   * time.
    *
-   * @param actor which
+   * @param actor the id of the actor
    * @param time the time
-   * @param codec how the state is encoded
+   * @param codec the codec for the state
    * @param <S> the type of the state
    * @return the state
    */
@@ -199,10 +200,10 @@ public final class ActorTools {
   }
 
   /**
-   * Gives an actor the state that it had at a kept revision, as a new revision.
+   * Restores an actor's state from a revision in its history. The restored state is committed as a new revision.
    *
-   * @param actor which
-   * @param revision the revision
+   * @param actor the id of the actor
+   * @param revision the revision to restore
    * @return the new revision
    */
   public Restored restore(ActorId actor, long revision) {
@@ -210,9 +211,9 @@ public final class ActorTools {
   }
 
   /**
-   * Gives an actor the state that it had at a time, as a new revision.
+   * Restores the state that an actor had at a point in time. The restored state is committed as a new revision.
    *
-   * @param actor which
+   * @param actor the id of the actor
    * @param time the time
    * @return the new revision
    */

@@ -7,8 +7,8 @@ import java.util.Map;
 import java.util.Objects;
 
 /**
- * A call that did not get a reply, and why. Errors that the actor's own code returned are {@link ActorError}s; all
- * others come from Callboard: it refused the call, or lost it.
+ * The failure of a call. An error from the actor's own code is an {@link ActorError}. Any other instance means that
+ * Callboard rejected the call or could not complete it.
  */
 public class CallException extends RuntimeException {
   private static final long serialVersionUID = 1L;
@@ -22,15 +22,15 @@ public class CallException extends RuntimeException {
   private Map<String, String> replyMetadata;
 
   /**
-   * Makes an error.
+   * Creates an error.
    *
-   * @param code the kind of failure
-   * @param reason stable and machine readable, in UPPER_SNAKE_CASE
-   * @param message for people: what happened, whether a retry is safe, what to do
-   * @param retry whether the call may be sent again
-   * @param retryAfter how long to wait before that; zero means no advice
-   * @param metadata structured facts about the error
-   * @param details typed details
+   * @param code the category of the failure
+   * @param reason a stable, machine-readable identifier in UPPER_SNAKE_CASE
+   * @param message a human-readable description: what failed, whether a retry is safe, and what to do
+   * @param retry whether the call may be retried
+   * @param retryAfter how long to wait before a retry; zero if unspecified
+   * @param metadata key-value pairs that describe the error
+   * @param details protobuf messages that describe the error
    */
   public CallException(
       ErrorCode code,
@@ -50,37 +50,38 @@ public class CallException extends RuntimeException {
   }
 
   /**
-   * Makes an error without facts and details.
+   * Creates an error without metadata or details.
    *
-   * @param code the kind of failure
-   * @param reason stable and machine readable, in UPPER_SNAKE_CASE
-   * @param message for people
-   * @param retry whether the call may be sent again
+   * @param code the category of the failure
+   * @param reason a stable, machine-readable identifier in UPPER_SNAKE_CASE
+   * @param message a human-readable description
+   * @param retry whether the call may be retried
    */
   public CallException(ErrorCode code, String reason, String message, RetryAdvice retry) {
     this(code, reason, message, retry, Duration.ZERO, Map.of(), List.of());
   }
 
   /**
-   * The kind of failure.
+   * Returns the category of the failure.
    *
-   * @return one of the codes of google.rpc
+   * @return a {@code google.rpc} status code
    */
   public ErrorCode code() {
     return code;
   }
 
   /**
-   * The stable, machine readable reason.
+   * Returns the stable, machine-readable reason.
    *
-   * @return for example {@code "MAILBOX_FULL"}
+   * @return the reason, for example {@code "MAILBOX_FULL"}
    */
   public String reason() {
     return reason;
   }
 
   /**
-   * Whether the call may be sent again. The client has already done so where it was safe and there was time.
+   * Returns whether the call may be retried. The client has already retried it if that was safe and the timeout allowed
+   * it.
    *
    * @return the advice
    */
@@ -89,27 +90,27 @@ public class CallException extends RuntimeException {
   }
 
   /**
-   * How long to wait before sending the call again.
+   * Returns how long to wait before retrying the call.
    *
-   * @return zero if there is no advice
+   * @return the delay, or zero if unspecified
    */
   public Duration retryAfter() {
     return retryAfter;
   }
 
   /**
-   * Structured facts about the error, for example the limit that was exceeded.
+   * Returns key-value pairs that describe the error, for example the limit that was exceeded.
    *
-   * @return the facts, never null
+   * @return the metadata, never null
    */
   public Map<String, String> metadata() {
     return metadata;
   }
 
   /**
-   * What the action had attached for its caller when it failed.
+   * Returns the reply metadata that the action set before it failed.
    *
-   * @return never null
+   * @return the reply metadata, never null
    */
   public Map<String, String> replyMetadata() {
     return replyMetadata == null ? Map.of() : replyMetadata;
@@ -118,8 +119,8 @@ public class CallException extends RuntimeException {
   /**
    * Sets the reply metadata of an error that was received. Actions use {@link ReadContext#setReplyMetadata}.
    *
-   * @param entries what came with it
-   * @return this
+   * @param entries the reply metadata that arrived with the error
+   * @return this exception
    */
   public CallException initReplyMetadata(Map<String, String> entries) {
     replyMetadata = Map.copyOf(entries);
@@ -127,7 +128,7 @@ public class CallException extends RuntimeException {
   }
 
   /**
-   * Typed details that the actor's code attached.
+   * Returns the protobuf detail messages that the actor's code attached.
    *
    * @return the details, never null
    */
@@ -136,24 +137,25 @@ public class CallException extends RuntimeException {
   }
 
   /**
-   * Whether the actor's own code returned the error, which makes it a stored outcome.
+   * Returns whether the error comes from the actor's own code. Such an error is stored as the outcome of the call.
    *
-   * @return false if Callboard refused or lost the call
+   * @return false if Callboard rejected the call or could not complete it
    */
   public boolean fromActor() {
     return false;
   }
 
   /**
-   * Whether the actor's code ended by an error that it does not declare, so that nobody can say what it did outside Callboard.
+   * Returns whether the action failed with an unexpected exception. In that case, it is unknown which effects the
+   * action had outside Callboard.
    *
-   * @return false for an {@link ActorError} that the code threw as its answer
+   * @return false for an {@link ActorError} that the action threw deliberately
    */
   public boolean crashed() {
     return false;
   }
 
-  /** Prints code, reason and message. */
+  /** Returns the code, reason and message. */
   @Override
   public String toString() {
     return (code.name().equals(reason) ? reason : code + " " + reason) + ": " + getMessage();

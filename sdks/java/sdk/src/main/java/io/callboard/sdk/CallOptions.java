@@ -7,9 +7,12 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Consumer;
 
-/** How to make one call. Immutable; each {@code with} method answers a changed copy. */
+/** The options of a call. Immutable; each {@code with} method returns a modified copy. */
 public final class CallOptions {
-  /** The defaults: 30 seconds, a fresh request id, no metadata, safe retries. */
+  /**
+   * The defaults: the client's timeout (30 seconds unless configured), a generated request id, no metadata, and retries
+   * when they are safe.
+   */
   public static final CallOptions DEFAULT = 
       new CallOptions(null, null, null, Map.of(), true, Duration.ZERO, null, null);
 
@@ -42,24 +45,25 @@ public final class CallOptions {
   }
 
   /**
-   * Waits at most this long for the reply, or for a whole stream, retries included.
+   * Sets how long to wait for the reply, or for a whole stream, including retries.
    *
    * @param timeout a positive duration
-   * @return the changed options
+   * @return the modified options
    */
   public CallOptions withTimeout(Duration timeout) {
     if (timeout.isNegative() || timeout.isZero()) {
-      throw new IllegalArgumentException("a timeout must be positive, not " + timeout);
+      throw new IllegalArgumentException("a timeout must be positive, got " + timeout);
     }
     return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at, listener);
   }
 
   /**
-   * Names the logical call. An actor applies an action at most once per key, so calling again with the same key and the
-   * same argument answers the outcome of the first call. Not for calls inside a turn, which get theirs from the turn.
+   * Sets the idempotency key, which is used as the request id. An actor applies an action at most once per key:
+   * repeating a call with the same key and argument returns the outcome of the first call. Not allowed for calls inside
+   * a turn, whose request ids are derived from the turn.
    *
-   * @param key 1 to 128 bytes
-   * @return the changed options
+   * @param key the key, 1 to 128 bytes
+   * @return the modified options
    */
   public CallOptions withIdempotencyKey(String key) {
     Objects.requireNonNull(key, "key");
@@ -67,11 +71,12 @@ public final class CallOptions {
   }
 
   /**
-   * Says when the logical call was first made, for a call that is repeated with its old idempotency key after a
-   * restart. A call that is too old for its outcome to be known is then refused with REQUEST_EXPIRED, never run twice.
+   * Sets the time at which the call was first made. Use this when you repeat a call with its original idempotency key
+   * after a restart. If the call is so old that its outcome may have expired, it is rejected with REQUEST_EXPIRED
+   * instead of running twice.
    *
-   * @param createdAt when
-   * @return the changed options
+   * @param createdAt the time of the first attempt
+   * @return the modified options
    */
   public CallOptions withCreatedAt(Instant createdAt) {
     Objects.requireNonNull(createdAt, "createdAt");
@@ -79,45 +84,45 @@ public final class CallOptions {
   }
 
   /**
-   * Sends text along with the call.
+   * Sets key-value pairs that are sent with the call.
    *
-   * @param metadata at most 64 entries and 8 KiB in all
-   * @return the changed options
+   * @param metadata the key-value pairs, at most 64 entries and 8 KiB in total
+   * @return the modified options
    */
   public CallOptions withMetadata(Map<String, String> metadata) {
     return new CallOptions(timeout, idempotencyKey, createdAt, Map.copyOf(metadata), retry, delay, at, listener);
   }
 
   /**
-   * Switches the built-in retries off, or on again.
+   * Enables or disables automatic retries.
    *
-   * @param retry false to send the call once only
-   * @return the changed options
+   * @param retry false to send the call only once
+   * @return the modified options
    */
   public CallOptions withRetry(boolean retry) {
     return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, at, listener);
   }
 
   /**
-   * Makes the call later, counted from when it is accepted. Only for {@link Client#tell}: nobody waits for its reply.
-   * Takes the place of {@link #withAt}.
+   * Delays the call, counted from when the node accepts it. Only valid with {@link Client#tell}. Replaces any time set
+   * with {@link #withAt}.
    *
-   * @param delay how much later
-   * @return the changed options
+   * @param delay the delay
+   * @return the modified options
    */
   public CallOptions withDelay(Duration delay) {
     if (delay.isNegative()) {
-      throw new IllegalArgumentException("a delay is not negative: " + delay);
+      throw new IllegalArgumentException("a delay must not be negative, got " + delay);
     }
     return new CallOptions(timeout, idempotencyKey, createdAt, metadata, retry, delay, null, listener);
   }
 
   /**
-   * Makes the call at a time. Only for {@link Client#tell}: nobody waits for its reply. Takes the place of {@link
-   * #withDelay}.
+   * Schedules the call for a point in time. Only valid with {@link Client#tell}. Replaces any delay set with
+   * {@link #withDelay}.
    *
-   * @param at when; at once if that is past
-   * @return the changed options
+   * @param at the due time; if it is in the past, the call is made immediately
+   * @return the modified options
    */
   public CallOptions withAt(Instant at) {
     Objects.requireNonNull(at, "at");
@@ -125,11 +130,12 @@ public final class CallOptions {
   }
 
   /**
-   * Hears what the action attached for its caller, if anything: before the reply, or before the first message and at the end of a
-   * stream. Errors have it as {@link CallException#replyMetadata}. Not for calls inside a turn.
+   * Sets a listener for the reply metadata, if the action sets any. The listener runs before the reply is returned. For
+   * a stream, it runs before the first message and at the end. If the call fails, use
+   * {@link CallException#replyMetadata}. Not supported for calls inside a turn.
    *
-   * @param listener for example {@code headers::putAll}
-   * @return the changed options
+   * @param listener the listener, for example {@code headers::putAll}
+   * @return the modified options
    */
   public CallOptions withReplyMetadataListener(Consumer<Map<String, String>> listener) {
     Objects.requireNonNull(listener, "listener");
@@ -137,52 +143,52 @@ public final class CallOptions {
   }
 
   /**
-   * Who hears of reply metadata.
+   * Returns the listener for reply metadata.
    *
-   * @return empty for nobody
+   * @return the listener, or empty if none is set
    */
   public Optional<Consumer<Map<String, String>>> replyMetadataListener() {
     return Optional.ofNullable(listener);
   }
 
   /**
-   * The timeout.
+   * Returns the timeout.
    *
-   * @return empty for the default
+   * @return the timeout, or empty for the default
    */
   public Optional<Duration> timeout() {
     return Optional.ofNullable(timeout);
   }
 
   /**
-   * The name of the logical call.
+   * Returns the idempotency key.
    *
-   * @return empty for a fresh one
+   * @return the key, or empty if a request id is generated
    */
   public Optional<String> idempotencyKey() {
     return Optional.ofNullable(idempotencyKey);
   }
 
   /**
-   * When the logical call was first made.
+   * Returns the time at which the call was first made.
    *
-   * @return empty for now
+   * @return the time, or empty for the current time
    */
   public Optional<Instant> createdAt() {
     return Optional.ofNullable(createdAt);
   }
 
   /**
-   * The text that travels with the call.
+   * Returns the key-value pairs that are sent with the call.
    *
-   * @return never null
+   * @return the metadata, never null
    */
   public Map<String, String> metadata() {
     return metadata;
   }
 
   /**
-   * Whether the SDK retries where that is safe.
+   * Returns whether the SDK retries the call when that is safe.
    *
    * @return true by default
    */
@@ -191,27 +197,27 @@ public final class CallOptions {
   }
 
   /**
-   * How much later the call is made.
+   * Returns the delay of the call.
    *
-   * @return zero for at once
+   * @return the delay, or zero if there is none
    */
   public Duration delay() {
     return delay;
   }
 
   /**
-   * When the call is made.
+   * Returns the due time of the call.
    *
-   * @return empty for at once, or after {@link #delay}
+   * @return the time, or empty if the call is made immediately or after {@link #delay}
    */
   public Optional<Instant> at() {
     return Optional.ofNullable(at);
   }
 
-  /** Refuses a delay or a time where somebody waits for the reply. */
+  /** Throws if a delay or due time is set. Neither is allowed for a call that waits for its reply. */
   void checkNow() {
     if (at != null || !delay.isZero()) {
-      throw new IllegalArgumentException("a call whose reply is waited for has no delay and no time; tell it");
+      throw new IllegalArgumentException("a call that waits for its reply cannot have a delay or a due time; use tell instead");
     }
   }
 }

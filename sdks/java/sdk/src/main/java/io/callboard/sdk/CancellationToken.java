@@ -4,37 +4,39 @@ import java.time.Duration;
 import java.util.concurrent.CancellationException;
 
 /**
- * Tells an action that nobody waits for its turn any longer. An action that ends by throwing after that is answered as
- * cancelled and its changes are discarded; one that still returns normally is committed if the node accepts it.
+ * Notifies an action that its turn was cancelled. If the action then throws, the turn is reported as cancelled and its
+ * changes are discarded. If the action still returns normally, the turn is committed, provided that the node accepts
+ * the result.
  */
 public interface CancellationToken {
   /**
-   * Whether the turn is cancelled.
+   * Returns whether the turn was cancelled.
    *
-   * @return true from the moment of cancellation on
+   * @return true once the turn is cancelled
    */
   boolean isCancelled();
 
   /**
-   * Leaves the action if the turn is cancelled.
+   * Throws if the turn was cancelled.
    *
-   * @throws CancellationException if it is
+   * @throws CancellationException if the turn was cancelled
    */
   void throwIfCancelled();
 
   /**
-   * Runs something at the moment of cancellation, or at once if that has passed. It runs on a thread of the SDK and
-   * must not block; {@code onCancel(Thread.currentThread()::interrupt)} is a way to leave blocking code.
+   * Registers a callback that runs when the turn is cancelled, or immediately if it already was. The callback runs on
+   * an SDK thread and must not block. Use {@code onCancel(Thread.currentThread()::interrupt)} to interrupt blocking
+   * code.
    *
-   * @param callback what to run
+   * @param callback the callback
    */
   void onCancel(Runnable callback);
 
   /**
-   * Waits, but not beyond the cancellation.
+   * Sleeps until the duration has elapsed or the turn is cancelled.
    *
-   * @param duration how long
-   * @throws CancellationException if the turn is cancelled before the time is over
+   * @param duration how long to sleep
+   * @throws CancellationException if the turn is cancelled before the duration has elapsed
    */
   void sleep(Duration duration);
 }

@@ -4,10 +4,10 @@ import com.google.protobuf.Message;
 import java.util.Objects;
 
 /**
- * A channel of a system, and what is said on it.
+ * A publish/subscribe channel: its name and the codec of its messages.
  *
  * @param name the channel's name: 1 to 128 bytes without control characters
- * @param codec how messages are encoded
+ * @param codec the codec for messages
  * @param <T> the type of the messages
  */
 public record Channel<T>(String name, Codec<T> codec) {
@@ -18,7 +18,7 @@ public record Channel<T>(String name, Codec<T> codec) {
   }
 
   /**
-   * A channel with JSON messages.
+   * Creates a channel with JSON messages.
    *
    * @param name the channel's name
    * @param type the type of the messages
@@ -30,10 +30,10 @@ public record Channel<T>(String name, Codec<T> codec) {
   }
 
   /**
-   * A channel with protobuf messages.
+   * Creates a channel with protobuf messages.
    *
    * @param name the channel's name
-   * @param message the default instance of the messages
+   * @param message the default instance of the message type
    * @param <T> the type of the messages
    * @return the channel
    */

@@ -1,4 +1,4 @@
 package io.callboard.sdk;
 
-/** Something of a {@link Subscription}: a message, or the news that messages were lost. */
+/** An item of a {@link Subscription}: a message, or a notice that messages were missed. */
 public sealed interface ChannelItem permits ChannelMessage, Missed {}

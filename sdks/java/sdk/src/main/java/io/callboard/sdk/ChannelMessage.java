@@ -6,14 +6,14 @@ import java.util.Map;
 import java.util.Optional;
 
 /**
- * What was said on a channel.
+ * A message that was published to a channel.
  *
  * @param channel the channel's name
- * @param id names the message; the same if it comes twice
- * @param payload the message, encoded; see {@link #message(Channel)}
- * @param metadata what was said beside it
- * @param source the actor that said it; empty for messages from outside
- * @param publishedAt when it was said
+ * @param id the message id, which stays the same if the message is delivered twice
+ * @param payload the encoded message; see {@link #message(Channel)}
+ * @param metadata the key-value pairs that were published with the message
+ * @param source the actor that published the message; empty if a client published it
+ * @param publishedAt the time of publication
  */
 public record ChannelMessage(
     String channel,
@@ -24,12 +24,12 @@ public record ChannelMessage(
     Instant publishedAt)
     implements ChannelItem {
   /**
-   * The message, decoded.
+   * Decodes the message.
    *
-   * @param as the channel that it was said on
-   * @param <T> the type of its messages
+   * @param as the channel, which provides the codec
+   * @param <T> the type of the message
    * @return the message
-   * @throws IllegalArgumentException if the payload does not hold such a message
+   * @throws IllegalArgumentException if the payload is not a valid message of that type
    */
   public <T> T message(Channel<T> as) {
     return as.codec().decode(payload);

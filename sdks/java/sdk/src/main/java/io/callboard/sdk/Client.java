@@ -37,11 +37,11 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Calls actors from outside. One client serves a whole program and all its threads; it connects when the first call needs
- * it and again whenever the connection is lost.
+ * Calls actors from application code. A client is thread-safe, and one is enough for a whole program. It connects on
+ * the first call and reconnects when the connection is lost.
  *
- * <p>Each call gets a request id, which its retries share, so that an action is applied at most once however often the
- * call is sent. Calls are retried where that is safe, with backoff, inside their timeout.
+ * <p>Each call has a request id that its retries reuse, so the action is applied at most once. The client retries a
+ * call with backoff when that is safe, until the call's timeout expires.
  */
 public final class Client implements Caller, AutoCloseable {
   private final ClientCore core;
@@ -67,7 +67,7 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Begins a client.
+   * Returns a builder for a client.
    *
    * @return a builder
    */
@@ -76,7 +76,7 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * A client with defaults: the server of CALLBOARD_SERVER, or 127.0.0.1:7070.
+   * Creates a client with default settings. It connects to CALLBOARD_SERVER, or to 127.0.0.1:7070 if that is not set.
    *
    * @return the client
    */
@@ -117,14 +117,14 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Hands a call over without waiting for it to run.
+   * Sends a one-way call asynchronously.
    *
-   * @param target whom to call
-   * @param action which action
-   * @param argument its argument
-   * @param options how to call, and when; the timeout limits only the handing over
+   * @param target the actor to call
+   * @param action the action to call
+   * @param argument the argument of the action
+   * @param options the call options, which may include a delay; the timeout applies only until the call is accepted
    * @param <I> the type of the argument
-   * @return completes when the call is accepted
+   * @return a future that completes when the node has accepted the call
    */
   public <I> CompletableFuture<Accepted> tellAsync(
       ActorId target, Action<I, ?> action, I argument, CallOptions options) {
@@ -135,15 +135,15 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Hands a call over and waits until it is accepted, but not until it has run.
+   * Sends a one-way call. Waits until the node has accepted the call, but not until it has run.
    *
-   * @param target whom to call
-   * @param action which action
-   * @param argument its argument
-   * @param options how to call, and when; the timeout limits only the handing over
+   * @param target the actor to call
+   * @param action the action to call
+   * @param argument the argument of the action
+   * @param options the call options, which may include a delay; the timeout applies only until the call is accepted
    * @param <I> the type of the argument
-   * @return what was accepted
-   * @throws CallException if it was not
+   * @return the node's confirmation
+   * @throws CallException if the call was not accepted
    */
   public <I> Accepted tell(ActorId target, Action<I, ?> action, I argument, CallOptions options) {
     CallOptions named = named(options);
@@ -155,20 +155,23 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Hands a call over with default options and waits until it is accepted.
+   * Sends a one-way call with default options and waits until the node has accepted it.
    *
-   * @param target whom to call
-   * @param action which action
-   * @param argument its argument
+   * @param target the actor to call
+   * @param action the action to call
+   * @param argument the argument of the action
    * @param <I> the type of the argument
-   * @return what was accepted
-   * @throws CallException if it was not
+   * @return the node's confirmation
+   * @throws CallException if the call was not accepted
    */
   public <I> Accepted tell(ActorId target, Action<I, ?> action, I argument) {
     return tell(target, action, argument, CallOptions.DEFAULT);
   }
 
-  /** The options with a request id, so that it is known here too: replies on streams do not repeat it. */
+  /**
+   * Returns the options with a request id, generating one if needed. {@link Accepted} needs the id, and replies on the
+   * invoke stream do not contain it.
+   */
   private static CallOptions named(CallOptions options) {
     return options.idempotencyKey().isPresent()
         ? options
@@ -184,40 +187,40 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Says something on a channel. Completes when everybody who gets it exactly once is sure to get it.
+   * Publishes a message to a channel asynchronously.
    *
    * @param channel the channel
-   * @param message what is said
-   * @param options how; an idempotency key says it once, however often it is sent
+   * @param message the message
+   * @param options the call options; retries with the same idempotency key publish the message only once
    * @param <T> the type of the message
-   * @return completes when it is said
+   * @return a future that completes when delivery is guaranteed to all subscribers with exactly-once delivery
    */
   public <T> CompletableFuture<Published> publishAsync(Channel<T> channel, T message, CallOptions options) {
     return new CallFuture<>(publication(channel, message, options), Client::published);
   }
 
   /**
-   * Says something on a channel, and waits until everybody who gets it exactly once is sure to get it.
+   * Publishes a message to a channel. Waits until delivery is guaranteed to all subscribers with exactly-once delivery.
    *
    * @param channel the channel
-   * @param message what is said
-   * @param options how; an idempotency key says it once, however often it is sent
+   * @param message the message
+   * @param options the call options; retries with the same idempotency key publish the message only once
    * @param <T> the type of the message
-   * @return who listens
-   * @throws CallException if it could not be said
+   * @return the request id and the number of subscribed actor types
+   * @throws CallException if publishing failed
    */
   public <T> Published publish(Channel<T> channel, T message, CallOptions options) {
     return published(ClientCore.await(publication(channel, message, options), "publish"));
   }
 
   /**
-   * Says something on a channel with default options.
+   * Publishes a message to a channel with default options.
    *
    * @param channel the channel
-   * @param message what is said
+   * @param message the message
    * @param <T> the type of the message
-   * @return who listens
-   * @throws CallException if it could not be said
+   * @return the request id and the number of subscribed actor types
+   * @throws CallException if publishing failed
    */
   public <T> Published publish(Channel<T> channel, T message) {
     return publish(channel, message, CallOptions.DEFAULT);
@@ -249,9 +252,9 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Hears what is said on channels from now on.
+   * Subscribes to channels, starting with the next message that is published.
    *
-   * @param channels the channels' names, 1 to 64
+   * @param channels 1 to 64 channel names
    * @return the subscription, which is opened in the background
    */
   public Subscription subscribe(String... channels) {
@@ -259,10 +262,10 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Hears what is said on channels, from where an earlier subscription to them ended.
+   * Subscribes to channels, resuming where an earlier subscription to them ended.
    *
-   * @param resumeToken {@link Subscription#resumeToken} of that one
-   * @param channels the channels' names, 1 to 64
+   * @param resumeToken the {@link Subscription#resumeToken} of the earlier subscription
+   * @param channels 1 to 64 channel names
    * @return the subscription, which is opened in the background
    */
   public Subscription subscribeFrom(String resumeToken, String... channels) {
@@ -277,7 +280,7 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Calls that are made by the clock.
+   * Returns the API for managing schedules.
    *
    * @return the schedules of the client's system
    */
@@ -286,16 +289,16 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Tools for actors: listing, looking at one, saving, deleting, going back to former states.
+   * Returns the API for listing, inspecting, checkpointing, deleting and restoring actors.
    *
-   * @return the tools
+   * @return the actor management API
    */
   public ActorTools actors() {
     return actors;
   }
 
   /**
-   * Effects that could not be delivered.
+   * Returns the API for managing dead letters, which are calls that could not be delivered.
    *
    * @return the dead letters of the client's system
    */
@@ -304,39 +307,40 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * The newest turns that failed, with stack traces. Nodes keep a few of each action and reason, in memory.
+   * Returns the most recent failed turns, with stack traces. Nodes keep a few in memory for each action and error
+   * reason.
    *
-   * @param type of which type; empty for all
-   * @param key of which actor; empty for all
-   * @param limit how many at most, up to 200
-   * @return the turns
+   * @param type the actor type; empty for all types
+   * @param key the actor key; empty for all actors
+   * @param limit the maximum number of turns, up to 200
+   * @return the failed turns
    */
   public Failures failures(String type, String key, int limit) {
     return insights.failures(type, key, limit);
   }
 
   /**
-   * The 20 newest turns that failed.
+   * Returns the 20 most recent failed turns.
    *
-   * @param type of which type; empty for all
-   * @return the turns
+   * @param type the actor type; empty for all types
+   * @return the failed turns
    */
   public Failures failures(String type) {
     return failures(type, "", 0);
   }
 
   /**
-   * Counts actors, turns, their times and failures in the whole cluster.
+   * Returns cluster-wide statistics: counts of actors, turns and failures, and turn latencies.
    *
-   * @param type of which type; empty for all
-   * @return the counters
+   * @param type the actor type; empty for all types
+   * @return the statistics
    */
   public Activity activity(String type) {
     return insights.activity(type);
   }
 
   /**
-   * The host sessions of all nodes.
+   * Lists the host sessions of all nodes.
    *
    * @return the sessions
    */
@@ -345,10 +349,11 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Follows turns as they end, until a limit is reached. Returns when the trace has begun.
+   * Starts a live trace, which reports turns as they complete until one of its limits is reached. Returns once the
+   * trace has started.
    *
-   * @param query which turns, and the limits
-   * @return the turns, to be closed
+   * @param query the filter and limits of the trace
+   * @return the trace, which the caller must close
    */
   public Trace trace(TraceQuery query) {
     return new Trace(core.follow(InsightServiceMethods.TRACE_TURNS, query.request(system), timeout.toMillis()));
@@ -357,11 +362,11 @@ public final class Client implements Caller, AutoCloseable {
   /**
    * Reads the committed state of an actor. Needs no host and does not activate the actor.
    *
-   * @param target whose
-   * @param codec how the state is encoded, for example {@code CounterDef.DEFINITION.state()}
+   * @param target the actor
+   * @param codec the codec for the state, for example {@code CounterDef.DEFINITION.state()}
    * @param <S> the type of the state
-   * @return empty if the actor never had a committed turn
-   * @throws CallException if it cannot be read
+   * @return the state, or empty if the actor has never committed a turn
+   * @throws CallException if the state cannot be read
    */
   public <S> Optional<StoredState<S>> getState(ActorId target, Codec<S> codec) {
     GetStateRequest request = GetStateRequest.newBuilder().setActor(Wire.actorId(target, system)).build();
@@ -378,8 +383,8 @@ public final class Client implements Caller, AutoCloseable {
   /**
    * Activates actors without calling an action.
    *
-   * @param targets at most 1,000 actors
-   * @throws CallException if one of them could not be activated; the others may have been
+   * @param targets the actors, at most 1,000
+   * @throws CallException if an actor could not be activated; the others may have been activated
    */
   public void spawn(Collection<ActorId> targets) {
     SpawnRequest.Builder request = SpawnRequest.newBuilder();
@@ -435,13 +440,13 @@ public final class Client implements Caller, AutoCloseable {
     return Math.max(1, options.timeout().orElse(timeout).toMillis());
   }
 
-  /** Closes the connection. Calls in flight fail; their outcome is not known. */
+  /** Closes the connection. Calls in flight fail with an unknown outcome. */
   @Override
   public void close() {
     core.close();
   }
 
-  /** Puts a client together. */
+  /** Builds a {@link Client}. */
   public static final class Builder {
     private List<String> servers = List.of();
     private String ca;
@@ -455,12 +460,12 @@ public final class Client implements Caller, AutoCloseable {
     private Builder() {}
 
     /**
-     * Sets which nodes the client knows. With several, it sends to one of them, and what that one cannot answer goes on
-     * to the next.
+     * Sets the addresses of the nodes. The client sends all calls to one node, and fails over to the next if that node
+     * becomes unavailable.
      *
-     * @param servers host:port of each, or texts with several between commas; by default the environment variable
-     *     CALLBOARD_SERVER, else 127.0.0.1:7070. https:// before it is for TLS
-     * @return this
+     * @param servers {@code host:port} addresses or comma-separated lists of them, prefixed with {@code https://} for
+     *     TLS. Default: the environment variable CALLBOARD_SERVER, or 127.0.0.1:7070
+     * @return this builder
      */
     public Builder server(String... servers) {
       this.servers = List.of(servers);
@@ -468,10 +473,11 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Sets whom to trust in place of the authorities that the JVM trusts. Addresses without http:// are reached by TLS then.
+     * Sets the CA certificates to trust instead of the JVM's trust store. This enables TLS for addresses that do not
+     * start with {@code http://}.
      *
-     * @param file PEM, with one certificate or several; by default the environment variable CALLBOARD_CA names it
-     * @return this
+     * @param file the path of a PEM file with one or more certificates. Default: the environment variable CALLBOARD_CA
+     * @return this builder
      */
     public Builder ca(String file) {
       this.ca = Objects.requireNonNull(file, "ca");
@@ -479,11 +485,11 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Sets who calls, for nodes that ask.
+     * Sets the token for authentication.
      *
-     * @param token an API key or a JWT; by default what the environment variable CALLBOARD_TOKEN says
-     * @return this
-     * @throws IllegalArgumentException if the text is none
+     * @param token an API key or a JWT. Default: the environment variable CALLBOARD_TOKEN
+     * @return this builder
+     * @throws IllegalArgumentException if the token is malformed
      */
     public Builder token(String token) {
       this.token = Token.of("token", Objects.requireNonNull(token, "token"));
@@ -491,11 +497,11 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Sets who calls, by a token that is renewed.
+     * Sets a token provider for authentication, for tokens that expire.
      *
-     * @param token answers the present one. It is asked for each stream and each request, by one thread at a time, and so
-     *     should keep the token while it is good
-     * @return this
+     * @param token returns the current token. It is called for each stream and each request, by one thread at a time,
+     *     so it should cache the token while the token is valid
+     * @return this builder
      */
     public Builder token(Callable<String> token) {
       this.token = Token.of(Objects.requireNonNull(token, "token"));
@@ -503,11 +509,11 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Sets the client certificate, for nodes that ask for one. It needs {@link #certKey}.
+     * Sets the client certificate for mutual TLS. Requires {@link #certKey}.
      *
-     * @param file PEM, the certificate first and then those between it and the authority; by default the environment variable
-     *     CALLBOARD_CERT names it
-     * @return this
+     * @param file the path of a PEM file with the certificate, followed by any intermediate certificates. Default: the
+     *     environment variable CALLBOARD_CERT
+     * @return this builder
      */
     public Builder cert(String file) {
       this.cert = Objects.requireNonNull(file, "cert");
@@ -515,10 +521,10 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Sets the key of the client certificate.
+     * Sets the private key of the client certificate.
      *
-     * @param file PEM, not encrypted; by default the environment variable CALLBOARD_CERT_KEY names it
-     * @return this
+     * @param file the path of an unencrypted PEM file. Default: the environment variable CALLBOARD_CERT_KEY
+     * @return this builder
      */
     public Builder certKey(String file) {
       this.certKey = Objects.requireNonNull(file, "certKey");
@@ -526,10 +532,10 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Sets the system of actors whose id names none.
+     * Sets the system that is used when an {@link ActorId} does not specify one.
      *
-     * @param system {@code "default"} by default
-     * @return this
+     * @param system the system name; {@code "default"} by default
+     * @return this builder
      */
     public Builder system(String system) {
       this.system = Objects.requireNonNull(system, "system");
@@ -539,8 +545,8 @@ public final class Client implements Caller, AutoCloseable {
     /**
      * Sets how calls are sent.
      *
-     * @param transport {@link Transport#STREAM} by default
-     * @return this
+     * @param transport the transport; {@link Transport#STREAM} by default
+     * @return this builder
      */
     public Builder transport(Transport transport) {
       this.transport = Objects.requireNonNull(transport, "transport");
@@ -548,10 +554,10 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Sets how long calls may take that do not say otherwise.
+     * Sets the timeout of calls whose options do not specify one.
      *
-     * @param timeout 30 seconds by default
-     * @return this
+     * @param timeout the timeout; 30 seconds by default
+     * @return this builder
      */
     public Builder timeout(Duration timeout) {
       this.timeout = Objects.requireNonNull(timeout, "timeout");
@@ -559,19 +565,20 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
-     * Makes the client. It connects when the first call needs it.
+     * Builds the client. It connects on the first call.
      *
      * @return the client
-     * @throws IllegalArgumentException if a file cannot be used, or a token would go over a network in the clear
+     * @throws IllegalArgumentException if a certificate or key file is unusable, or the token would be sent over the
+     *     network without TLS
      */
     public Client build() {
       return new Client(this);
     }
 
     /**
-     * Makes a client for plain gRPC calls with these settings.
+     * Builds a client for plain gRPC calls with these settings.
      *
-     * @return a client that has to be closed
+     * @return the client, which the caller must close
      */
     public ServiceClient buildServiceClient() {
       return new ServiceClient(access(), system, timeout);

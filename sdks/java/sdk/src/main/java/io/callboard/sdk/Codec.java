@@ -3,7 +3,7 @@ package io.callboard.sdk;
 import io.callboard.type.v1.Payload;
 
 /**
- * Turns values of one type into bytes and back. See {@link Codecs} for protobuf and JSON.
+ * Encodes and decodes values of one type. See {@link Codecs} for protobuf and JSON codecs.
  *
  * @param <T> the type of the values
  */
@@ -11,7 +11,7 @@ public interface Codec<T> {
   /**
    * Encodes a value.
    *
-   * @param value the value; null stands for "no value" where the codec allows it
+   * @param value the value; null means "no value" if the codec allows it
    * @return the bytes with their content type
    */
   Payload encode(T value);
@@ -19,21 +19,22 @@ public interface Codec<T> {
   /**
    * Decodes a value.
    *
-   * @param payload the bytes with their content type; without content type it is "no value"
+   * @param payload the bytes with their content type; an empty content type means "no value"
    * @return the value
-   * @throws IllegalArgumentException if the payload does not hold such a value; the message says why
+   * @throws IllegalArgumentException if the payload is not a valid value of this type; the message gives the reason
    */
   T decode(Payload payload);
 
   /**
-   * The full name of the protobuf message.
+   * Returns the full name of the protobuf message type.
    *
-   * @return empty if values are not protobuf messages
+   * @return the name, or an empty string if the values are not protobuf messages
    */
   String typeName();
 
   /**
-   * Whether a value may be changed in place after it was decoded, so that a discarded turn must not leave it behind.
+   * Returns whether decoded values can be modified in place. If so, the host must not reuse a value after a discarded
+   * turn.
    *
    * @return false only if values are immutable
    */

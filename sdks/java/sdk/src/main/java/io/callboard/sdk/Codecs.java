@@ -13,7 +13,7 @@ public final class Codecs {
   private Codecs() {}
 
   /**
-   * Protobuf messages of one type.
+   * Returns a codec for protobuf messages of one type.
    *
    * @param prototype the type's default instance
    * @param <M> the type
@@ -24,9 +24,9 @@ public final class Codecs {
   }
 
   /**
-   * Values as JSON: records, lists, maps, text, numbers, times, beans, sealed types. What is written comes back as it was,
-   * or is refused when it is written. Only a number whose type says no more than {@code Object} may have another class then: an
-   * {@code Integer} or a {@code Double} where it fits.
+   * Returns a JSON codec. It supports records, beans, sealed types, collections, maps, strings, numbers and
+   * {@code java.time} types. Encoding fails for a value that would not decode to an equal value. The exception is a
+   * number declared as {@code Object}, which may be decoded as an {@code Integer} or a {@code Double} if it fits.
    *
    * @param type the type; {@code Void.class} for "no value"
    * @param <T> the type
@@ -37,7 +37,7 @@ public final class Codecs {
   }
 
   /**
-   * Values of a generic type as JSON.
+   * Returns a JSON codec for a generic type.
    *
    * @param type the type, for example from a Jackson {@code TypeReference}
    * @param <T> the type
@@ -48,7 +48,7 @@ public final class Codecs {
   }
 
   /**
-   * Values of a generic type as JSON.
+   * Returns a JSON codec for a generic type.
    *
    * @param type the type, for example {@code new TypeReference<List<Entry>>() {}}
    * @param <T> the type
@@ -59,9 +59,9 @@ public final class Codecs {
   }
 
   /**
-   * Values as JSON in the form that a mapper of yours gives them.
+   * Returns a JSON codec that uses your own {@code ObjectMapper}.
    *
-   * @param mapper the mapper, ready for use
+   * @param mapper the fully configured mapper
    * @param type the type of the values
    * @param <T> the type
    * @return the codec

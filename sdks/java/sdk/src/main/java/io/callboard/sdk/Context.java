@@ -6,7 +6,7 @@ import java.util.Map;
 import java.util.function.UnaryOperator;
 
 /**
- * What an action knows about its turn, and may change. Changes are committed together with the reply when the action
+ * The context of a turn that may change the actor. Changes are committed together with the reply when the action
  * returns normally, and discarded when it throws.
  *
  * @param <S> the type of the actor's state
@@ -20,9 +20,9 @@ public interface Context<S> extends ReadContext<S> {
   void setState(S state);
 
   /**
-   * Replaces the state by a function of it.
+   * Replaces the state with the result of a function.
    *
-   * @param change what to do with the state
+   * @param change computes the new state from the current one
    * @return the new state
    */
   default S update(UnaryOperator<S> change) {
@@ -32,53 +32,54 @@ public interface Context<S> extends ReadContext<S> {
   }
 
   /**
-   * Sets a tag, by which actors can be found.
+   * Sets a tag. Actors can be listed by tag with {@link ActorQuery#withTag}.
    *
-   * @param name the tag
-   * @param value its value
+   * @param name the name of the tag
+   * @param value the value of the tag
    */
   void setTag(String name, String value);
 
   /**
-   * Removes a tag if it is there.
+   * Removes a tag if it is set.
    *
-   * @param name the tag
+   * @param name the name of the tag
    */
   void removeTag(String name);
 
   /**
-   * Makes a call once the turn has committed, without waiting for it. Nothing is called if the action throws.
+   * Makes a one-way call after the turn has committed. If the action throws, the call is not made.
    *
    * @param call the call, for example {@code audit.action(AuditDef.NOTE).with(note)}
    */
   void tell(ActorCall<?, ?> call);
 
   /**
-   * Makes a call some time after the turn has committed.
+   * Makes a one-way call after a delay, if the turn commits.
    *
    * @param call the call
-   * @param delay how long after the commit
+   * @param delay the delay, counted from the commit
    */
   void tell(ActorCall<?, ?> call, Duration delay);
 
   /**
-   * Makes a call at a time, if the turn commits.
+   * Makes a one-way call at a point in time, if the turn commits.
    *
    * @param call the call
-   * @param at when; at once if that is past
+   * @param at the due time; if it is in the past, the call is made immediately
    */
   void tell(ActorCall<?, ?> call, Instant at);
 
   /**
-   * Sets a named timer, which calls an action of this actor once. It replaces the timer of the same name, and is committed
-   * with the turn. Only durable types have named timers, at most 1,024 for each actor.
+   * Sets a named timer, which calls an action of this actor once. The timer replaces any timer with the same name, and
+   * is committed with the turn. Only durable types support named timers, up to 1,024 per actor.
    *
-   * @param name 1 to 128 bytes without control characters
-   * @param call for example {@code context.self().action(CLOSE).with(null)}; the action must not be read-only
-   * @param delay how long after the commit
+   * @param name the timer's name: 1 to 128 bytes without control characters
+   * @param call a call to this actor, for example {@code context.self().action(CLOSE).with(null)}; the action must not
+   *     be read-only
+   * @param delay the delay, counted from the commit
    */
   default void setTimer(String name, ActorCall<?, ?> call, Duration delay) {
-    throw new UnsupportedOperationException("this context has no timers");
+    throw new UnsupportedOperationException("this context does not support timers");
   }
 
   /**
@@ -86,10 +87,10 @@ public interface Context<S> extends ReadContext<S> {
    *
    * @param name the timer's name
    * @param call a call to this actor
-   * @param at when; at once if that is past
+   * @param at the due time; if it is in the past, the call is made immediately
    */
   default void setTimer(String name, ActorCall<?, ?> call, Instant at) {
-    throw new UnsupportedOperationException("this context has no timers");
+    throw new UnsupportedOperationException("this context does not support timers");
   }
 
   /**
@@ -98,24 +99,24 @@ public interface Context<S> extends ReadContext<S> {
    * @param name the timer's name
    */
   default void cancelTimer(String name) {
-    throw new UnsupportedOperationException("this context has no timers");
+    throw new UnsupportedOperationException("this context does not support timers");
   }
 
   /**
-   * Says something to everybody who listens to a channel, once the turn has committed.
+   * Publishes a message to a channel after the turn has committed.
    *
    * @param channel the channel
-   * @param message what is said
-   * @param metadata what listeners see beside it
+   * @param message the message
+   * @param metadata key-value pairs that subscribers receive with the message
    * @param <T> the type of the message
    */
   <T> void broadcast(Channel<T> channel, T message, Map<String, String> metadata);
 
   /**
-   * Says something to everybody who listens to a channel, once the turn has committed.
+   * Publishes a message to a channel after the turn has committed.
    *
    * @param channel the channel
-   * @param message what is said
+   * @param message the message
    * @param <T> the type of the message
    */
   default <T> void broadcast(Channel<T> channel, T message) {
@@ -123,37 +124,38 @@ public interface Context<S> extends ReadContext<S> {
   }
 
   /**
-   * Leaves the answer to another actor, which gets the argument of the call. What it replies is what this action's caller
-   * gets. Counts only if it is returned.
+   * Delegates the reply to another actor, which is called with the given argument. This action's caller receives that
+   * actor's reply. The action must return the result of this method for it to take effect.
    *
-   * @param call the next actor's action with its argument
+   * @param call the call to the next actor
    * @param <T> the type of the reply
-   * @return what the action returns
+   * @return the reply for the action to return
    */
   default <T> Reply<T> pipe(ActorCall<?, T> call) {
     return Reply.pipe(call);
   }
 
   /**
-   * Leaves the answer to another actor, which gets this action's own argument as it came. Counts only if it is returned.
+   * Delegates the reply to another actor, which is called with this action's original argument. The action must return
+   * the result of this method for it to take effect.
    *
-   * @param action the next actor's action, which takes the same argument
+   * @param action the next actor's action, which must take the same argument type
    * @param <T> the type of the reply
-   * @return what the action returns
+   * @return the reply for the action to return
    */
   default <T> Reply<T> forward(ActorAction<?, T> action) {
     return Reply.forward(action);
   }
 
-  /** Saves a snapshot actor with this turn, not only at its interval. */
+  /** Saves the state of a snapshot actor with this turn, without waiting for the snapshot interval. */
   void checkpoint();
 
-  /** Takes the actor out of memory when this turn has committed and nothing else waits for it. */
+  /** Removes the actor from memory once this turn has committed and no other calls are waiting. */
   void deactivate();
 
   /**
-   * Deletes the actor with this turn: when it has committed, its state, tags and history are gone. The reply is still given, and
-   * what else the turn sets going still goes. The next call begins a new actor.
+   * Deletes the actor's state, tags and history when this turn commits. The reply and the turn's side effects are still
+   * delivered. The next call starts from the initial state.
    */
   default void delete() {
     throw new UnsupportedOperationException("this context cannot delete its actor");

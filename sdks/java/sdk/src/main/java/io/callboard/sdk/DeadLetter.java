@@ -4,19 +4,20 @@ import io.callboard.type.v1.Payload;
 import java.time.Instant;
 
 /**
- * An effect, or a message to a channel, that could not be delivered.
+ * A one-way call or channel message that could not be delivered.
  *
- * @param id names it
- * @param source the actor whose turn told it
- * @param target whom it is for; without type and key if it is a message
- * @param action which action; empty for messages
- * @param channel which channel the message was for; empty for effects
- * @param argument its argument, or what was said, encoded; without content type there is none. See {@link #argument(Codec)}
- * @param requestId its request id
- * @param error why it could not be delivered; not thrown
- * @param attempts how often it was tried
- * @param createdAt when its turn committed it
- * @param diedAt when it was given up
+ * @param id the id of the dead letter
+ * @param source the actor that sent the call or message
+ * @param target the actor that was called; for a channel message, its type and key are empty
+ * @param action the name of the action; empty for a channel message
+ * @param channel the name of the channel; empty for a call
+ * @param argument the encoded argument or message; its content type is empty if there is none. See
+ *     {@link #argument(Codec)}
+ * @param requestId the request id of the call or message
+ * @param error the reason why delivery failed
+ * @param attempts the number of delivery attempts
+ * @param createdAt the time at which the sending turn committed
+ * @param diedAt the time at which the node stopped retrying
  */
 public record DeadLetter(
     String id,
@@ -31,12 +32,12 @@ public record DeadLetter(
     Instant createdAt,
     Instant diedAt) {
   /**
-   * The argument, decoded.
+   * Decodes the argument or message.
    *
-   * @param codec how it is encoded
-   * @param <T> its type
+   * @param codec the codec for the argument
+   * @param <T> the type of the value
    * @return the argument
-   * @throws IllegalArgumentException if the payload does not hold such a value
+   * @throws IllegalArgumentException if the payload is not a valid value of that type
    */
   public <T> T argument(Codec<T> codec) {
     return codec.decode(argument);

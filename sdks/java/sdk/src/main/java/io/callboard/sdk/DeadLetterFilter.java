@@ -3,7 +3,7 @@ package io.callboard.sdk;
 import java.time.Instant;
 import java.util.Objects;
 
-/** Selects dead letters. A letter must match every condition. Immutable; each method returns a changed copy. */
+/** Selects the dead letters that match all of its conditions. Immutable; each method returns a modified copy. */
 public final class DeadLetterFilter {
   /** Matches every dead letter of the client's system. */
   public static final DeadLetterFilter ALL =
@@ -18,20 +18,20 @@ public final class DeadLetterFilter {
   }
 
   /**
-   * Selects by the sender.
+   * Selects by the sender's actor type.
    *
    * @param type the type of the actor that made the call
-   * @return the changed filter
+   * @return the modified filter
    */
   public DeadLetterFilter withSourceType(String type) {
     return new DeadLetterFilter(Objects.requireNonNull(type, "type"), conditions);
   }
 
   /**
-   * Selects by the target.
+   * Selects by the target's actor type.
    *
    * @param type the type of the actor that was called
-   * @return the changed filter
+   * @return the modified filter
    */
   public DeadLetterFilter withTargetType(String type) {
     return new DeadLetterFilter(sourceType, conditions.toBuilder().setTargetType(type).build());
@@ -41,7 +41,7 @@ public final class DeadLetterFilter {
    * Selects by the action.
    *
    * @param action the action's name
-   * @return the changed filter
+   * @return the modified filter
    */
   public DeadLetterFilter withAction(String action) {
     return new DeadLetterFilter(sourceType, conditions.toBuilder().setAction(action).build());
@@ -51,43 +51,46 @@ public final class DeadLetterFilter {
    * Selects the messages of one channel.
    *
    * @param channel the channel's name
-   * @return the changed filter
+   * @return the modified filter
    */
   public DeadLetterFilter withChannel(String channel) {
     return new DeadLetterFilter(sourceType, conditions.toBuilder().setChannel(channel).build());
   }
 
   /**
-   * Selects by the error.
+   * Selects by the error reason.
    *
-   * @param reason such as {@code UNKNOWN_ACTION}, in any case
-   * @return the changed filter
+   * @param reason the reason, such as {@code UNKNOWN_ACTION}; case-insensitive
+   * @return the modified filter
    */
   public DeadLetterFilter withReason(String reason) {
     return new DeadLetterFilter(sourceType, conditions.toBuilder().setReason(reason).build());
   }
 
   /**
-   * Selects letters that were given up at or after a time.
+   * Selects entries that became dead letters at or after a time.
    *
-   * @param time the earliest time
-   * @return the changed filter
+   * @param time the inclusive lower bound
+   * @return the modified filter
    */
   public DeadLetterFilter diedSince(Instant time) {
     return new DeadLetterFilter(sourceType, conditions.toBuilder().setDiedSinceMs(millis(time)).build());
   }
 
   /**
-   * Selects letters that were given up before a time.
+   * Selects entries that became dead letters before a time.
    *
-   * @param time the first time that does not match
-   * @return the changed filter
+   * @param time the exclusive upper bound
+   * @return the modified filter
    */
   public DeadLetterFilter diedBefore(Instant time) {
     return new DeadLetterFilter(sourceType, conditions.toBuilder().setDiedBeforeMs(millis(time)).build());
   }
 
-  /** The protocol reads 0 as "no condition", with which {@code diedBefore(Instant.EPOCH)} would match every letter. */
+  /**
+   * Converts to epoch milliseconds, at least 1. In the protocol 0 means "no condition", so
+   * {@code diedBefore(Instant.EPOCH)} would otherwise match every dead letter.
+   */
   private static long millis(Instant time) {
     return Math.max(1, time.toEpochMilli());
   }

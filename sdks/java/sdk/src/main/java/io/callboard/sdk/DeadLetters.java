@@ -18,23 +18,23 @@ import java.util.function.Function;
 import java.util.stream.Stream;
 
 /**
- * Effects of a client's system that could not be delivered. All methods wait for the node, are repeated where that is
- * safe, and throw {@link CallException}.
+ * Manages the dead letters of a client's system: calls and messages that could not be delivered. All methods block
+ * until the node responds, retry when that is safe, and throw {@link CallException} on failure.
  */
 public final class DeadLetters {
   /**
    * The result of {@link #retryAll} or {@link #dropAll}.
    *
-   * @param count how many letters were delivered, or deleted
-   * @param failures the letters that are kept
+   * @param count the number of dead letters that were delivered or deleted
+   * @param failures the dead letters for which the operation failed, and which therefore remain
    */
   public record Result(long count, List<Failure> failures) {}
 
   /**
    * A dead letter that could not be retried or dropped.
    *
-   * @param id the letter's id
-   * @param error the cause; not thrown
+   * @param id the id of the dead letter
+   * @param error the cause of the failure
    */
   public record Failure(String id, CallException error) {}
 
@@ -49,29 +49,29 @@ public final class DeadLetters {
   }
 
   /**
-   * The dead letters of the system, the oldest first. Asks for a page at a time, as the stream needs them.
+   * Lists all dead letters of the system, oldest first. The stream fetches pages lazily.
    *
-   * @return the letters
+   * @return the dead letters
    */
   public Stream<DeadLetter> list() {
     return list("");
   }
 
   /**
-   * The dead letters that actors of one type told, the oldest first.
+   * Lists the dead letters that were sent by actors of one type, oldest first.
    *
-   * @param sourceType the type's name; empty for all
-   * @return the letters
+   * @param sourceType the name of the sending actor type; empty for all types
+   * @return the dead letters
    */
   public Stream<DeadLetter> list(String sourceType) {
     return list(DeadLetterFilter.ALL.withSourceType(sourceType));
   }
 
   /**
-   * The dead letters that match a filter, the oldest first.
+   * Lists the dead letters that match a filter, oldest first.
    *
-   * @param filter selects them
-   * @return the letters
+   * @param filter the filter
+   * @return the dead letters
    */
   public Stream<DeadLetter> list(DeadLetterFilter filter) {
     return Pages.stream(
@@ -92,9 +92,10 @@ public final class DeadLetters {
   }
 
   /**
-   * Delivers a dead letter again, under its own request id. It is gone once its target accepted it.
+   * Retries the delivery of a dead letter with its original request id. The dead letter is deleted once the target
+   * accepts it.
    *
-   * @param id which
+   * @param id the id of the dead letter
    */
   public void retry(String id) {
     queries.ask(
@@ -102,9 +103,9 @@ public final class DeadLetters {
   }
 
   /**
-   * Forgets a dead letter.
+   * Deletes a dead letter.
    *
-   * @param id which
+   * @param id the id of the dead letter
    */
   public void drop(String id) {
     queries.ask(
@@ -112,10 +113,10 @@ public final class DeadLetters {
   }
 
   /**
-   * Retries all matching dead letters, the oldest first. Letters that appear in the meantime are left alone.
+   * Retries all matching dead letters, oldest first. Dead letters that are created in the meantime are skipped.
    *
-   * @param filter selects them
-   * @return how many were delivered, and which failed again
+   * @param filter the filter
+   * @return the number of delivered dead letters, and the failures
    */
   public Result retryAll(DeadLetterFilter filter) {
     var request = RetryDeadLettersRequest.newBuilder().setSystem(system).setSourceType(filter.sourceType());
@@ -128,10 +129,10 @@ public final class DeadLetters {
   }
 
   /**
-   * Deletes all matching dead letters. Letters that appear in the meantime are left alone.
+   * Deletes all matching dead letters. Dead letters that are created in the meantime are skipped.
    *
-   * @param filter selects them
-   * @return how many were deleted, and which could not be
+   * @param filter the filter
+   * @return the number of deleted dead letters, and the failures
    */
   public Result dropAll(DeadLetterFilter filter) {
     var request = DropDeadLettersRequest.newBuilder().setSystem(system).setSourceType(filter.sourceType());

@@ -1,14 +1,14 @@
 package io.callboard.sdk;
 
-/** Which actors of a type get what is said on a channel. */
+/** Selects which actors of a type receive the messages of a channel. */
 public enum Deliver {
-  /** EVERY for NAMED types, ACTIVE for others. */
+  /** {@link #EVERY} for NAMED types, and {@link #ACTIVE} for all other types. */
   DEFAULT,
-  /** Those that are in memory, at most once. */
+  /** The actors that are in memory receive each message at most once. */
   ACTIVE,
   /**
-   * Every actor with a stored state, from its first commit until it is deleted, and the one of a NAMED type at any time,
-   * exactly once. Durable types only.
+   * Every actor with stored state receives each message exactly once, from its first commit until it is deleted. The
+   * actor of a NAMED type receives messages even without stored state. Only for durable types.
    */
   EVERY
 }

@@ -1,11 +1,13 @@
 package io.callboard.sdk;
 
-/** What happens to the state of an actor, and when. */
+/** How the state of an actor is persisted. */
 public enum Durability {
-  /** A reply leaves only after the state that it reports is committed. */
+  /** The state is committed to the store before the reply is sent. */
   DURABLE,
-  /** Replies leave at once; the state is saved on an interval. A crash loses what came after the last save. */
+  /**
+   * Replies are sent immediately, and the state is saved at an interval. A crash loses the changes since the last save.
+   */
   SNAPSHOT,
-  /** The state lives only as long as the activation. */
+  /** The state is kept only in memory, and is lost when the actor is deactivated. */
   VOLATILE
 }

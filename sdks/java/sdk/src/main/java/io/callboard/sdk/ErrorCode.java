@@ -2,37 +2,37 @@ package io.callboard.sdk;
 
 /** The codes of {@code google.rpc.Code} that an error may carry. */
 public enum ErrorCode {
-  /** The caller gave up. */
+  /** The call was cancelled, usually by the caller. */
   CANCELLED(1),
-  /** Nothing better is known. */
+  /** The error fits no other code. */
   UNKNOWN(2),
-  /** The argument is wrong whatever the state. */
+  /** The argument is invalid, regardless of the state. */
   INVALID_ARGUMENT(3),
-  /** Time ran out before the outcome was known. */
+  /** The deadline expired before the outcome was known. */
   DEADLINE_EXCEEDED(4),
-  /** What was asked for does not exist. */
+  /** The requested entity does not exist. */
   NOT_FOUND(5),
-  /** What was to be made exists. */
+  /** The entity to be created already exists. */
   ALREADY_EXISTS(6),
-  /** The caller may not do this. */
+  /** The caller does not have permission for the operation. */
   PERMISSION_DENIED(7),
-  /** A limit is reached. */
+  /** A limit or quota was reached. */
   RESOURCE_EXHAUSTED(8),
-  /** The state does not allow it. */
+  /** The current state does not allow the operation. */
   FAILED_PRECONDITION(9),
-  /** Something else happened at the same time. */
+  /** The operation conflicted with a concurrent one. */
   ABORTED(10),
-  /** The argument is past the end of something. */
+  /** The argument is outside the valid range. */
   OUT_OF_RANGE(11),
-  /** It is not offered. */
+  /** The operation is not implemented or not supported. */
   UNIMPLEMENTED(12),
   /** A fault in the action or in Callboard. */
   INTERNAL(13),
-  /** Not reachable now. */
+  /** The service is temporarily unavailable. */
   UNAVAILABLE(14),
   /** Data is lost or damaged. */
   DATA_LOSS(15),
-  /** The caller did not say who it is. */
+  /** The caller has no valid credentials. */
   UNAUTHENTICATED(16);
 
   private final int number;
@@ -42,19 +42,19 @@ public enum ErrorCode {
   }
 
   /**
-   * The number of the code on the wire.
+   * Returns the numeric value of the code in the protocol.
    *
-   * @return 1 to 16
+   * @return a number from 1 to 16
    */
   public int number() {
     return number;
   }
 
   /**
-   * The code with a number.
+   * Returns the code for a numeric value.
    *
-   * @param number a number from the wire
-   * @return the code, {@link #UNKNOWN} for a number without one
+   * @param number the numeric value in the protocol
+   * @return the code, or {@link #UNKNOWN} if the value is not defined
    */
   public static ErrorCode of(int number) {
     return number >= 1 && number <= 16 ? values()[number - 1] : UNKNOWN;

@@ -3,9 +3,9 @@ package io.callboard.sdk;
 import java.util.List;
 
 /**
- * The newest turns that failed.
+ * The most recent failed turns.
  *
- * @param turns the newest first, without values
- * @param silentNodes nodes that did not answer; their share is missing
+ * @param turns the turns, newest first, without arguments, replies or states
+ * @param silentNodes the ids of nodes that did not respond; their turns are missing
  */
 public record Failures(List<EndedTurn> turns, List<Long> silentNodes) {}

@@ -1,14 +1,14 @@
 package io.callboard.sdk;
 
 /**
- * Orders the turns of one actor, for effects outside Callboard: a store that remembers the highest token it has seen
- * can refuse a turn that another host has overtaken.
+ * A token that orders the turns of one actor, for writes to external systems. An external store that records the
+ * highest token it has seen can reject a write from a stale turn.
  *
- * @param epoch the epoch of the actor's shard; rises when the shard changes its node
- * @param revision the revision that the actor has if the turn commits
+ * @param epoch the epoch of the actor's shard, which increases when the shard moves to another node
+ * @param revision the revision that the actor will have if the turn commits
  */
 public record FencingToken(long epoch, long revision) implements Comparable<FencingToken> {
-  /** By epoch, then by revision. */
+  /** Compares by epoch, then by revision. */
   @Override
   public int compareTo(FencingToken other) {
     int byEpoch = Long.compareUnsigned(epoch, other.epoch);

@@ -26,8 +26,8 @@ import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /**
- * Runs actors for the nodes of a Callboard cluster. It connects to each of them, offers its actor types, runs the turns
- * that they send, and reconnects for ever when a connection is lost.
+ * Runs actors for a Callboard cluster. A host connects to every node, registers its actor types, and runs the turns
+ * that the nodes send. When a connection is lost, it reconnects indefinitely.
  *
  * <pre>{@code
  * Host.builder().actor(Counter::new).server("127.0.0.1:7070").start().awaitShutdown();
@@ -41,7 +41,7 @@ public final class Host implements AutoCloseable {
   }
 
   /**
-   * Begins a host.
+   * Returns a builder for a host.
    *
    * @return a builder
    */
@@ -50,21 +50,21 @@ public final class Host implements AutoCloseable {
   }
 
   /**
-   * Whether the host has a session with a node now, and if not, why. Does not block.
+   * Returns whether the host has a session with a node, and the reason if it has none. Does not block.
    *
-   * @return the health at this moment
+   * @return the current health
    */
   public HostHealth health() {
     return runner.health();
   }
 
   /**
-   * Waits until the host has a session with a node that has taken the actor types. Returns at once if it has one.
+   * Waits until a node has accepted the host's registration. Returns immediately if the host already has a session.
    *
-   * @param timeout how long at most
-   * @return this
-   * @throws CallException if the node refused them
-   * @throws TimeoutException if it took too long; the host keeps trying
+   * @param timeout the maximum time to wait
+   * @return this host
+   * @throws CallException if the node rejected the registration
+   * @throws TimeoutException if the timeout expires; the host keeps trying to connect
    * @throws InterruptedException if the thread is interrupted
    */
   public Host awaitReady(Duration timeout) throws TimeoutException, InterruptedException {
@@ -75,17 +75,17 @@ public final class Host implements AutoCloseable {
       throw refusal(e.getCause());
     } catch (TimeoutException e) {
       throw new TimeoutException(
-          "no node took the actor types within " + timeout.toMillis() + " ms; the host keeps trying: " + health().reason().orElse(""));
+          "no node accepted the host's registration within " + timeout.toMillis() + " ms; the host keeps trying: " + health().reason().orElse(""));
     } catch (CancellationException e) {
       throw new IllegalStateException("the host is closed", e);
     }
   }
 
   /**
-   * Waits until the host has ended: by a signal, by {@link #close}, or because the node refused it. After a signal the thread has
-   * 10 seconds for what it does next; then the process exits.
+   * Waits until the host has stopped because of a signal, a call to {@link #close}, or a rejected registration. After a
+   * signal, the calling thread has 10 seconds to clean up before the process exits.
    *
-   * @throws CallException if the node refused the host, with its reason
+   * @throws CallException if the node rejected the host
    */
   public void awaitShutdown() {
     Signals.waits();
@@ -102,14 +102,17 @@ public final class Host implements AutoCloseable {
     return cause instanceof RuntimeException unchecked ? unchecked : new IllegalStateException(cause);
   }
 
-  /** Drains: takes no more turns, finishes those that came, and closes the session. Waits for all that. */
+  /**
+   * Drains the host: stops accepting turns, finishes the accepted ones, and closes the sessions. Blocks until that is
+   * done.
+   */
   @Override
   public void close() {
     runner.drain();
     runner.done().exceptionally(refused -> null).join();
   }
 
-  /** Puts a host together. */
+  /** Builds and starts a {@link Host}. */
   public static final class Builder {
     private final Map<String, TurnEngine<?, ?>> engines = new LinkedHashMap<>();
     private List<String> servers = List.of();
@@ -129,39 +132,40 @@ public final class Host implements AutoCloseable {
     private Builder() {}
 
     /**
-     * Offers an actor type.
+     * Adds an actor type.
      *
-     * @param actors makes an actor for each turn, for example {@code Counter::new}
+     * @param actors creates the actor object for each turn, for example {@code Counter::new}
      * @param <S> the type of the state
-     * @return this
-     * @throws IllegalArgumentException if the host offers a type of that name already
+     * @return this builder
+     * @throws IllegalArgumentException if a type with the same name was already added
      */
     public <S> Builder actor(Supplier<? extends Actor<S>> actors) {
       TurnEngine<?, S> engine = TurnEngine.of(actors);
       if (engines.put(engine.definition().name(), engine) != null) {
-        throw new IllegalArgumentException("actor type " + engine.definition().name() + " is offered twice");
+        throw new IllegalArgumentException("actor type " + engine.definition().name() + " was added to the host twice");
       }
       return this;
     }
 
     /**
-     * Offers an actor type without protos.
+     * Adds an actor type that is defined without protos.
      *
-     * @param actor the type
+     * @param actor the actor type
      * @param <S> the type of the state
-     * @return this
-     * @throws IllegalArgumentException if the host offers a type of that name already
+     * @return this builder
+     * @throws IllegalArgumentException if a type with the same name was already added
      */
     public <S> Builder actor(JsonActor<S> actor) {
       return actor(() -> actor);
     }
 
     /**
-     * Sets through which nodes the host finds the cluster, or as a sidecar which one it serves.
+     * Sets the addresses of the nodes through which the host discovers the cluster. In sidecar mode, sets the single
+     * node to serve.
      *
-     * @param servers host:port of each, or texts with several between commas; by default the environment variable
-     *     CALLBOARD_SERVER, else 127.0.0.1:7070. https:// before it is for TLS
-     * @return this
+     * @param servers {@code host:port} addresses or comma-separated lists of them, prefixed with {@code https://} for
+     *     TLS. Default: the environment variable CALLBOARD_SERVER, or 127.0.0.1:7070
+     * @return this builder
      */
     public Builder server(String... servers) {
       this.servers = List.of(servers);
@@ -169,10 +173,11 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets whom to trust in place of the authorities that the JVM trusts. Addresses without http:// are reached by TLS then.
+     * Sets the CA certificates to trust instead of the JVM's trust store. This enables TLS for addresses that do not
+     * start with {@code http://}.
      *
-     * @param file PEM, with one certificate or several; by default the environment variable CALLBOARD_CA names it
-     * @return this
+     * @param file the path of a PEM file with one or more certificates. Default: the environment variable CALLBOARD_CA
+     * @return this builder
      */
     public Builder ca(String file) {
       this.ca = Objects.requireNonNull(file, "ca");
@@ -180,11 +185,11 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets who calls, for nodes that ask.
+     * Sets the token for authentication.
      *
-     * @param token an API key or a JWT; by default what the environment variable CALLBOARD_TOKEN says
-     * @return this
-     * @throws IllegalArgumentException if the text is none
+     * @param token an API key or a JWT. Default: the environment variable CALLBOARD_TOKEN
+     * @return this builder
+     * @throws IllegalArgumentException if the token is malformed
      */
     public Builder token(String token) {
       this.token = Token.of("token", Objects.requireNonNull(token, "token"));
@@ -192,11 +197,11 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets who calls, by a token that is renewed.
+     * Sets a token provider for authentication, for tokens that expire.
      *
-     * @param token answers the present one. It is asked for each session, by one thread at a time, and so should keep the
-     *     token while it is good
-     * @return this
+     * @param token returns the current token. It is called for each session, by one thread at a time, so it should
+     *     cache the token while the token is valid
+     * @return this builder
      */
     public Builder token(Callable<String> token) {
       this.token = Token.of(Objects.requireNonNull(token, "token"));
@@ -204,11 +209,11 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets the client certificate, for nodes that ask for one. It needs {@link #certKey}.
+     * Sets the client certificate for mutual TLS. Requires {@link #certKey}.
      *
-     * @param file PEM, the certificate first and then those between it and the authority; by default the environment variable
-     *     CALLBOARD_CERT names it
-     * @return this
+     * @param file the path of a PEM file with the certificate, followed by any intermediate certificates. Default: the
+     *     environment variable CALLBOARD_CERT
+     * @return this builder
      */
     public Builder cert(String file) {
       this.cert = Objects.requireNonNull(file, "cert");
@@ -216,10 +221,10 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets the key of the client certificate.
+     * Sets the private key of the client certificate.
      *
-     * @param file PEM, not encrypted; by default the environment variable CALLBOARD_CERT_KEY names it
-     * @return this
+     * @param file the path of an unencrypted PEM file. Default: the environment variable CALLBOARD_CERT_KEY
+     * @return this builder
      */
     public Builder certKey(String file) {
       this.certKey = Objects.requireNonNull(file, "certKey");
@@ -229,8 +234,8 @@ public final class Host implements AutoCloseable {
     /**
      * Sets which nodes the host serves.
      *
-     * @param mode {@link HostMode#CLUSTER} by default
-     * @return this
+     * @param mode the mode; {@link HostMode#CLUSTER} by default
+     * @return this builder
      */
     public Builder mode(HostMode mode) {
       this.mode = Objects.requireNonNull(mode, "mode");
@@ -238,10 +243,10 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets the system that the types belong to.
+     * Sets the system that the actor types belong to.
      *
-     * @param system {@code "default"} by default
-     * @return this
+     * @param system the system name; {@code "default"} by default
+     * @return this builder
      */
     public Builder system(String system) {
       this.system = Objects.requireNonNull(system, "system");
@@ -249,10 +254,10 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets facts about the host that placement may use.
+     * Sets labels that describe the host and that the node may use for placement.
      *
-     * @param labels none by default
-     * @return this
+     * @param labels the labels; none by default
+     * @return this builder
      */
     public Builder labels(Map<String, String> labels) {
       this.labels = Map.copyOf(labels);
@@ -260,10 +265,11 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Names the version of this host's code, for rollouts.
+     * Sets the version of this host's code, for rollouts.
      *
-     * @param version by default the label of that name, else the environment variable CALLBOARD_HOST_VERSION
-     * @return this
+     * @param version the version. Default: the label {@code version}, or else the environment variable
+     *     CALLBOARD_HOST_VERSION
+     * @return this builder
      */
     public Builder version(String version) {
       this.version = Objects.requireNonNull(version, "version");
@@ -280,25 +286,25 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets how many turns the host takes at a time. They are shared out evenly among the nodes.
+     * Sets the maximum number of concurrent turns. The credits are divided evenly among the nodes.
      *
-     * @param credits 1,024 by default
-     * @return this
+     * @param credits the number of turns; 1,024 by default
+     * @return this builder
      */
     public Builder credits(int credits) {
       if (credits < 1) {
-        throw new IllegalArgumentException("a host needs at least one credit, not " + credits);
+        throw new IllegalArgumentException("credits must be at least 1, got " + credits);
       }
       this.credits = credits;
       return this;
     }
 
     /**
-     * Sets how many turns compute at the same time. Those that are blocked get threads of their own, up to the host's credits.
-     * Of no effect from Java 24 on, where each turn has a virtual thread.
+     * Sets the number of threads for CPU-bound turns. The host adds a thread for each blocked turn, up to its credits.
+     * Has no effect on Java 24 and later, where each turn runs on a virtual thread.
      *
-     * @param threads twice the number of processors by default, but at least 8
-     * @return this
+     * @param threads the number of threads. Default: twice the number of processors, but at least 8
+     * @return this builder
      */
     public Builder turnThreads(int threads) {
       this.turnThreads = threads;
@@ -306,10 +312,10 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets how long a drain may take before the host gives up the turns that still run.
+     * Sets how long a drain waits for running turns before it abandons them.
      *
-     * @param timeout 25 seconds by default
-     * @return this
+     * @param timeout the timeout; 25 seconds by default
+     * @return this builder
      */
     public Builder drainTimeout(Duration timeout) {
       this.drainTimeout = Objects.requireNonNull(timeout, "timeout");
@@ -317,12 +323,12 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets whether SIGTERM and SIGINT drain the host and then exit the process with 0. In a process that has a client, the
-     * host drains after the other shutdown hooks, in which a web server finishes requests that call actors. It waits for
-     * them for at most the drain timeout.
+     * Sets whether SIGTERM and SIGINT drain the host and then exit the process with code 0. If the process has a
+     * client, the host first waits for the other shutdown hooks, for at most the drain timeout. This lets a web server
+     * finish requests that call actors.
      *
-     * @param drain true by default; false leaves signals to the program, which then calls {@link Host#close}
-     * @return this
+     * @param drain true by default; if false, the program must handle signals and call {@link Host#close} itself
+     * @return this builder
      */
     public Builder drainOnSignal(boolean drain) {
       this.drainOnSignal = drain;
@@ -330,11 +336,12 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Starts the host. It connects in the background and keeps trying.
+     * Starts the host. It connects in the background and retries until it succeeds.
      *
      * @return the host
-     * @throws IllegalStateException if it offers no actor type, or is a sidecar of several nodes
-     * @throws IllegalArgumentException if a file cannot be used, or a token would go over a network in the clear
+     * @throws IllegalStateException if no actor type was added, or if sidecar mode is used with several nodes
+     * @throws IllegalArgumentException if a certificate or key file is unusable, or the token would be sent over the
+     *     network without TLS
      */
     public Host start() {
       if (engines.isEmpty()) {
@@ -343,7 +350,7 @@ public final class Host implements AutoCloseable {
       Access access = Access.of(new Access.Options(servers, ca, cert, certKey, token), System::getenv);
       List<String> addresses = access.addresses();
       if (mode == HostMode.SIDECAR && addresses.size() > 1) {
-        throw new IllegalStateException("a sidecar host serves one node, not " + String.join(", ", addresses));
+        throw new IllegalStateException("a sidecar host needs exactly one server address, got " + String.join(", ", addresses));
       }
       HostSettings settings =
           new HostSettings(

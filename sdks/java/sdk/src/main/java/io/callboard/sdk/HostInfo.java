@@ -4,16 +4,16 @@ import java.time.Instant;
 import java.util.List;
 
 /**
- * A host's session at a node.
+ * A session between a host and a node.
  *
  * @param host the host
- * @param nodeId the node
- * @param runtime what the host runs on
- * @param types the types that it offers, as {@code system/type}
- * @param inFlight turns that it runs now
- * @param credits turns that it takes at a time
- * @param draining whether it has asked to leave
- * @param connectedAt when the session began
+ * @param nodeId the id of the node
+ * @param runtime the host's language runtime
+ * @param types the registered actor types, as {@code system/type}
+ * @param inFlight the number of running turns
+ * @param credits the maximum number of concurrent turns
+ * @param draining whether the host is draining
+ * @param connectedAt when the session started
  */
 public record HostInfo(
     HostRef host,

@@ -2,8 +2,8 @@ package io.callboard.sdk;
 
 /** Which nodes a host serves. */
 public enum HostMode {
-  /** Every node of the cluster, found through those that the host is given. */
+  /** Serves every node of the cluster. The host discovers the nodes through the configured addresses. */
   CLUSTER,
-  /** Only the one node that the host is given, for a host that runs beside its node. */
+  /** Serves only the configured node. Use this for a host that is deployed next to its node. */
   SIDECAR
 }

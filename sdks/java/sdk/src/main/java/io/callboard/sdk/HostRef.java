@@ -1,12 +1,12 @@
 package io.callboard.sdk;
 
 /**
- * Names a host.
+ * Identifies a host.
  *
- * @param sessionId its session at the node
- * @param instanceId the host process
+ * @param sessionId the id of the host's session at the node
+ * @param instanceId the id of the host process
  * @param sdk the SDK and its version
- * @param address where it connects from
- * @param version the version of its code; empty if it names none
+ * @param address the address that the host connects from
+ * @param version the version of the host's code; empty if none is set
  */
 public record HostRef(long sessionId, String instanceId, String sdk, String address, String version) {}

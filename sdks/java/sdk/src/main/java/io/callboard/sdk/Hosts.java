@@ -5,7 +5,7 @@ import java.util.List;
 /**
  * The host sessions of a cluster.
  *
- * @param sessions by node; a host in cluster mode has one at each, with the same instance id
- * @param silentNodes nodes that did not answer; their share is missing
+ * @param sessions the sessions, sorted by node; a host in cluster mode has one per node, all with the same instance id
+ * @param silentNodes the ids of nodes that did not respond; their sessions are missing
  */
 public record Hosts(List<HostInfo> sessions, List<Long> silentNodes) {}

@@ -5,7 +5,8 @@ import java.time.Duration;
 import java.util.function.Supplier;
 
 /**
- * An actor without protos: lambdas over records, with state, arguments and replies as JSON.
+ * An actor type that is defined without protos. Actions are lambdas, and the state, arguments and replies are encoded
+ * as JSON.
  *
  * @param <S> the type of the state
  */
@@ -19,10 +20,10 @@ public final class JsonActor<S> implements Actor<S> {
   }
 
   /**
-   * Begins an actor type.
+   * Returns a builder for an actor type.
    *
-   * @param name the type's name within its system
-   * @param state the type of the state, best a record; a protobuf message is stored as itself
+   * @param name the name of the actor type, unique within its system
+   * @param state the class of the state, preferably a record; a protobuf message class is stored as protobuf
    * @param <S> the type of the state
    * @return a builder
    */
@@ -30,7 +31,7 @@ public final class JsonActor<S> implements Actor<S> {
     return new Builder<>(ActorDefinition.builder(name, codec(state)));
   }
 
-  @SuppressWarnings("unchecked") // A class of messages gives a message of its own.
+  @SuppressWarnings("unchecked") // getDefaultInstance() returns an instance of the same class.
   private static <S> Codec<S> codec(Class<S> state) {
     if (!Message.class.isAssignableFrom(state)) {
       return Codecs.json(state);
@@ -38,15 +39,15 @@ public final class JsonActor<S> implements Actor<S> {
     try {
       return (Codec<S>) Codecs.protobuf((Message) state.getMethod("getDefaultInstance").invoke(null));
     } catch (ReflectiveOperationException e) {
-      throw new IllegalArgumentException(state + " names no type of messages: pass Codecs.protobuf(...) in its place", e);
+      throw new IllegalArgumentException(state + " is not a generated protobuf message class; pass Codecs.protobuf(...) instead", e);
     }
   }
 
   /**
-   * Begins an actor type whose state has a codec of yours, such as {@code Codecs.json(mapper, State.class)}.
+   * Returns a builder for an actor type with a custom state codec, such as {@code Codecs.json(mapper, State.class)}.
    *
-   * @param name the type's name within its system
-   * @param state how the state is encoded
+   * @param name the name of the actor type, unique within its system
+   * @param state the codec for the state
    * @param <S> the type of the state
    * @return a builder
    */
@@ -65,7 +66,7 @@ public final class JsonActor<S> implements Actor<S> {
   }
 
   /**
-   * Runs an action that may change the state.
+   * The implementation of an action that may change the state.
    *
    * @param <S> the type of the state
    * @param <I> the type of the argument
@@ -76,7 +77,7 @@ public final class JsonActor<S> implements Actor<S> {
     /**
      * Runs the action.
      *
-     * @param context the turn
+     * @param context the context of the turn
      * @param argument the argument; null if there is none
      * @return the reply
      * @throws Exception if the action fails
@@ -85,7 +86,7 @@ public final class JsonActor<S> implements Actor<S> {
   }
 
   /**
-   * Runs an action that only reads.
+   * The implementation of a read-only action.
    *
    * @param <S> the type of the state
    * @param <I> the type of the argument
@@ -96,7 +97,7 @@ public final class JsonActor<S> implements Actor<S> {
     /**
      * Runs the action.
      *
-     * @param context the turn
+     * @param context the context of the turn
      * @param argument the argument; null if there is none
      * @return the reply
      * @throws Exception if the action fails
@@ -105,23 +106,23 @@ public final class JsonActor<S> implements Actor<S> {
   }
 
   /**
-   * Runs before anything else in each life of an actor.
+   * Initialization code that runs each time an actor is activated, before any action.
    *
    * @param <S> the type of the state
    */
   @FunctionalInterface
   public interface Init<S> {
     /**
-     * Prepares the actor. Changes of the state are committed like those of any turn.
+     * Initializes the actor. State changes are committed as in any other turn.
      *
-     * @param context the turn
-     * @throws Exception if the actor cannot live
+     * @param context the context of the turn
+     * @throws Exception if initialization fails
      */
     void init(Context<S> context) throws Exception;
   }
 
   /**
-   * Puts an actor type together.
+   * Builds a {@link JsonActor}.
    *
    * @param <S> the type of the state
    */
@@ -134,10 +135,10 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets the state of an actor that has none yet. Without it that state is null.
+     * Sets the initial state, which is used when an actor has no stored state. Default: null.
      *
-     * @param initial makes it
-     * @return this
+     * @param initial a supplier that creates the state
+     * @return this builder
      */
     public Builder<S> initial(Supplier<S> initial) {
       definition.initial(actor -> initial.get());
@@ -145,10 +146,10 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Runs code before anything else in each life of an actor.
+     * Sets initialization code that runs each time an actor is activated, before any action.
      *
-     * @param init the code
-     * @return this
+     * @param init the initialization code
+     * @return this builder
      */
     public Builder<S> init(Init<S> init) {
       definition.action(
@@ -164,10 +165,10 @@ public final class JsonActor<S> implements Actor<S> {
      * Adds an action that may change the state.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the reply
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<S> action(Action<I, O> action, Handler<S, I, O> handler) {
       definition.action(action, (actor, context, argument) -> handler.handle(context, argument));
@@ -175,13 +176,13 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Adds an action that only reads.
+     * Adds a read-only action.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the reply
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<S> readOnly(Action<I, O> action, ReadHandler<S, I, O> handler) {
       definition.readOnly(action, (actor, context, argument) -> handler.handle(context, argument));
@@ -192,7 +193,7 @@ public final class JsonActor<S> implements Actor<S> {
      * Makes an action internal; see {@link ActorSettings#withInternal}.
      *
      * @param action an action of this type
-     * @return this
+     * @return this builder
      */
     public Builder<S> internal(Action<?, ?> action) {
       settings = settings.withInternal(action);
@@ -203,10 +204,10 @@ public final class JsonActor<S> implements Actor<S> {
      * Adds a streaming action that may change the state.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the messages
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<S> streaming(Action<I, O> action, StreamingHandler<Context<S>, I, O> handler) {
       definition.streaming(action, (actor, context, argument, emitter) -> handler.handle(context, argument, emitter));
@@ -214,13 +215,13 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Adds a streaming action that only reads.
+     * Adds a read-only streaming action.
      *
      * @param action the action
-     * @param handler the code that runs it
+     * @param handler the implementation of the action
      * @param <I> the type of the argument
      * @param <O> the type of the messages
-     * @return this
+     * @return this builder
      */
     public <I, O> Builder<S> readOnlyStreaming(Action<I, O> action, StreamingHandler<ReadContext<S>, I, O> handler) {
       definition.readOnlyStreaming(action, (actor, context, argument, emitter) -> handler.handle(context, argument, emitter));
@@ -228,10 +229,10 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets what kind of life the actors lead.
+     * Sets the kind of the actor type.
      *
-     * @param kind {@link Kind#UNNAMED} by default
-     * @return this
+     * @param kind the kind; keyed ({@link Kind#UNNAMED}) by default
+     * @return this builder
      */
     public Builder<S> kind(Kind kind) {
       definition.kind(kind);
@@ -239,10 +240,10 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets what happens to the state.
+     * Sets how the state is persisted.
      *
-     * @param durability {@link Durability#DURABLE} by default
-     * @return this
+     * @param durability the durability; {@link Durability#DURABLE} by default
+     * @return this builder
      */
     public Builder<S> durability(Durability durability) {
       definition.durability(durability);
@@ -250,10 +251,10 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets how long an actor may stay without a call before it is deactivated.
+     * Sets how long an actor may be idle before it is deactivated.
      *
-     * @param idleTimeout zero for the server's default
-     * @return this
+     * @param idleTimeout the timeout, or zero for the server's default
+     * @return this builder
      */
     public Builder<S> idleTimeout(Duration idleTimeout) {
       definition.idleTimeout(idleTimeout);
@@ -263,8 +264,8 @@ public final class JsonActor<S> implements Actor<S> {
     /**
      * Sets how long one turn may take.
      *
-     * @param turnTimeout zero for the server's default
-     * @return this
+     * @param turnTimeout the timeout, or zero for the server's default
+     * @return this builder
      */
     public Builder<S> turnTimeout(Duration turnTimeout) {
       definition.turnTimeout(turnTimeout);
@@ -272,11 +273,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Runs an action at a fixed interval while the actor is in memory.
+     * Adds a timer that runs an action at a fixed interval while the actor is in memory.
      *
-     * @param action the action; it gets no argument
-     * @param interval at least 10 ms
-     * @return this
+     * @param action the action, which receives no argument
+     * @param interval the interval, at least 10 ms
+     * @return this builder
      */
     public Builder<S> timer(Action<?, ?> action, Duration interval) {
       settings = settings.withTimer(action, interval);
@@ -284,13 +285,13 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Gives the actors what is said on a channel.
+     * Subscribes the actors to a channel.
      *
      * @param channel the channel
-     * @param action gets the messages
-     * @param deliver which actors get them
+     * @param action the action that receives the messages
+     * @param deliver which actors of the type receive the messages
      * @param <T> the type of the messages
-     * @return this
+     * @return this builder
      */
     public <T> Builder<S> channel(Channel<T> channel, Action<T, ?> action, Deliver deliver) {
       settings = settings.withChannel(channel, action, deliver);
@@ -298,12 +299,12 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Gives the actors what is said on a channel.
+     * Subscribes the actors to a channel with {@link Deliver#DEFAULT}.
      *
      * @param channel the channel
-     * @param action gets the messages
+     * @param action the action that receives the messages
      * @param <T> the type of the messages
-     * @return this
+     * @return this builder
      */
     public <T> Builder<S> channel(Channel<T> channel, Action<T, ?> action) {
       settings = settings.withChannel(channel, action);
@@ -311,10 +312,10 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Gives the action {@code receive} of the actors what is said on a channel.
+     * Subscribes the actors to a channel. The action named {@code receive} receives the messages.
      *
      * @param channel the channel
-     * @return this
+     * @return this builder
      */
     public Builder<S> channel(Channel<?> channel) {
       settings = settings.withChannel(channel);
@@ -322,11 +323,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Makes the type a pooled one; see {@link ActorSettings#withPool}.
+     * Makes the type pooled; see {@link ActorSettings#withPool}.
      *
-     * @param min instances that are always in memory
-     * @param max instances that run at a time in the whole cluster; 0 for the server's default
-     * @return this
+     * @param min the number of instances that always stay in memory
+     * @param max the maximum number of concurrent instances in the cluster; 0 for the server's default
+     * @return this builder
      */
     public Builder<S> pooled(int min, int max) {
       settings = settings.withPool(min, max);
@@ -334,11 +335,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Keeps committed revisions, to be read and restored.
+     * Keeps a history of committed revisions, which can be read and restored.
      *
-     * @param revisions how many; 0 for as many as the age allows
-     * @param age for how long; zero for as long as the number allows
-     * @return this
+     * @param revisions the number of revisions to keep; 0 to limit by age only
+     * @param age how long to keep revisions; zero to limit by number only
+     * @return this builder
      */
     public Builder<S> history(int revisions, Duration age) {
       settings = settings.withHistory(revisions, age);
@@ -346,11 +347,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets how calls of an action that nobody waits for are tried again when it fails.
+     * Sets how one-way calls (tells, delayed calls and scheduled calls) of an action are retried after a failure.
      *
      * @param action the action
-     * @param retry {@link RetryPolicy#DEFAULT} by default
-     * @return this
+     * @param retry the retry policy; {@link RetryPolicy#DEFAULT} by default
+     * @return this builder
      */
     public Builder<S> retry(Action<?, ?> action, RetryPolicy retry) {
       settings = settings.withRetry(action, retry);
@@ -358,11 +359,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets how long one turn of an action may take, in place of the type's limit.
+     * Sets how long one turn of an action may take. This overrides the type's limit.
      *
      * @param action the action
-     * @param timeout how long
-     * @return this
+     * @param timeout the timeout, at least 1 ms
+     * @return this builder
      */
     public Builder<S> turnTimeout(Action<?, ?> action, Duration timeout) {
       settings = settings.withTurnTimeout(action, timeout);
@@ -370,10 +371,10 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets how long the outcomes of calls are remembered; see {@link ActorSettings#withOutcomes}.
+     * Sets how long the outcomes of calls are retained; see {@link ActorSettings#withOutcomes}.
      *
-     * @param outcomes 10 minutes, which is the default, to 7 days
-     * @return this
+     * @param outcomes the retention time, from 10 minutes (the default) to 7 days
+     * @return this builder
      */
     public Builder<S> outcomes(Duration outcomes) {
       settings = settings.withOutcomes(outcomes);
@@ -381,11 +382,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Says which version the shape of the state has, and how states of lower versions come to it.
+     * Sets the schema version of a JSON state, and the migration from earlier versions.
      *
-     * @param number higher than that of every earlier shape; states without a version have 0
-     * @param migration runs before any other code sees an older state
-     * @return this
+     * @param number the version, which must be higher than all earlier ones; unversioned state has version 0
+     * @param migration converts an older state before any action sees it
+     * @return this builder
      */
     public Builder<S> version(int number, Migration.OfJson migration) {
       settings = settings.withVersion(number, Migration.json(migration));
@@ -393,11 +394,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * The same for a state that is a protobuf message today and was JSON.
+     * Sets the schema version of a protobuf state whose earlier versions were JSON, and the migration from them.
      *
-     * @param number higher than that of every earlier shape; states without a version have 0
-     * @param migration runs before any other code sees a state that is JSON
-     * @return this
+     * @param number the version, which must be higher than all earlier ones; unversioned state has version 0
+     * @param migration converts a JSON state before any action sees it
+     * @return this builder
      */
     public Builder<S> messageVersion(int number, Migration.ToMessage migration) {
       settings = settings.withVersion(number, Migration.toMessage(migration));
@@ -405,11 +406,12 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * The same for a protobuf state whose fields have changed their types or numbers.
+     * Sets the schema version of a protobuf state in which a field's type or number has changed, and the migration from
+     * earlier versions.
      *
-     * @param number higher than that of every earlier shape; states without a version have 0
-     * @param migration gets the bytes of an older state as they were stored
-     * @return this
+     * @param number the version, which must be higher than all earlier ones; unversioned state has version 0
+     * @param migration converts the stored bytes of an older state
+     * @return this builder
      */
     public Builder<S> bytesVersion(int number, Migration.FromBytes migration) {
       settings = settings.withVersion(number, Migration.fromBytes(migration));
@@ -417,10 +419,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Ends the definition.
+     * Builds the actor type.
      *
      * @return the actor type, ready for a host or a test kit
-     * @throws IllegalStateException if two actions have the same name, or a timer or channel names none
+     * @throws IllegalStateException if two actions have the same name, or a setting refers to an action that does not
+     *     exist
      */
     public JsonActor<S> build() {
       ActorDefinition<JsonActor<S>, S> built = definition.build();

@@ -1,11 +1,14 @@
 package io.callboard.sdk;
 
-/** What kind of life the actors of a type lead. */
+/** The kind of an actor type, which determines how its actors are addressed and activated. */
 public enum Kind {
-  /** One actor per key, activated by its first call. */
+  /** Keyed: there is one actor per key, and its first call activates it. */
   UNNAMED,
-  /** Exactly one actor, whose key is the type's name, activated as soon as a host registered the type. */
+  /** A singleton whose key is the type's name. It is activated as soon as a host registers the type. */
   NAMED,
-  /** Instances without keys and kept state, many at once; each call goes to any of them. See {@link ActorSettings}. */
+  /**
+   * A pool of instances without keys or stored state. Each call goes to any instance. See
+   * {@link ActorSettings#withPool}.
+   */
   POOLED
 }

@@ -10,67 +10,68 @@ import io.callboard.type.v1.Payload;
 import java.io.IOException;
 
 /**
- * Brings a state that an earlier version stored into the shape of today, before any other code of today sees it. The result is
- * stored with the next turn that changes something.
+ * Converts a state from an earlier schema version to the current one, before any action sees it. The result is stored
+ * by the next turn that changes something.
  */
 @FunctionalInterface
 public interface Migration {
   /**
-   * Changes the shape of a state.
+   * Converts a state.
    *
-   * @param state the bytes as they are stored, with their content type
-   * @param version the version that wrote them; 0 if it had none
-   * @return the state in the shape of today
-   * @throws Exception if it cannot be done; the state stays as it is then, and calls wait for a host that can read it
+   * @param state the stored bytes, with their content type
+   * @param version the schema version of the stored state; 0 if it is unversioned
+   * @return the state in the current schema
+   * @throws Exception if the conversion fails; the stored state is then left unchanged, and calls need a host that can
+   *     read it
    */
   Payload migrate(Payload state, int version) throws Exception;
 
-  /** The same for a state that is JSON. */
+  /** A migration from JSON to JSON. */
   @FunctionalInterface
   interface OfJson {
     /**
-     * Changes the shape of a state.
+     * Converts a state.
      *
-     * @param state the state as it is stored; may be changed in place
-     * @param version the version that wrote it; 0 if it had none
-     * @return the state in the shape of today
-     * @throws Exception if it cannot be done
+     * @param state the stored state, which may be modified in place
+     * @param version the schema version of the stored state; 0 if it is unversioned
+     * @return the state in the current schema
+     * @throws Exception if the conversion fails
      */
     JsonNode migrate(JsonNode state, int version) throws Exception;
   }
 
-  /** Makes a protobuf message of a state that is stored as JSON. */
+  /** A migration from JSON to a protobuf message. */
   @FunctionalInterface
   interface ToMessage {
     /**
-     * Makes the message.
+     * Converts a state.
      *
-     * @param state the state as it is stored
-     * @param version the version that wrote it; 0 if it had none
-     * @return the state in the shape of today
-     * @throws Exception if it cannot be done
+     * @param state the stored state
+     * @param version the schema version of the stored state; 0 if it is unversioned
+     * @return the state in the current schema
+     * @throws Exception if the conversion fails
      */
     Message migrate(JsonNode state, int version) throws Exception;
   }
 
-  /** Makes a protobuf message of the bytes of a state. */
+  /** A migration from stored bytes to a protobuf message. */
   @FunctionalInterface
   interface FromBytes {
     /**
-     * Makes the message.
+     * Converts a state.
      *
-     * @param bytes the state as it was stored, to be parsed with the message of that version
-     * @param version the version that wrote it; 0 if it had none
-     * @return the state in the shape of today
-     * @throws Exception if it cannot be done
+     * @param bytes the stored state; parse it with the message class of its version
+     * @param version the schema version of the stored state; 0 if it is unversioned
+     * @return the state in the current schema
+     * @throws Exception if the conversion fails
      */
     Message migrate(ByteString bytes, int version) throws Exception;
   }
 
   /**
-   * A migration from the bytes as they were stored. Needed when a protobuf field has changed its type or number.
+   * Creates a migration that works on the stored bytes. Use it when a protobuf field has changed its type or number.
    *
-   * @param migration makes the message
+   * @param migration converts the bytes to the current message
    * @return the migration
    */
   static Migration fromBytes(FromBytes migration) {
@@ -78,9 +79,9 @@ public interface Migration {
   }
 
   /**
-   * A migration of states that are JSON.
+   * Creates a migration for JSON states.
    *
-   * @param migration changes the tree
+   * @param migration converts the JSON tree
    * @return the migration
    */
   static Migration json(OfJson migration) {
@@ -91,10 +92,10 @@ public interface Migration {
   }
 
   /**
-   * A migration of states that were JSON to the protobuf message that holds them today. States that are messages already stay as
-   * they are.
+   * Creates a migration from JSON states to a protobuf message. States that are already protobuf messages are left
+   * unchanged.
    *
-   * @param migration makes the message
+   * @param migration converts the JSON tree to the message
    * @return the migration
    */
   static Migration toMessage(ToMessage migration) {

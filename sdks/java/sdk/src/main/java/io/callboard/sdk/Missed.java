@@ -1,8 +1,8 @@
 package io.callboard.sdk;
 
 /**
- * Messages were lost to this subscriber, because it was too slow or away for too long.
+ * A notice that the subscriber missed messages, because it was too slow or was disconnected for too long.
  *
- * @param messages how many; 0 if that is not known
+ * @param messages the number of missed messages; 0 if unknown
  */
 public record Missed(long messages) implements ChannelItem {}

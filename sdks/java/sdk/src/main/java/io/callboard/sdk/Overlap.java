@@ -1,11 +1,11 @@
 package io.callboard.sdk;
 
-/** What to do when an occurrence of a schedule is due while the one before it still runs. */
+/** What happens when a run of a schedule is due while the previous run is still in progress. */
 public enum Overlap {
-  /** It is missed. */
+  /** The new run is skipped and counted as missed. */
   SKIP,
-  /** It waits until the one before it ended; of several that wait, one is made up for. */
+  /** The new run waits until the previous one completes. If several runs are waiting, only one of them starts. */
   QUEUE,
-  /** It goes into the actor's mailbox at once. */
+  /** The new run is added to the actor's mailbox immediately. */
   ALLOW
 }

@@ -4,15 +4,15 @@ import java.time.Instant;
 import java.util.Optional;
 
 /**
- * A named timer, a tell or a broadcast that a turn has committed and that is not delivered yet.
+ * A named timer, tell or broadcast that is committed but not yet delivered.
  *
  * @param timer the name of the timer; empty for a tell or a broadcast
  * @param target the actor to call; empty for a broadcast
  * @param action the action to call; empty for a broadcast
  * @param channel the channel of a broadcast; empty for a call
- * @param requestId its request id, by which {@link ActorTools} can cancel it until it is due
- * @param dueAt when it is due; empty for at once
- * @param createdAt when its turn ended
+ * @param requestId the request id, which {@link ActorTools#cancel(ActorId, String)} accepts until the call is due
+ * @param dueAt the due time; empty if the call is due immediately
+ * @param createdAt when the turn that created the call ended
  */
 public record PendingCall(
     String timer,

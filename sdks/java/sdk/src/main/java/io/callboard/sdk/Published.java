@@ -1,9 +1,9 @@
 package io.callboard.sdk;
 
 /**
- * Says that a message was said on a channel.
+ * The node's confirmation that a message was published.
  *
- * @param requestId the request id that it was said under
- * @param types how many actor types listen to the channel
+ * @param requestId the request id of the publication
+ * @param types the number of actor types that subscribe to the channel
  */
 public record Published(String requestId, int types) {}

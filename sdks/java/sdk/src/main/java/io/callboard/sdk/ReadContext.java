@@ -7,8 +7,8 @@ import java.util.Optional;
 import java.util.concurrent.CompletionStage;
 
 /**
- * What an action that only reads knows about its turn. Also a {@link Caller}: calls made through it belong to the turn,
- * get ids from it, and are therefore not made twice when the turn is run again.
+ * The context of a turn, with read-only access to the actor. It is also a {@link Caller}. Calls made through it get
+ * request ids that are derived from the turn, so they are not applied twice if the turn is retried.
  *
  * <p>A context is valid until its turn ends.
  *
@@ -16,39 +16,40 @@ import java.util.concurrent.CompletionStage;
  */
 public interface ReadContext<S> extends Caller {
   /**
-   * The actor that the turn runs on.
+   * Returns the id of the actor that the turn runs on.
    *
-   * @return its id, system included
+   * @return the id, including the system
    */
   ActorId self();
 
   /**
-   * The actor that made the call.
+   * Returns the actor that made the call.
    *
-   * @return empty for calls from outside
+   * @return the calling actor, or empty for calls from clients
    */
   Optional<ActorId> caller();
 
   /**
-   * Who outside made the call that this turn serves, also through other actors. {@link #caller} is the actor that called.
+   * Returns the authenticated principal that made the original call, even if the call came through other actors. For
+   * the directly calling actor, see {@link #caller}.
    *
-   * @return {@code key:web}, {@code cert:CN} or {@code jwt:alice}; empty if nobody is known
+   * @return a name such as {@code key:web}, {@code cert:CN} or {@code jwt:alice}, or empty if the principal is unknown
    */
   default Optional<String> principal() {
     return Optional.empty();
   }
 
   /**
-   * The text that the caller sent along.
+   * Returns the key-value pairs that the caller sent with the call.
    *
-   * @return never null, not modifiable
+   * @return an unmodifiable map, never null
    */
   Map<String, String> metadata();
 
   /**
-   * The named timer that made this call; see {@link Context#setTimer}.
+   * Returns the name of the timer that made this call; see {@link Context#setTimer}.
    *
-   * @return its name; empty for other calls
+   * @return the name, or empty if the call is not from a named timer
    */
   default Optional<String> timer() {
     // Any caller can send the metadata entry, but only a timer's call comes from the actor itself.
@@ -56,120 +57,121 @@ public interface ReadContext<S> extends Caller {
   }
 
   /**
-   * Attaches text for the caller, beside the reply or the error. At most 64 entries and 8 KiB in all.
+   * Sets a metadata entry that the caller receives with the reply or the error. The limit is 64 entries and 8 KiB in
+   * total.
    *
-   * @param name over HTTP that of a header, or after {@code trailer-} that of a trailer
-   * @param value takes the place of an earlier one
+   * @param name the name of the entry; over HTTP it becomes a header, or a trailer if it starts with {@code trailer-}
+   * @param value the value, which replaces any earlier value
    */
   default void setReplyMetadata(String name, String value) {
-    throw new UnsupportedOperationException("this context is not that of a turn");
+    throw new UnsupportedOperationException("this context does not belong to a turn");
   }
 
   /**
-   * When the turn must be over. The node ends it then.
+   * Returns the time at which the node will time out the turn.
    *
-   * @return the deadline by this host's clock
+   * @return the deadline, by this host's clock
    */
   Instant deadline();
 
   /**
-   * Says that the turn is at work: its time limit begins anew. For actions that take long; call it as often as you like, it is
-   * sent once a second at most.
+   * Restarts the turn's timeout. Call it regularly from long-running actions. Frequent calls are fine, because at most
+   * one heartbeat per second is sent.
    */
   default void heartbeat() {}
 
   /**
-   * Tells whether somebody still waits for the turn.
+   * Returns the token that reports whether the turn was cancelled.
    *
-   * @return the turn's token
+   * @return the cancellation token
    */
   CancellationToken cancellation();
 
   /**
-   * Names the logical call; the same whenever it is retried or run again. Good as an idempotency key for effects
-   * outside Callboard.
+   * Returns the request id of the call, which stays the same across retries. It is suitable as an idempotency key for
+   * external systems.
    *
    * @return the request id
    */
   String requestId();
 
   /**
-   * Names the work for systems outside Callboard: the request id, or inside a step of a {@link Saga} a name of that step
-   * that all of its turns share.
+   * Returns an idempotency key for external systems. This is the request id, except in a {@link Saga} step, where it is
+   * a key that all attempts of the step share.
    *
    * @return the key
    */
   String idempotencyKey();
 
   /**
-   * When the logical call was first made, by the caller's clock; the same whenever it is retried or run again.
+   * Returns when the call was first made, by the caller's clock. The time stays the same across retries.
    *
    * @return the time
    */
   Instant createdAt();
 
   /**
-   * How often this call has been handed to a host.
+   * Returns how many times this call has been sent to a host.
    *
-   * @return 1 for the first time
+   * @return the attempt number, starting at 1
    */
   int attempt();
 
   /**
-   * Orders the turns of the actor, for effects outside Callboard.
+   * Returns a token that orders this actor's turns, for writes to external systems.
    *
-   * @return epoch and revision
+   * @return the fencing token
    */
   FencingToken fencingToken();
 
   /**
-   * The time. In a test it is the test's.
+   * Returns the current time. In a test kit, this is the time of the kit's clock.
    *
-   * @return now
+   * @return the current time
    */
   Instant now();
 
   /**
-   * A logger that names actor, action and request id in each line.
+   * Returns a logger that adds the actor, action and request id to each line.
    *
    * @return the logger
    */
   System.Logger log();
 
   /**
-   * The actor's tags.
+   * Returns the actor's tags.
    *
-   * @return not modifiable
+   * @return an unmodifiable map
    */
   Map<String, String> tags();
 
   /**
-   * The actor's state; what {@code initial()} gives if it has none yet.
+   * Returns the actor's state, or the initial state if it has none yet.
    *
    * @return the state
    */
   S state();
 
   /**
-   * Answers a value.
+   * Creates a reply with a value.
    *
-   * @param value the reply; null if the action answers nothing
-   * @param <T> its type
-   * @return what the action returns
+   * @param value the value; null if the action returns nothing
+   * @param <T> the type of the reply
+   * @return the reply for the action to return
    */
   default <T> Reply<T> reply(T value) {
     return Reply.of(value);
   }
 
   /**
-   * Answers when a stage completes. The turn lasts until then.
+   * Creates a reply that is sent when a stage completes. The turn lasts until then.
    *
-   * @param stage brings the reply
-   * @param <T> its type
-   * @return what the action returns
+   * @param stage completes with the value of the reply
+   * @param <T> the type of the reply
+   * @return the reply for the action to return
    */
   default <T> Reply<T> reply(CompletionStage<? extends T> stage) {
-    // A plain null chooses this overload, and means "no value".
+    // Overload resolution picks this method for a literal null, which means "no value".
     return stage == null ? Reply.of(null) : Reply.later(stage);
   }
 }

@@ -4,8 +4,8 @@ import java.util.Objects;
 import java.util.concurrent.CompletionStage;
 
 /**
- * What an action answers: a value, a value that comes later, or what another actor answers. Made by {@link
- * ReadContext#reply(Object)}, {@link Context#pipe} and {@link Context#forward}.
+ * The result of an action: a value, a future value, or a delegation to another actor. Create one with
+ * {@link ReadContext#reply(Object)}, {@link Context#pipe} or {@link Context#forward}.
  *
  * @param <T> the type of the value
  */
@@ -21,19 +21,20 @@ public final class Reply<T> {
   }
 
   /**
-   * Another actor that answers.
+   * A delegation of the reply to another actor.
    *
-   * @param call whom to call, with the argument of a pipe
-   * @param forwards true if it gets the turn's own argument instead
+   * @param call the call to the next actor
+   * @param forwards true if the next actor receives the turn's original argument instead of the argument in
+   *     {@code call}
    * @param <T> the type of the reply
    */
   public record Next<T>(ActorCall<?, T> call, boolean forwards) {}
 
   /**
-   * Answers now.
+   * Creates a reply with a value.
    *
-   * @param value the reply; null if the action answers nothing
-   * @param <T> its type
+   * @param value the value; null if the action returns nothing
+   * @param <T> the type of the reply
    * @return the reply
    */
   public static <T> Reply<T> of(T value) {
@@ -41,10 +42,10 @@ public final class Reply<T> {
   }
 
   /**
-   * Answers when the stage completes. The turn lasts until then, and so does the context.
+   * Creates a reply that is sent when a stage completes. The turn lasts, and its context stays valid, until then.
    *
-   * @param stage completes with the reply, or with the error that the turn ends with
-   * @param <T> its type
+   * @param stage completes with the value of the reply, or with the error that fails the turn
+   * @param <T> the type of the reply
    * @return the reply
    */
   public static <T> Reply<T> later(CompletionStage<? extends T> stage) {
@@ -52,21 +53,22 @@ public final class Reply<T> {
   }
 
   /**
-   * Leaves the answer to another actor, which gets the argument of the call. The same as {@link Context#pipe}.
+   * Delegates the reply to another actor, which is called with the given argument. Equivalent to {@link Context#pipe}.
    *
-   * @param call the next actor's action with its argument
+   * @param call the call to the next actor
    * @param <T> the type of the reply
    * @return the reply
    */
   public static <T> Reply<T> pipe(ActorCall<?, T> call) {
     if (!call.metadata().isEmpty()) {
-      throw new IllegalArgumentException("a pipe goes on with the metadata of the turn and has none of its own");
+      throw new IllegalArgumentException("a piped call cannot have its own metadata; it inherits the metadata of the turn");
     }
     return new Reply<>(null, null, new Next<>(call, false));
   }
 
   /**
-   * Leaves the answer to another actor, which gets the turn's own argument. The same as {@link Context#forward}.
+   * Delegates the reply to another actor, which is called with the turn's original argument. Equivalent to
+   * {@link Context#forward}.
    *
    * @param action the next actor's action
    * @param <T> the type of the reply
@@ -77,27 +79,27 @@ public final class Reply<T> {
   }
 
   /**
-   * The actor that answers in this one's place.
+   * Returns the delegation to another actor.
    *
-   * @return null if this one answers
+   * @return the delegation, or null if this actor replies itself
    */
   public Next<T> next() {
     return next;
   }
 
   /**
-   * The value, if {@link #stage()} and {@link #next()} are null.
+   * Returns the value. Only meaningful if {@link #stage()} and {@link #next()} are null.
    *
-   * @return the reply
+   * @return the value
    */
   public T value() {
     return value;
   }
 
   /**
-   * The stage that brings the value.
+   * Returns the stage that completes with the value.
    *
-   * @return null if the value is there
+   * @return the stage, or null if the reply is not asynchronous
    */
   public CompletionStage<? extends T> stage() {
     return stage;

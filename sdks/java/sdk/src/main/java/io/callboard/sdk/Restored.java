@@ -1,9 +1,9 @@
 package io.callboard.sdk;
 
 /**
- * Says that an actor has a former state again.
+ * The result of restoring an actor's earlier state.
  *
  * @param revision the new revision
- * @param restored the revision whose state it has
+ * @param restored the revision that was restored
  */
 public record Restored(long revision, long restored) {}

@@ -1,11 +1,11 @@
 package io.callboard.sdk;
 
-/** Whether the same call may be sent again. */
+/** Whether a failed call may be retried. */
 public enum RetryAdvice {
-  /** It would fail the same way, or its outcome is final. */
+  /** Do not retry: the call would fail in the same way, or its outcome is final. */
   NEVER,
-  /** The call was not run. It may be sent again. */
+  /** The call did not run and may be retried. */
   SAFE,
-  /** The call may have run. It may be sent again only with the same request id, which makes that safe. */
+  /** The call may have run. A retry is safe only with the same request id. */
   SAME_ID
 }

@@ -4,56 +4,57 @@ import java.time.Duration;
 import java.util.List;
 
 /**
- * How calls that nobody waits for (told, delayed, scheduled) are tried again when an action crashes or says {@link
- * ActorError#tryAgain()}. After the last attempt such a call is a dead letter. Immutable.
+ * How one-way calls (tells, delayed calls and scheduled calls) are retried when the action throws an unexpected
+ * exception or an error marked with {@link ActorError#tryAgain()}. After the last attempt, the call becomes a dead
+ * letter. Immutable.
  *
- * @param attempts how often a call is tried in all; 1 never tries again
- * @param pause after the first attempt; each further pause is twice as long
- * @param maxPause what a pause does not exceed
- * @param reasons reasons of {@link ActorError}s after which a call is tried again too
+ * @param attempts the total number of attempts; 1 disables retries
+ * @param pause the delay after the first attempt; it doubles after each further attempt
+ * @param maxPause the maximum delay
+ * @param reasons the reasons of additional {@link ActorError}s that are retried
  */
 public record RetryPolicy(int attempts, Duration pause, Duration maxPause, List<String> reasons) {
-  /** 10 attempts, pauses from a second to a minute, and no reasons: what actions have that say nothing. */
+  /** The default policy: 10 attempts, delays from one second to one minute, and no additional reasons. */
   public static final RetryPolicy DEFAULT =
       new RetryPolicy(10, Duration.ofSeconds(1), Duration.ofMinutes(1), List.of());
 
-  /** Checks the numbers. */
+  /** Validates the number of attempts and the delays. */
   public RetryPolicy {
     if (attempts < 1 || attempts > 1_000) {
-      throw new IllegalArgumentException("a call is tried 1 to 1,000 times, not " + attempts);
+      throw new IllegalArgumentException("attempts must be between 1 and 1,000, got " + attempts);
     }
     if (pause.toMillis() < 1 || maxPause.compareTo(pause) < 0) {
-      throw new IllegalArgumentException("a pause is at least 1 ms and no longer than the longest: " + pause + ", " + maxPause);
+      throw new IllegalArgumentException("pause must be at least 1 ms and at most maxPause, got " + pause + ", " + maxPause);
     }
     reasons = List.copyOf(reasons);
   }
 
   /**
-   * Sets how often a call is tried.
+   * Sets the number of attempts.
    *
-   * @param attempts in all
-   * @return the changed policy
+   * @param attempts the total number, including the first attempt
+   * @return the modified policy
    */
   public RetryPolicy withAttempts(int attempts) {
     return new RetryPolicy(attempts, pause, maxPause, reasons);
   }
 
   /**
-   * Sets the pauses.
+   * Sets the delays between attempts.
    *
-   * @param first after the first attempt
-   * @param longest what the later ones do not exceed
-   * @return the changed policy
+   * @param first the delay after the first attempt
+   * @param longest the maximum delay
+   * @return the modified policy
    */
   public RetryPolicy withPause(Duration first, Duration longest) {
     return new RetryPolicy(attempts, first, longest, reasons);
   }
 
   /**
-   * Sets after which errors of the action a call is tried again too.
+   * Sets additional application errors that are retried.
    *
-   * @param reasons of {@link ActorError}s, at most 32
-   * @return the changed policy
+   * @param reasons up to 32 {@link ActorError} reasons
+   * @return the modified policy
    */
   public RetryPolicy withReasons(String... reasons) {
     return new RetryPolicy(attempts, pause, maxPause, List.of(reasons));

@@ -3,10 +3,10 @@ package io.callboard.sdk;
 import java.time.Instant;
 
 /**
- * A revision of an actor that is kept.
+ * A revision in an actor's history.
  *
- * @param revision its number
- * @param committedAt when it was committed
- * @param stateBytes how large the state is
+ * @param revision the revision number
+ * @param committedAt when the revision was committed
+ * @param stateBytes the size of the state in bytes
  */
 public record Revision(long revision, Instant committedAt, long stateBytes) {}

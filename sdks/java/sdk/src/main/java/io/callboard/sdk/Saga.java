@@ -17,9 +17,9 @@ import java.util.function.BiFunction;
 import java.util.function.Function;
 
 /**
- * Work in several steps over several actors, that is done as a whole or taken back. It belongs to one durable actor, its
- * coordinator: the progress is a part of that actor's state, and one turn of the actor runs one step. Make one saga for a
- * coordinator type; it keeps nothing itself and serves all threads.
+ * A sequence of steps across several actors that either completes or is compensated. A saga belongs to one durable
+ * actor, the coordinator. Its progress is stored in the coordinator's state, and each turn runs one step. A
+ * {@code Saga} object is stateless and thread-safe, so create one per coordinator type.
  *
  * <pre>{@code
  * static final Saga<State, Order> SAGA =
@@ -30,20 +30,26 @@ import java.util.function.Function;
  *         .build();
  * }</pre>
  *
- * <p>What it promises is the same in every SDK and written down in {@code sdks/SAGA.md}.
+ * <p>A step that runs out of attempts is compensated too, although it may never have taken effect. A compensation must
+ * therefore check that its step happened.
+ *
+ * <p>The guarantees are the same in every SDK; see {@code sdks/SAGA.md}.
  *
  * @param <S> the type of the coordinator's state
- * @param <D> the type of what the steps work on; travels as JSON
+ * @param <D> the type of the saga's data, which is passed from step to step and stored as JSON
  */
 public final class Saga<S, D> {
-  /** The coordinator's action if the builder is told no other: {@code saga}, with JSON. */
+  /** The default coordinator action, which is named {@code saga} and takes a JSON argument. */
   public static final Action<SagaTurn, Void> ACTION = Action.json("saga", SagaTurn.class, Void.class);
 
   private static final Codec<JsonNode> JSON = Codecs.json(JsonNode.class);
-  /** Ten attempts outlast a bad deploy of a minute. */
+  /** The first retry delay. It doubles with each attempt, so ten attempts outlast a bad deployment of one minute. */
   private static final long RETRY_MS_FIRST = 200;
   private static final int RETRY_DOUBLED_MAX = 20;
-  /** What Callboard refuses before anybody can run it. After any other error of its own nobody knows what was done. */
+  /**
+   * Reasons for which Callboard rejects a call before it can run. After any other Callboard error, it is unknown
+   * whether the call took effect.
+   */
   private static final Set<String> REFUSALS =
       Set.of(
           "INVALID_ARGUMENT",
@@ -56,22 +62,23 @@ public final class Saga<S, D> {
   private static final Set<String> QUOTE_EXCEPTIONS = Set.of("ACTION_ERROR", "INIT_FAILED", "STATE_UNREADABLE");
 
   /**
-   * What a step does, or takes back.
+   * The action or the compensation of a step.
    *
    * @param <S> the type of the coordinator's state
-   * @param <D> the type of what the steps work on
+   * @param <D> the type of the saga's data
    */
   @FunctionalInterface
   public interface Do<S, D> {
     /**
-     * Does it. Calls through the context have ids that every turn of the same step shares.
+     * Runs the action or compensation. Calls made through the context keep their request ids across attempts of the
+     * same step.
      *
-     * @param context the turn
-     * @param data what the steps work on
-     * @return what the later steps, and the compensations, work on
-     * @throws Exception if it fails: an {@link ActorError} says that nothing was done and that the saga is to be taken back
-     *     without this step, which therefore makes one call that changes something, or takes back what it did;
-     *     after any other error, a crash of a called actor too, it is tried again
+     * @param context the context of the turn
+     * @param data the saga's data
+     * @return the data for later steps and for the compensations
+     * @throws Exception if the step fails. An {@link ActorError} declares that the step had no effect, so only the
+     *     earlier steps are compensated. A step should therefore make only one call that changes something, or undo its
+     *     own changes before it throws. Any other error, including a crash of a called actor, causes a retry
      */
     D run(Context<S> context, D data) throws Exception;
   }
@@ -93,7 +100,7 @@ public final class Saga<S, D> {
   private Saga(Builder<S, D> from) {
     this.steps = List.copyOf(from.steps);
     this.data = from.data;
-    this.load = Objects.requireNonNull(from.load, "say with progress(...) where the progress is kept");
+    this.load = Objects.requireNonNull(from.load, "call progress(...) on the saga builder to specify where the progress is stored");
     this.save = from.save;
     this.call = from.call;
     this.attempts = from.attempts;
@@ -101,11 +108,11 @@ public final class Saga<S, D> {
   }
 
   /**
-   * Begins a saga.
+   * Returns a builder for a saga.
    *
-   * @param data the type of what the steps work on
+   * @param data the class of the saga's data
    * @param <S> the type of the coordinator's state
-   * @param <D> the type of what the steps work on
+   * @param <D> the type of the saga's data
    * @return a builder
    */
   public static <S, D> Builder<S, D> builder(Class<D> data) {
@@ -113,11 +120,11 @@ public final class Saga<S, D> {
   }
 
   /**
-   * Begins a saga whose data has a codec of yours, which writes JSON.
+   * Returns a builder for a saga whose data has a custom codec.
    *
-   * @param data how what the steps work on is encoded
+   * @param data the codec for the saga's data, which must produce JSON
    * @param <S> the type of the coordinator's state
-   * @param <D> the type of what the steps work on
+   * @param <D> the type of the saga's data
    * @return a builder
    */
   public static <S, D> Builder<S, D> builder(Codec<D> data) {
@@ -127,10 +134,10 @@ public final class Saga<S, D> {
   /**
    * Starts a saga if this turn commits.
    *
-   * @param context the turn of any of the coordinator's actions
-   * @param data what the steps work on
+   * @param context the context of any action of the coordinator
+   * @param data the saga's initial data
    * @return the saga's id
-   * @throws ActorError SAGA_RUNNING while an earlier one runs or is taken back
+   * @throws ActorError SAGA_RUNNING if an earlier saga is still running or compensating
    */
   public String start(Context<S> context, D data) {
     SagaProgress old = load.apply(context.state());
@@ -138,7 +145,7 @@ public final class Saga<S, D> {
       throw new ActorError(
               ErrorCode.FAILED_PRECONDITION,
               "SAGA_RUNNING",
-              "saga " + old.id() + " is under way; nothing was started, wait for its end")
+              "saga " + old.id() + " is still in progress; wait for it to finish before starting another")
           .with("saga", old.id());
     }
     String id = RequestIds.next(context.now().toEpochMilli());
@@ -151,27 +158,27 @@ public final class Saga<S, D> {
   }
 
   /**
-   * How far the saga is.
+   * Returns the status of the saga.
    *
    * @param state the coordinator's state
-   * @return empty before the first start
+   * @return the status, or empty if no saga was ever started
    */
   public Optional<SagaStatus> status(S state) {
     return Optional.ofNullable(load.apply(state)).map(SagaProgress::status);
   }
 
   /**
-   * Goes on with a failed saga, with its attempts counted anew.
+   * Resumes the compensation of a failed saga, with the attempt count reset.
    *
-   * @param context the turn of any of the coordinator's actions
-   * @throws ActorError SAGA_NOT_FAILED if it has not failed
+   * @param context the context of any action of the coordinator
+   * @throws ActorError SAGA_NOT_FAILED if the status is not {@link SagaStatus#FAILED}
    */
   public void resume(Context<S> context) {
     SagaProgress failed = load.apply(context.state());
     if (failed == null || failed.status() != SagaStatus.FAILED) {
       String found = failed == null ? "was never started" : "is " + failed.status();
       throw new ActorError(
-          ErrorCode.FAILED_PRECONDITION, "SAGA_NOT_FAILED", "the saga " + found + "; only a failed one is resumed");
+          ErrorCode.FAILED_PRECONDITION, "SAGA_NOT_FAILED", "the saga " + found + "; only a failed saga can be resumed");
     }
     SagaProgress progress =
         new SagaProgress(
@@ -183,11 +190,11 @@ public final class Saga<S, D> {
   }
 
   /**
-   * Runs the step that is next: all that the coordinator's action does.
+   * Runs the next step. Use this method as the handler of the coordinator action.
    *
-   * @param context the turn of that action
-   * @param argument its argument
-   * @return what the action returns
+   * @param context the context of the coordinator action
+   * @param argument the argument of the coordinator action
+   * @return the reply for the action to return
    */
   public Reply<Void> turn(Context<S> context, SagaTurn argument) {
     SagaProgress progress = load.apply(context.state());
@@ -196,7 +203,7 @@ public final class Saga<S, D> {
     }
     String foreign = foreign(progress);
     if (foreign != null) {
-      context.log().log(System.Logger.Level.ERROR, "saga " + progress.id() + " waits for a host that knows it: " + foreign);
+      context.log().log(System.Logger.Level.ERROR, "saga " + progress.id() + " is waiting for a compatible host: " + foreign);
       if (argument.watch() != 0) {
         tellWatch(context, progress);
       }
@@ -208,23 +215,23 @@ public final class Saga<S, D> {
     return Reply.of(null);
   }
 
-  /** Why this version of the code cannot go on with a saga, which another one left; null if it can. */
+  /** Returns why this version of the code cannot continue a saga that another version stored, or null if it can. */
   private String foreign(SagaProgress progress) {
     if (index(progress) < 0) {
-      return "it stands at step \"" + progress.step() + "\", which this host does not have; name it in formerly(...) if it was"
+      return "it is at step \"" + progress.step() + "\", which this host does not have; list the name in formerly(...) if the step was"
           + " renamed";
     }
     try {
       data.decode(JSON.encode(progress.data()));
       return null;
     } catch (RuntimeException e) {
-      return "its data cannot be read, " + e.getMessage();
+      return "its data cannot be decoded: " + e.getMessage();
     }
   }
 
   private void run(Context<S> context, SagaProgress progress) {
     if (!(context instanceof TurnContext<S> turn)) {
-      throw new IllegalArgumentException("a saga runs with the context that its action was given");
+      throw new IllegalArgumentException("Saga.turn requires the context that was passed to the action");
     }
     Step<S, D> step = steps.get(index(progress));
     boolean undo = progress.status() == SagaStatus.COMPENSATING;
@@ -240,7 +247,7 @@ public final class Saga<S, D> {
       D given = data.decode(JSON.encode(progress.data()));
       changed = body == null ? progress.data() : json(body.run(context, given));
       turn.endStep();
-    } catch (Throwable e) { // Whatever a step throws, a missing class too, the saga must go on.
+    } catch (Throwable e) { // The saga must continue after any throwable, even an Error such as a missing class.
       turn.undoStep();
       context.cancellation().throwIfCancelled();
       Throwable cause = cause(e);
@@ -255,14 +262,17 @@ public final class Saga<S, D> {
     wentWell(context, progress.with(changed));
   }
 
-  /** How long a step waits before it is tried again. The watch must not take a turn that waits for one that vanished. */
+  /**
+   * Returns the delay before a step is retried. It is capped at half the watch interval, so that the watchdog does not
+   * mistake a delayed turn for a lost one.
+   */
   private long pauseMs(int attempt, Throwable cause) {
     long askedMs = cause instanceof CallException error ? error.retryAfter().toMillis() : 0;
     long ownMs = RETRY_MS_FIRST << Math.min(attempt - 1, RETRY_DOUBLED_MAX);
     return Math.min(watch.toMillis() / 2, Math.max(askedMs, ownMs));
   }
 
-  /** A refusal is meant for the saga; only a bug needs a stack. */
+  /** Logs a step failure. Call errors are expected in a saga, so only other exceptions get a stack trace. */
   private void log(Context<S> context, SagaProgress progress, Throwable cause) {
     String what = "saga " + progress.id() + " failed at step " + progress.step() + " (" + progress.status() + ")";
     if (cause instanceof CallException error) {
@@ -292,12 +302,12 @@ public final class Saga<S, D> {
     tell(context, next, 0);
   }
 
-  /** Where the saga is after a failure of its present step; no cause stands for a turn that vanished. */
+  /** Returns the progress after the current step has failed. A null cause means that the step's turn was lost. */
   private SagaProgress failed(SagaProgress progress, Map<String, Integer> again, Throwable cause) {
     boolean givenUp = progress.attempt() + 1 >= attempts;
     SagaProgress.Failure error = failure(progress.step(), cause);
     if (progress.status() == SagaStatus.COMPENSATING) {
-      // Why the saga is taken back stays, unless a compensation is given up.
+      // Keep the error that caused the compensation, unless the compensation itself has run out of attempts.
       return givenUp
           ? progress.failed(SagaStatus.FAILED, again, error)
           : progress.failed(SagaStatus.COMPENSATING, again, progress.error());
@@ -306,7 +316,7 @@ public final class Saga<S, D> {
     if (!nothingDone && !givenUp) {
       return progress.failed(SagaStatus.RUNNING, again, error);
     }
-    // A refused step did nothing; one that was given up may have.
+    // A rejected step had no effect. A step that ran out of attempts may have had one, so it is compensated too.
     int at = index(progress);
     String back = compensatedBefore(nothingDone ? at : at + 1);
     return back == null
@@ -327,7 +337,7 @@ public final class Saga<S, D> {
     tellWatch(context, now);
   }
 
-  /** The place of the present step; -1 if this version of the code has none of that name. */
+  /** Returns the index of the current step, or -1 if this version of the code has no step with that name. */
   private int index(SagaProgress progress) {
     for (int i = 0; i < steps.size(); i++) {
       if (steps.get(i).is(progress.step())) {
@@ -337,7 +347,7 @@ public final class Saga<S, D> {
     return -1;
   }
 
-  /** The last step before this one that has something to take back; null if there is none. */
+  /** Returns the name of the last step before index {@code at} that has a compensation, or null if there is none. */
   private String compensatedBefore(int at) {
     for (int i = at - 1; i >= 0; i--) {
       if (steps.get(i).compensate() != null) {
@@ -374,7 +384,7 @@ public final class Saga<S, D> {
     return cause;
   }
 
-  /** Whether a step that failed so did nothing. */
+  /** Returns whether the error guarantees that the step had no effect. */
   private static boolean refuses(Throwable cause) {
     if (!(cause instanceof CallException error) || CallNames.isCrash(error)) {
       return false;
@@ -384,10 +394,10 @@ public final class Saga<S, D> {
 
   private static SagaProgress.Failure failure(String step, Throwable cause) {
     if (cause == null) {
-      return new SagaProgress.Failure(step, "TURN_VANISHED", "the turn timed out, or its hosts died");
+      return new SagaProgress.Failure(step, "TURN_VANISHED", "the turn timed out, or its hosts crashed");
     }
-    // The progress reaches callers in replies and with the state, where a node cannot hide an exception's text.
-    String hidden = "the step failed with an unexpected error; the host's log has the cause";
+    // Callers can read the progress in replies and in the state, where the node cannot redact an exception's text.
+    String hidden = "the step failed with an unexpected error; see the host's log for the cause";
     if (cause instanceof CallException error) {
       boolean quotesException = error.crashed() || QUOTE_EXCEPTIONS.contains(error.reason());
       return new SagaProgress.Failure(step, error.reason(), quotesException ? hidden : error.getMessage());
@@ -396,10 +406,10 @@ public final class Saga<S, D> {
   }
 
   /**
-   * Puts a saga together.
+   * Builds a {@link Saga}.
    *
    * @param <S> the type of the coordinator's state
-   * @param <D> the type of what the steps work on
+   * @param <D> the type of the saga's data
    */
   public static final class Builder<S, D> {
     private final Codec<D> data;
@@ -416,12 +426,14 @@ public final class Saga<S, D> {
     }
 
     /**
-     * Adds a step.
+     * Adds a step with a compensation.
      *
-     * @param name unique within the saga; kept with the progress, so name it in {@link #formerly} when you change it
-     * @param action does it
-     * @param compensate takes it back. It may find nothing to take back, and must be content with that
-     * @return this
+     * @param name the step's name, unique within the saga. It is stored in the progress, so pass the old name to
+     *     {@link #formerly} if you rename the step
+     * @param action performs the step
+     * @param compensate undoes the step. It also runs after the step has run out of attempts, so it must check whether
+     *     the step took effect, and succeed if there is nothing to undo
+     * @return this builder
      */
     public Builder<S, D> step(String name, Do<S, D> action, Do<S, D> compensate) {
       checkFree(Objects.requireNonNull(name, "name"));
@@ -436,14 +448,15 @@ public final class Saga<S, D> {
     }
 
     /**
-     * Says which names the step before this had in earlier versions of the code, for sagas that stand at it under one of them.
+     * Declares earlier names of the most recently added step, so that sagas that were stored under those names can
+     * continue.
      *
-     * @param names its earlier names
-     * @return this
+     * @param names the step's earlier names
+     * @return this builder
      */
     public Builder<S, D> formerly(String... names) {
       if (steps.isEmpty()) {
-        throw new IllegalStateException("formerly(...) follows the step that it is about");
+        throw new IllegalStateException("formerly(...) must follow the step(...) that it applies to");
       }
       List.of(names).forEach(this::checkFree);
       Step<S, D> last = steps.remove(steps.size() - 1);
@@ -452,22 +465,22 @@ public final class Saga<S, D> {
     }
 
     /**
-     * Adds a step that leaves nothing to be taken back.
+     * Adds a step that needs no compensation.
      *
-     * @param name unique within the saga
-     * @param action does it
-     * @return this
+     * @param name the step's name, unique within the saga
+     * @param action performs the step
+     * @return this builder
      */
     public Builder<S, D> step(String name, Do<S, D> action) {
       return step(name, action, null);
     }
 
     /**
-     * Says where in the coordinator's state the progress is kept.
+     * Specifies where the progress is stored in the coordinator's state.
      *
-     * @param load reads it; null before the first start
-     * @param save answers the state with it
-     * @return this
+     * @param load returns the progress from a state, or null if no saga was ever started
+     * @param save returns a state that contains the given progress
+     * @return this builder
      */
     public Builder<S, D> progress(Function<S, SagaProgress> load, BiFunction<S, SagaProgress, S> save) {
       this.load = Objects.requireNonNull(load, "load");
@@ -476,23 +489,23 @@ public final class Saga<S, D> {
     }
 
     /**
-     * Sets the coordinator's action, which calls {@link Saga#turn}.
+     * Sets the coordinator action, whose handler must call {@link Saga#turn}.
      *
-     * @param action {@link Saga#ACTION} by default
-     * @return this
+     * @param action the action; {@link Saga#ACTION} by default
+     * @return this builder
      */
     public Builder<S, D> action(Action<SagaTurn, ?> action) {
       return action(action, Function.identity());
     }
 
     /**
-     * Sets the coordinator's action, which calls {@link Saga#turn}, where it takes an argument of its own, such as a
-     * protobuf message.
+     * Sets a coordinator action with a custom argument type, such as a protobuf message. Its handler must call
+     * {@link Saga#turn}.
      *
      * @param action the action
-     * @param argument makes its argument
+     * @param argument converts a {@link SagaTurn} to the action's argument
      * @param <I> the type of the argument
-     * @return this
+     * @return this builder
      */
     public <I> Builder<S, D> action(Action<I, ?> action, Function<SagaTurn, I> argument) {
       this.call = turn -> self -> self.action(action).with(argument.apply(turn));
@@ -500,38 +513,38 @@ public final class Saga<S, D> {
     }
 
     /**
-     * Sets how often a step or a compensation is tried.
+     * Sets the maximum number of attempts of each step and compensation.
      *
-     * @param attempts 10 by default
-     * @return this
+     * @param attempts the number of attempts; 10 by default
+     * @return this builder
      */
     public Builder<S, D> attempts(int attempts) {
       if (attempts < 1) {
-        throw new IllegalArgumentException("a saga needs at least one attempt, not " + attempts);
+        throw new IllegalArgumentException("saga attempts must be at least 1, got " + attempts);
       }
       this.attempts = attempts;
       return this;
     }
 
     /**
-     * Sets when a turn that vanished is handed out again.
+     * Sets the interval of the watchdog, which retries a step whose turn was lost to a timeout or a host crash.
      *
-     * @param watch one minute by default; longer than the type's turn timeout
-     * @return this
+     * @param watch the interval, which must be longer than the type's turn timeout; one minute by default
+     * @return this builder
      */
     public Builder<S, D> watch(Duration watch) {
       if (watch.isNegative() || watch.isZero()) {
-        throw new IllegalArgumentException("a watch is positive, not " + watch);
+        throw new IllegalArgumentException("the watch interval must be positive, got " + watch);
       }
       this.watch = watch;
       return this;
     }
 
     /**
-     * Ends the saga.
+     * Builds the saga.
      *
      * @return the saga
-     * @throws IllegalStateException if it has no step
+     * @throws IllegalStateException if no step was added
      */
     public Saga<S, D> build() {
       if (steps.isEmpty()) {

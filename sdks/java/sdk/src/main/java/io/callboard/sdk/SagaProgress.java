@@ -6,18 +6,18 @@ import io.callboard.type.v1.Payload;
 import java.util.Map;
 
 /**
- * Where a {@link Saga} is: a part of its coordinator's state.
+ * The progress of a {@link Saga}, which is stored in the coordinator's state.
  *
  * @param id the saga's id
- * @param status how far it is
- * @param step the step that runs, or is compensated, next; the last one when it is over
- * @param turn counts the turns that were handed out
- * @param attempt failures of the present step or compensation
- * @param refused 0, but for sagas that an earlier version of the SDK took back
- * @param again how often calls of the present step needed a new id, by their number
- * @param data what the steps work on
- * @param error the newest failure of the present step, then why the saga is taken back, and of a failed saga why its
- *     compensation failed; null if there is none
+ * @param status the saga's status
+ * @param step the name of the next step to run or compensate; the last step once the saga has ended
+ * @param turn the number of the current turn, used to ignore stale calls
+ * @param attempt the number of failed attempts of the current step or compensation
+ * @param refused always 0, except in sagas that an earlier SDK version was compensating
+ * @param again for each call of the current step, by call index, how often it needed a new request id
+ * @param data the saga's data
+ * @param error while the saga runs, the latest failure of the current step; while it compensates, the failure that
+ *     caused the compensation; once it has failed, the failure of the compensation. Null if there is none
  */
 public record SagaProgress(
     String id,
@@ -31,22 +31,22 @@ public record SagaProgress(
     Failure error) {
   private static final Codec<SagaProgress> JSON = Codecs.json(SagaProgress.class);
 
-  /** A progress that was stored without {@code again} has none. */
+  /** Defaults {@code again} to an empty map, because stored progress may lack the field. */
   public SagaProgress {
     again = again == null ? Map.of() : Map.copyOf(again);
   }
 
   /**
-   * A progress of which no call needs a new id.
+   * Creates a progress in which no call needs a new request id.
    *
    * @param id the saga's id
-   * @param status how far it is
-   * @param step the step that is next
-   * @param turn counts the turns that were handed out
-   * @param attempt failures of the present step or compensation
-   * @param refused 0
-   * @param data what the steps work on
-   * @param error the newest failure
+   * @param status the saga's status
+   * @param step the name of the next step
+   * @param turn the number of the current turn, used to ignore stale calls
+   * @param attempt the number of failed attempts of the current step or compensation
+   * @param refused always 0
+   * @param data the saga's data
+   * @param error the latest failure
    */
   public SagaProgress(
       String id, SagaStatus status, String step, int turn, int attempt, int refused, JsonNode data, Failure error) {
@@ -56,27 +56,27 @@ public record SagaProgress(
   /**
    * A failure of a step.
    *
-   * @param step which step
-   * @param reason stable and machine readable
-   * @param message for people; never the text of an uncaught exception, which is in the host's log
+   * @param step the name of the step
+   * @param reason a stable, machine-readable identifier
+   * @param message a human-readable description; the text of an uncaught exception appears only in the host's log
    */
   public record Failure(String step, String reason, String message) {}
 
   /**
-   * The progress as text, for a coordinator whose state is a protobuf message.
+   * Encodes the progress as JSON, for a coordinator whose state is a protobuf message.
    *
-   * @return JSON
+   * @return the JSON text
    */
   public String toJson() {
     return JSON.encode(this).getData().toStringUtf8();
   }
 
   /**
-   * The progress in a text.
+   * Decodes a progress from JSON.
    *
-   * @param json JSON; empty before the first start
-   * @return null if the text is empty
-   * @throws IllegalArgumentException if the text is no progress
+   * @param json the JSON text; empty if no saga was ever started
+   * @return the progress, or null if the text is empty
+   * @throws IllegalArgumentException if the text is not a valid progress
    */
   public static SagaProgress fromJson(String json) {
     if (json.isEmpty()) {
@@ -89,12 +89,12 @@ public record SagaProgress(
             .build());
   }
 
-  /** At a step from its beginning, or at the end. */
+  /** Returns a copy at the start of the given step, or in a final status. Resets the attempt counters. */
   SagaProgress at(SagaStatus status, String step, int turn, Failure error) {
     return new SagaProgress(id, status, step, turn, 0, 0, data, error);
   }
 
-  /** At the same step after one more failure. */
+  /** Returns a copy at the same step with one more failed attempt. */
   SagaProgress failed(SagaStatus status, Map<String, Integer> again, Failure error) {
     return new SagaProgress(id, status, step, turn + 1, attempt + 1, refused, again, data, error);
   }

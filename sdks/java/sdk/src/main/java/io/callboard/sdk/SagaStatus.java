@@ -2,25 +2,25 @@ package io.callboard.sdk;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
 
-/** How far a {@link Saga} is. */
+/** The status of a {@link Saga}. */
 public enum SagaStatus {
-  /** Steps run, in order. */
+  /** The steps are running in order. */
   @JsonProperty("running")
   RUNNING,
-  /** Every step ran. */
+  /** All steps succeeded. */
   @JsonProperty("done")
   DONE,
-  /** A step failed; compensations run, in reverse order. */
+  /** A step failed, and the compensations are running in reverse order. */
   @JsonProperty("compensating")
   COMPENSATING,
-  /** All of them ran. */
+  /** A step failed, and all compensations succeeded. */
   @JsonProperty("compensated")
   COMPENSATED,
-  /** A compensation failed too often; nothing happens until {@link Saga#resume}. */
+  /** A compensation ran out of attempts. The saga stays in this status until {@link Saga#resume} is called. */
   @JsonProperty("failed")
   FAILED;
 
-  /** Whether turns of the saga are under way. */
+  /** Returns whether the saga is running or compensating. */
   boolean goesOn() {
     return this == RUNNING || this == COMPENSATING;
   }

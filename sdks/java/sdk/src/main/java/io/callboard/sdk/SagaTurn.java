@@ -3,11 +3,11 @@ package io.callboard.sdk;
 import com.fasterxml.jackson.annotation.JsonInclude;
 
 /**
- * What the coordinator of a {@link Saga} tells itself: the argument of its action.
+ * The argument of the one-way calls that the coordinator of a {@link Saga} sends to itself.
  *
- * @param saga which saga
- * @param turn which turn of it is to run; 0 if this is a watch
- * @param watch which turn is to be looked after; 0 if this is a turn
+ * @param saga the saga's id
+ * @param turn the number of the turn to run; 0 for a watchdog call
+ * @param watch the number of the turn that the watchdog checks; 0 for a call that runs a turn
  */
 @JsonInclude(JsonInclude.Include.NON_DEFAULT)
 public record SagaTurn(String saga, int turn, int watch) {}

@@ -6,24 +6,24 @@ import java.util.Map;
 import java.util.Optional;
 
 /**
- * A schedule as it stands.
+ * The definition and current status of a schedule.
  *
- * @param system its system
- * @param name its name within the system
- * @param target whom it calls
- * @param action which action
- * @param argument the argument, encoded; without content type there is none. See {@link #argument(Codec)}
- * @param metadata text that travels with its calls
- * @param when when it calls
- * @param paused whether it waits to be resumed
- * @param generation raised with each update
- * @param next when it is due next, jitter included; empty if it has ended
- * @param fired how often it fired
- * @param missed how many occurrences were missed: too late, paused, or skipped
- * @param failed how many firings ended with an error of the call
- * @param lastFired the newest firing; empty if there was none
- * @param lastError why the newest firing failed; empty if it did not
- * @param created when it was made; empty if the node does not say
+ * @param system the system that the schedule belongs to
+ * @param name the schedule's name, unique within the system
+ * @param target the actor to call
+ * @param action the name of the action to call
+ * @param argument the encoded argument; its content type is empty if there is none. See {@link #argument(Codec)}
+ * @param metadata key-value pairs that are sent with each call
+ * @param when the timing of the schedule
+ * @param paused whether the schedule is paused
+ * @param generation a counter that increases with each update
+ * @param next the next due time, including jitter; empty if the schedule has ended
+ * @param fired the number of runs
+ * @param missed the number of runs that were missed because they were too late, paused or skipped
+ * @param failed the number of runs whose call failed
+ * @param lastFired the time of the latest run; empty if there was none
+ * @param lastError the error of the latest run; empty if it did not fail
+ * @param created the creation time; empty if the node does not report it
  */
 public record Schedule(
     String system,
@@ -43,12 +43,12 @@ public record Schedule(
     Optional<String> lastError,
     Optional<Instant> created) {
   /**
-   * The argument, decoded.
+   * Decodes the argument.
    *
-   * @param codec how it is encoded
-   * @param <T> its type
+   * @param codec the codec for the argument
+   * @param <T> the type of the value
    * @return the argument
-   * @throws IllegalArgumentException if the payload does not hold such a value
+   * @throws IllegalArgumentException if the payload is not a valid value of that type
    */
   public <T> T argument(Codec<T> codec) {
     return codec.decode(argument);

@@ -26,8 +26,8 @@ import java.util.Optional;
 import java.util.stream.Stream;
 
 /**
- * The schedules of a client's system: calls that are made by the clock. All methods wait for the node, are repeated where
- * that is safe, and throw {@link CallException}.
+ * Manages the schedules of a client's system. All methods block until the node responds, retry when that is safe, and
+ * throw {@link CallException} on failure.
  */
 public final class Schedules {
   private final Queries queries;
@@ -39,11 +39,11 @@ public final class Schedules {
   }
 
   /**
-   * Makes a schedule. Making one again that is the same changes nothing.
+   * Creates a schedule. Has no effect if an identical schedule with this name exists.
    *
-   * @param name unique within the system
-   * @param call what it calls
-   * @param when when it calls
+   * @param name the name of the schedule, unique within the system
+   * @param call the call to make
+   * @param when the timing of the schedule
    * @return the schedule
    */
   public Schedule create(String name, ActorCall<?, ?> call, When when) {
@@ -51,10 +51,10 @@ public final class Schedules {
   }
 
   /**
-   * Makes a schedule under a name of its own.
+   * Creates a schedule with a generated name.
    *
-   * @param call what it calls
-   * @param when when it calls
+   * @param call the call to make
+   * @param when the timing of the schedule
    * @return the schedule
    */
   public Schedule create(ActorCall<?, ?> call, When when) {
@@ -62,11 +62,11 @@ public final class Schedules {
   }
 
   /**
-   * Makes a schedule that waits to be resumed. Making one again that is the same changes nothing.
+   * Creates a paused schedule. Has no effect if an identical schedule with this name exists.
    *
-   * @param name unique within the system
-   * @param call what it calls
-   * @param when when it calls
+   * @param name the name of the schedule, unique within the system
+   * @param call the call to make
+   * @param when the timing of the schedule
    * @return the schedule
    */
   public Schedule createPaused(String name, ActorCall<?, ?> call, When when) {
@@ -74,12 +74,12 @@ public final class Schedules {
   }
 
   /**
-   * Makes a schedule, or puts it in the place of the one that has the name already. A delay counts from now. So whoever sets
-   * a reminder need not know what was set before.
+   * Creates a schedule, or replaces the existing schedule with this name. A delay is counted from the time of this
+   * call. Use it to set a reminder without checking whether one exists.
    *
-   * @param name unique within the system
-   * @param call what it calls
-   * @param when when it calls
+   * @param name the name of the schedule, unique within the system
+   * @param call the call to make
+   * @param when the timing of the schedule
    * @return the schedule
    */
   public Schedule createOrReplace(String name, ActorCall<?, ?> call, When when) {
@@ -101,11 +101,11 @@ public final class Schedules {
   }
 
   /**
-   * Has a schedule make another call, or at other times. It keeps its counters.
+   * Changes the call and timing of a schedule. Its counters are kept.
    *
-   * @param name which
-   * @param call what it calls from now on
-   * @param when when it calls from now on
+   * @param name the name of the schedule
+   * @param call the new call
+   * @param when the new timing
    * @return the schedule
    */
   public Schedule update(String name, ActorCall<?, ?> call, When when) {
@@ -113,12 +113,12 @@ public final class Schedules {
   }
 
   /**
-   * Has a schedule make another call, or at other times, unless somebody else updated it meanwhile.
+   * Changes the call and timing of a schedule, unless another update happened first.
    *
-   * @param name which
-   * @param call what it calls from now on
-   * @param when when it calls from now on
-   * @param ifGeneration the generation that it must have; 0 for any
+   * @param name the name of the schedule
+   * @param call the new call
+   * @param when the new timing
+   * @param ifGeneration the expected {@link Schedule#generation}; 0 to skip the check
    * @return the schedule
    */
   public Schedule update(String name, ActorCall<?, ?> call, When when, long ifGeneration) {
@@ -133,9 +133,9 @@ public final class Schedules {
   }
 
   /**
-   * Describes a schedule.
+   * Returns a schedule by name.
    *
-   * @param name which
+   * @param name the name of the schedule
    * @return the schedule
    */
   public Schedule get(String name) {
@@ -144,9 +144,9 @@ public final class Schedules {
   }
 
   /**
-   * The schedules of the system by name. Asks for a page at a time, as the stream needs them.
+   * Lists the schedules of the system, sorted by name. The stream fetches pages lazily.
    *
-   * @param prefix only names that begin with this; empty for all
+   * @param prefix a prefix that names must start with; empty for all schedules
    * @return the schedules
    */
   public Stream<Schedule> list(String prefix) {
@@ -167,9 +167,9 @@ public final class Schedules {
   }
 
   /**
-   * Keeps a schedule from firing until it is resumed.
+   * Pauses a schedule until it is resumed.
    *
-   * @param name which
+   * @param name the name of the schedule
    * @return the schedule
    */
   public Schedule pause(String name) {
@@ -178,9 +178,9 @@ public final class Schedules {
   }
 
   /**
-   * Lets a schedule fire again; what was due meanwhile counts as missed.
+   * Resumes a paused schedule. Runs that were due during the pause count as missed.
    *
-   * @param name which
+   * @param name the name of the schedule
    * @return the schedule
    */
   public Schedule resume(String name) {
@@ -189,9 +189,9 @@ public final class Schedules {
   }
 
   /**
-   * Fires a schedule now, beside its own times; a paused one too.
+   * Runs a schedule immediately, in addition to its regular runs. This also works while the schedule is paused.
    *
-   * @param name which
+   * @param name the name of the schedule
    * @return the schedule
    */
   public Schedule trigger(String name) {
@@ -205,9 +205,9 @@ public final class Schedules {
   }
 
   /**
-   * Deletes a schedule. An occurrence that was handed to its actor still runs.
+   * Deletes a schedule. A run that was already sent to its actor still completes.
    *
-   * @param name which
+   * @param name the name of the schedule
    */
   public void delete(String name) {
     DeleteScheduleRequest request =
@@ -220,25 +220,25 @@ public final class Schedules {
   }
 
   /**
-   * Says when a schedule would fire from now on, without making it.
+   * Returns the next times at which a schedule would run, without creating it.
    *
-   * @param call what it would call
-   * @param when when it would call
-   * @param count how many times to tell, at most 1,000; 0 for 5
-   * @return the times, without jitter; fewer if the schedule ends
+   * @param call the call to make
+   * @param when the timing of the schedule
+   * @param count the number of times to return, at most 1,000; 0 for the default of 5
+   * @return the times, without jitter; fewer than {@code count} if the schedule would end earlier
    */
   public List<Instant> preview(ActorCall<?, ?> call, When when, int count) {
     return preview(call, when, count, Instant.EPOCH);
   }
 
   /**
-   * Says when a schedule would fire, without making it.
+   * Returns the times after a given instant at which a schedule would run, without creating it.
    *
-   * @param call what it would call
-   * @param when when it would call
-   * @param count how many times to tell, at most 1,000; 0 for 5
-   * @param after from when on
-   * @return the times, without jitter; fewer if the schedule ends
+   * @param call the call to make
+   * @param when the timing of the schedule
+   * @param count the number of times to return, at most 1,000; 0 for the default of 5
+   * @param after the instant to start from
+   * @return the times, without jitter; fewer than {@code count} if the schedule would end earlier
    */
   public List<Instant> preview(ActorCall<?, ?> call, When when, int count, Instant after) {
     PreviewScheduleRequest request =

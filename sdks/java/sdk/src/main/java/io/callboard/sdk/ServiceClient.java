@@ -12,15 +12,15 @@ import java.util.Objects;
 import java.util.stream.Stream;
 
 /**
- * Calls {@code package.Service/Method} at a node, or at any other gRPC server; made by {@link
- * Client.Builder#buildServiceClient}. A call is made once, and fails with {@link CallException}; if its node cannot
- * answer, the next call goes to another one. Threads may share a client.
+ * A plain gRPC client that calls {@code package.Service/Method} on a node or any other gRPC server. Create one with
+ * {@link Client.Builder#buildServiceClient}. Calls are not retried, and they fail with {@link CallException}. If a node
+ * is unavailable, the next call goes to another one. The client is thread-safe.
  */
 public final class ServiceClient implements AutoCloseable {
   private final ServiceCalls calls;
   private final String system;
   private final Duration timeout;
-  /** Null if requests name their actors. */
+  /** The actor key to send as a header, or null if the requests contain the key. */
   private final String key;
 
   ServiceClient(Access access, String system, Duration timeout) {
@@ -35,20 +35,20 @@ public final class ServiceClient implements AutoCloseable {
   }
 
   /**
-   * Names the actor, for requests that have no field for it.
+   * Returns a client that sends an actor key with each call, for requests that have no key field.
    *
    * @param key the actor's key
-   * @return a client on the same connections: closing either closes both
+   * @return a client that shares this client's connections; closing either closes both
    */
   public ServiceClient withKey(String key) {
     return new ServiceClient(calls, system, timeout, Objects.requireNonNull(key, "key"));
   }
 
   /**
-   * Calls a unary method and waits.
+   * Calls a unary method and waits for the reply.
    *
    * @param method a constant of a generated {@code Methods} class
-   * @param request its request
+   * @param request the request
    * @param <Q> the request's type
    * @param <P> the reply's type
    * @return the reply
@@ -58,11 +58,11 @@ public final class ServiceClient implements AutoCloseable {
   }
 
   /**
-   * Calls a unary method with options and waits.
+   * Calls a unary method with options and waits for the reply.
    *
    * @param method a constant of a generated {@code Methods} class
-   * @param request its request
-   * @param options timeout, idempotency key, and metadata, which become headers
+   * @param request the request
+   * @param options the timeout, idempotency key and metadata; the last two are sent as headers
    * @param <Q> the request's type
    * @param <P> the reply's type
    * @return the reply
@@ -70,12 +70,12 @@ public final class ServiceClient implements AutoCloseable {
   public <Q, P> P call(MethodDescriptor<Q, P> method, Q request, CallOptions options) {
     String name = method.getFullMethodName();
     if (!method.getType().serverSendsOneMessage()) {
-      throw new IllegalArgumentException(name + " answers a stream: use stream()");
+      throw new IllegalArgumentException(name + " is a streaming method: use stream()");
     }
     try (Stream<P> stream = calls.start(method, request, headers(options), options.timeout().orElse(timeout))) {
       List<P> replies = stream.limit(2).toList();
       if (replies.size() != 1) {
-        String text = name + " is unary, but the server did not answer one message; generate from the proto that it serves";
+        String text = name + " is unary, but the server did not send exactly one message; regenerate the client from the server's proto";
         throw new CallException(ErrorCode.UNIMPLEMENTED, "NOT_UNARY", text, RetryAdvice.NEVER);
       }
       return replies.get(0);
@@ -83,33 +83,33 @@ public final class ServiceClient implements AutoCloseable {
   }
 
   /**
-   * Calls a method that answers a stream, without a timeout.
+   * Calls a server-streaming method, without a timeout.
    *
    * @param method a constant of a generated {@code Methods} class
-   * @param request its request
+   * @param request the request
    * @param <Q> the request's type
    * @param <P> the reply's type
-   * @return the replies as they come; closing it cancels the call
+   * @return a lazy stream of replies; closing it cancels the call
    */
   public <Q, P> Stream<P> stream(MethodDescriptor<Q, P> method, Q request) {
     return stream(method, request, CallOptions.DEFAULT);
   }
 
   /**
-   * Calls a method that answers a stream, with options.
+   * Calls a server-streaming method with options.
    *
    * @param method a constant of a generated {@code Methods} class
-   * @param request its request
-   * @param options timeout, idempotency key, and metadata, which become headers
+   * @param request the request
+   * @param options the timeout, idempotency key and metadata; the last two are sent as headers
    * @param <Q> the request's type
    * @param <P> the reply's type
-   * @return the replies as they come; closing it cancels the call
+   * @return a lazy stream of replies; closing it cancels the call
    */
   public <Q, P> Stream<P> stream(MethodDescriptor<Q, P> method, Q request, CallOptions options) {
     return calls.start(method, request, headers(options), options.timeout().orElse(null));
   }
 
-  /** Closes the connections, which ends the calls on them. */
+  /** Closes the connections and cancels the calls that use them. */
   @Override
   public void close() {
     calls.close();
@@ -128,9 +128,9 @@ public final class ServiceClient implements AutoCloseable {
   }
 
   private static void set(Metadata headers, String name, String value) {
-    // gRPC would send question marks, or nothing.
+    // gRPC would replace other characters with question marks, or drop the header.
     if (value.chars().anyMatch(c -> c < ' ' || c > '~')) {
-      throw new IllegalArgumentException("the header " + name + " can hold printable ASCII only");
+      throw new IllegalArgumentException("the header " + name + " may contain only printable ASCII characters");
     }
     Metadata.Key<String> header = Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER);
     headers.discardAll(header);

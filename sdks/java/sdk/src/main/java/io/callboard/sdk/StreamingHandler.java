@@ -1,9 +1,9 @@
 package io.callboard.sdk;
 
 /**
- * Runs a streaming action. Its turn commits when it returns.
+ * The implementation of a streaming action. The turn commits when the handler returns.
  *
- * @param <C> {@link Context}, or {@link ReadContext} if it only reads
+ * @param <C> the type of the context: {@link Context}, or {@link ReadContext} for a read-only action
  * @param <I> the type of the argument
  * @param <O> the type of the messages
  */
@@ -12,17 +12,17 @@ public interface StreamingHandler<C, I, O> {
   /**
    * Runs the action.
    *
-   * @param context the turn
+   * @param context the context of the turn
    * @param argument the argument; null if there is none
-   * @param emitter takes the messages
+   * @param emitter sends the messages
    * @throws Exception if the action fails
    */
   void handle(C context, I argument, Emitter<O> emitter) throws Exception;
 
   /**
-   * The same as a method of an actor's class.
+   * A streaming handler that is a method of an actor class.
    *
-   * @param <A> the class
+   * @param <A> the actor class
    * @param <C> the type of the context
    * @param <I> the type of the argument
    * @param <O> the type of the messages
@@ -32,10 +32,10 @@ public interface StreamingHandler<C, I, O> {
     /**
      * Runs the action.
      *
-     * @param actor the object that runs it
-     * @param context the turn
+     * @param actor the actor object
+     * @param context the context of the turn
      * @param argument the argument
-     * @param emitter takes the messages
+     * @param emitter sends the messages
      * @throws Exception if the action fails
      */
     void handle(A actor, C context, I argument, Emitter<O> emitter) throws Exception;

@@ -13,7 +13,8 @@ import java.util.Optional;
 import java.util.concurrent.TimeoutException;
 
 /**
- * What is said on channels from now on. Each message comes at least once, and a {@link Missed} where some did not.
+ * A subscription to channels. Each message is delivered at least once. If messages are lost, a {@link Missed} item is
+ * delivered in their place.
  *
  * <pre>{@code
  * try (Subscription news = client.subscribe("news")) {
@@ -21,8 +22,9 @@ import java.util.concurrent.TimeoutException;
  * }
  * }</pre>
  *
- * <p>When the stream breaks it is opened again where it ended, at another node if need be; only what no retry can help is
- * thrown. Items are taken by one thread at a time; any thread may close.
+ * <p>If the stream breaks, the subscription reconnects, to another node if necessary, and resumes where it stopped.
+ * Only errors that are not retryable are thrown. One thread at a time may read items, and any thread may close the
+ * subscription.
  */
 public final class Subscription implements Iterable<ChannelItem>, AutoCloseable {
   private final ChannelStream stream;
@@ -34,17 +36,17 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
   }
 
   /**
-   * Waits until the subscription holds: whatever is said from then on is heard.
+   * Waits until the subscription is established. It receives all messages that are published from then on.
    *
-   * @param timeout how long at most
-   * @return this
-   * @throws CallException if the node refused it
-   * @throws TimeoutException if it took too long; the subscription keeps trying
+   * @param timeout the maximum time to wait
+   * @return this subscription
+   * @throws CallException if the node rejected the subscription
+   * @throws TimeoutException if the timeout expires; the subscription keeps trying to connect
    * @throws InterruptedException if the thread is interrupted
    */
   public Subscription awaitReady(Duration timeout) throws TimeoutException, InterruptedException {
     if (!stream.awaitHeld(timeout.toNanos())) {
-      throw new TimeoutException("the subscription does not hold after " + timeout + "; it keeps trying");
+      throw new TimeoutException("the subscription was not established within " + timeout + "; it keeps trying");
     }
     return this;
   }
@@ -52,8 +54,8 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
   /**
    * Waits for the next item.
    *
-   * @return empty once the subscription is closed
-   * @throws CallException if it ended by an error that no retry can help
+   * @return the item, or empty once the subscription is closed
+   * @throws CallException if the subscription failed with an error that is not retryable
    * @throws InterruptedException if the thread is interrupted
    */
   public Optional<ChannelItem> next() throws InterruptedException {
@@ -61,11 +63,11 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
   }
 
   /**
-   * Waits for the next item for some time.
+   * Waits for the next item, with a timeout.
    *
-   * @param timeout how long at most
-   * @return empty if none came in time, or once the subscription is closed
-   * @throws CallException if it ended by an error that no retry can help
+   * @param timeout the maximum time to wait
+   * @return the item, or empty if the timeout expires or the subscription is closed
+   * @throws CallException if the subscription failed with an error that is not retryable
    * @throws InterruptedException if the thread is interrupted
    */
   public Optional<ChannelItem> next(Duration timeout) throws InterruptedException {
@@ -97,24 +99,24 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
   private static Payload payload(io.callboard.gateway.v1.ChannelMessage from) {
     return switch (from.getBodyCase()) {
       case JSON_TEXT -> JsonValues.payload(from.getJsonText());
-      // A node of an older version has no text.
+      // Older nodes send a structured value instead of JSON text.
       case JSON -> JsonValues.payload(from.getJson());
       default -> from.getPayload();
     };
   }
 
   /**
-   * Where the subscription is after the newest message that was taken: another one that begins here goes on with the
-   * message after it, for as long as nodes keep messages.
+   * Returns the position after the last message that was read. Pass it to {@link Client#subscribeFrom} to continue with
+   * the next message, as long as the nodes still retain it.
    *
-   * @return empty until a message was taken, unless the subscription itself began somewhere
+   * @return the token; it may be empty until the first message is read, unless this subscription was itself resumed
    */
   public String resumeToken() {
     String newest = resumeToken;
     return newest.isEmpty() ? stream.firstToken() : newest;
   }
 
-  /** The items, until the subscription is closed or the thread is interrupted. */
+  /** Returns a blocking iterator that ends when the subscription is closed or the thread is interrupted. */
   @Override
   public Iterator<ChannelItem> iterator() {
     return new Iterator<>() {
@@ -142,7 +144,7 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
     };
   }
 
-  /** Ends the subscription. Whoever waits for an item gets none. */
+  /** Closes the subscription. A thread that is waiting for an item receives an empty result. */
   @Override
   public void close() {
     stream.close();

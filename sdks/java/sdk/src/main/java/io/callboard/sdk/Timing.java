@@ -4,10 +4,10 @@ import java.time.Duration;
 import java.util.List;
 
 /**
- * A histogram of times.
+ * A histogram of durations.
  *
- * @param count how many it holds
- * @param total their sum
- * @param buckets how many fell into each bucket, not cumulative; empty if there are none
+ * @param count the number of samples
+ * @param total the sum of the samples
+ * @param buckets the number of samples in each bucket, not cumulative; empty if there are no samples
  */
 public record Timing(long count, Duration total, List<Long> buckets) {}

@@ -12,7 +12,7 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.ConcurrentSkipListSet;
 
 /**
- * Turns as they end, to be read once, by one thread at a time.
+ * A live trace of completed turns. It can be iterated once, by one thread at a time.
  *
  * <pre>{@code
  * try (Trace trace = client.trace(TraceQuery.of("Cart").onlyErrors())) {
@@ -27,7 +27,7 @@ public final class Trace implements Iterator<EndedTurn>, Iterable<EndedTurn>, Au
   private volatile long dropped;
   private volatile boolean closed;
 
-  /** Waits for the first message, which says that the trace has begun. */
+  /** Waits for the first message, which confirms that the trace has started. */
   Trace(StreamingCall<TraceTurnsResponse> call) {
     this.call = call;
     read();
@@ -37,7 +37,7 @@ public final class Trace implements Iterator<EndedTurn>, Iterable<EndedTurn>, Au
    * Waits for the next turn.
    *
    * @return false once a limit is reached, or the trace is closed
-   * @throws CallException if the trace breaks; it is not begun again, because turns would be missing unseen
+   * @throws CallException if the stream breaks; the trace is not restarted, because that would silently skip turns
    * @throws CancellationException if the thread is interrupted, which closes the trace
    */
   @Override
@@ -62,24 +62,24 @@ public final class Trace implements Iterator<EndedTurn>, Iterable<EndedTurn>, Au
   }
 
   /**
-   * How many turns were left out so far: for the rate, or because the reader is slow.
+   * Returns how many turns were dropped so far because of the rate limit or a slow reader.
    *
-   * @return their number
+   * @return the number of dropped turns
    */
   public long dropped() {
     return dropped;
   }
 
   /**
-   * Nodes whose turns are missing.
+   * Returns the nodes that did not respond, and whose turns are therefore missing.
    *
-   * @return their ids
+   * @return the node ids
    */
   public List<Long> silentNodes() {
     return List.copyOf(silent);
   }
 
-  /** Ends the trace before its limits do. Any thread may. */
+  /** Stops the trace. May be called from any thread. */
   @Override
   public void close() {
     if (!closed) {

@@ -3,7 +3,7 @@ package io.callboard.sdk;
 import io.callboard.control.v1.TraceTurnsRequest;
 import java.time.Duration;
 
-/** Which turns {@link Client#trace} follows, and its limits: {@code TraceQuery.of("Cart").onlyErrors()}. Immutable. */
+/** The immutable filter and limits for {@link Client#trace}, for example {@code TraceQuery.of("Cart").onlyErrors()}. */
 public final class TraceQuery {
   private final TraceTurnsRequest request;
 
@@ -12,9 +12,9 @@ public final class TraceQuery {
   }
 
   /**
-   * All turns of a type, within the default limits.
+   * Creates a query for all turns of an actor type, with the default limits.
    *
-   * @param type its name
+   * @param type the name of the actor type
    * @return the query
    */
   public static TraceQuery of(String type) {
@@ -22,88 +22,88 @@ public final class TraceQuery {
   }
 
   /**
-   * Only turns of one actor.
+   * Selects only the turns of one actor.
    *
-   * @param key its key
-   * @return the changed query
+   * @param key the actor's key
+   * @return the modified query
    */
   public TraceQuery withKey(String key) {
     return with(request.toBuilder().setKey(key));
   }
 
   /**
-   * Only turns of one action.
+   * Selects only the turns of one action.
    *
-   * @param action its name
-   * @return the changed query
+   * @param action the name of the action
+   * @return the modified query
    */
   public TraceQuery withAction(String action) {
     return with(request.toBuilder().setAction(action));
   }
 
   /**
-   * Only turns that failed.
+   * Selects only failed turns.
    *
-   * @return the changed query
+   * @return the modified query
    */
   public TraceQuery onlyErrors() {
     return with(request.toBuilder().setErrors(true));
   }
 
   /**
-   * Only slow turns.
+   * Selects only slow turns.
    *
-   * @param time what their wait, host and commit times add up to at least
-   * @return the changed query
+   * @param time the minimum sum of the wait, host and commit times
+   * @return the modified query
    */
   public TraceQuery slowerThan(Duration time) {
     return with(request.toBuilder().setSlowerThanMicros(checked(time.toNanos() / 1_000)));
   }
 
   /**
-   * With arguments, replies and states.
+   * Includes arguments, replies and states in the trace.
    *
-   * @return the changed query
+   * @return the modified query
    */
   public TraceQuery withValues() {
     return with(request.toBuilder().setValues(true));
   }
 
   /**
-   * Ends after so many turns.
+   * Ends the trace after a number of turns.
    *
-   * @param count 100 by default, at most 100,000
-   * @return the changed query
+   * @param count the number of turns; 100 by default, at most 100,000
+   * @return the modified query
    */
   public TraceQuery withCount(int count) {
     return with(request.toBuilder().setCount((int) checked(count)));
   }
 
   /**
-   * Leaves out what comes faster than so many turns a second at a node.
+   * Limits the rate of reported turns. Turns beyond the limit are dropped.
    *
-   * @param rate 10 by default, at most 1,000
-   * @return the changed query
+   * @param rate the turns per second and node; 10 by default, at most 1,000
+   * @return the modified query
    */
   public TraceQuery withRate(int rate) {
     return with(request.toBuilder().setRate((int) checked(rate)));
   }
 
   /**
-   * Ends after a time.
+   * Ends the trace after a duration.
    *
-   * @param time a minute by default, at most an hour
-   * @return the changed query
+   * @param time the duration; one minute by default, at most one hour
+   * @return the modified query
    */
   public TraceQuery lasts(Duration time) {
     return with(request.toBuilder().setLastsMs(checked(time.toMillis())));
   }
 
   /**
-   * Cuts values that are larger.
+   * Omits values that are larger than a limit.
    *
-   * @param bytes 4 KiB by default, at most 256 KiB
-   * @return the changed query
+   * @param bytes the limit; 4 KiB by default, at most 256 KiB
+   * @return the modified query
    */
   public TraceQuery withValueBytes(int bytes) {
     return with(request.toBuilder().setValueBytes((int) checked(bytes)));
@@ -117,10 +117,10 @@ public final class TraceQuery {
     return new TraceQuery(changed.build());
   }
 
-  /** The protocol has no signs: what is negative would be huge. */
+  /** Rejects negative limits. The protocol's fields are unsigned, so the node would read them as huge numbers. */
   private static long checked(long limit) {
     if (limit < 0) {
-      throw new IllegalArgumentException("a limit of a trace is not negative");
+      throw new IllegalArgumentException("a trace limit must not be negative");
     }
     return limit;
   }

@@ -2,8 +2,8 @@ package io.callboard.sdk;
 
 /** How a client sends its calls. */
 public enum Transport {
-  /** All calls over one stream: the cheapest way by far. */
+  /** All calls share one stream. This is by far the most efficient transport. */
   STREAM,
-  /** One request for each call, for networks that do not let streams live. */
+  /** Each call is a separate request. Use this on networks that break long-lived streams. */
   UNARY
 }

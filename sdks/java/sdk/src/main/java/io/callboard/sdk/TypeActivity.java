@@ -3,16 +3,16 @@ package io.callboard.sdk;
 import java.util.List;
 
 /**
- * What the actors of a type do.
+ * The statistics of an actor type.
  *
- * @param type its name
- * @param active actors in memory
- * @param busy those that hold calls
- * @param stuck those that hold calls and have ended none for five seconds
- * @param mailboxCalls calls that wait in mailboxes or run
- * @param storedCalls accepted calls that wait in the store for room in memory
- * @param sessions host sessions that offer the type
- * @param actions those that have had a turn
+ * @param type the name of the actor type
+ * @param active the number of actors in memory
+ * @param busy the number of actors that have waiting or running calls
+ * @param stuck the number of actors that have calls and have completed none for five seconds
+ * @param mailboxCalls the number of calls that are running or waiting in mailboxes
+ * @param storedCalls the number of accepted calls that wait in the store until memory is available
+ * @param sessions the number of host sessions that registered the type
+ * @param actions the statistics of each action that has run
  */
 public record TypeActivity(
     String type,

@@ -6,16 +6,16 @@ import java.time.Instant;
 import java.time.ZoneId;
 import java.util.Optional;
 
-/** When and how a schedule calls. Immutable; each {@code with} method answers a changed copy. */
+/** The timing of a schedule. Immutable; each {@code with} method returns a modified copy. */
 public final class When {
-  /** Everything but whom and what to call. */
+  /** The schedule's spec without the target, action, argument and metadata. */
   private final ScheduleSpec spec;
 
   private When(ScheduleSpec spec) {
     this.spec = spec;
   }
 
-  /** What a schedule says of when, however it calls. */
+  /** Extracts the timing from a schedule's spec. */
   static When of(ScheduleSpec spec) {
     return new When(spec.toBuilder().clearTarget().clearAction().clearArgument().clearMetadata().build());
   }
@@ -25,82 +25,83 @@ public final class When {
   }
 
   /**
-   * Once, at a time.
+   * Runs once, at a point in time.
    *
-   * @param at when
-   * @return the time
+   * @param at the due time
+   * @return the timing
    */
   public static When at(Instant at) {
     return new When(ScheduleSpec.newBuilder().setAtMs(at.toEpochMilli()).build());
   }
 
   /**
-   * Once, some time after the schedule is made.
+   * Runs once, after a delay that is counted from the creation of the schedule.
    *
-   * @param delay how much later
-   * @return the time
+   * @param delay the delay
+   * @return the timing
    */
   public static When after(Duration delay) {
     return new When(ScheduleSpec.newBuilder().setDelayMs(millis("a delay", delay)).build());
   }
 
   /**
-   * Again and again, counted from {@link #withStart} or from when the schedule is made.
+   * Runs at a fixed interval, counted from {@link #withStart} or from the creation of the schedule.
    *
-   * @param interval at least 100 ms
-   * @return the times
+   * @param interval the interval, at least 100 ms
+   * @return the timing
    */
   public static When every(Duration interval) {
     return new When(ScheduleSpec.newBuilder().setIntervalMs(millis("an interval", interval)).build());
   }
 
   /**
-   * Every so many calendar months, at the day and time of {@link #withStart} or of when the schedule is made. A month without
-   * that day has its last one.
+   * Runs at an interval of calendar months, on the day and time of {@link #withStart} or of the schedule's creation. In
+   * a month without that day, the last day is used.
    *
-   * @param months at least 1
-   * @return the times
+   * @param months the number of months, at least 1
+   * @return the timing
    */
   public static When everyMonths(int months) {
     return new When(ScheduleSpec.newBuilder().setIntervalMonths(months).build());
   }
 
   /**
-   * By a cron line, in UTC unless {@link #withZone} says otherwise.
+   * Runs according to a cron expression, in UTC unless {@link #withZone} is used.
    *
-   * @param line five or six fields (seconds first), or one of @hourly, @daily, @weekly, @monthly, @yearly
-   * @return the times
+   * @param line five fields, six fields with seconds first, or one of @hourly, @daily, @weekly, @monthly, @yearly
+   * @return the timing
    */
   public static When cron(String line) {
     return new When(ScheduleSpec.newBuilder().setCron(line).build());
   }
 
   /**
-   * Reads a cron line, or counts months, in a time zone. A time that a change of clocks skips fires at the first instant after the gap; one
-   * that it repeats fires the first time only.
+   * Sets the time zone for a cron expression or a monthly interval. If a clock change skips the due time, the schedule
+   * runs at the first instant after the gap. If a clock change repeats the due time, the schedule runs only the first
+   * time.
    *
-   * @param zone for example {@code ZoneId.of("Europe/Berlin")}
-   * @return the changed times
+   * @param zone the time zone, for example {@code ZoneId.of("Europe/Berlin")}
+   * @return the modified timing
    */
   public When withZone(ZoneId zone) {
     return new When(spec.toBuilder().setTimeZone(zone.getId()).build());
   }
 
   /**
-   * Puts each occurrence off by up to this much, evenly spread.
+   * Delays each run by a uniformly distributed amount.
    *
-   * @param jitter the longest
-   * @return the changed times
+   * @param jitter the maximum delay
+   * @return the modified timing
    */
   public When withJitter(Duration jitter) {
-    return new When(spec.toBuilder().setJitterMs(millis("a jitter", jitter)).build());
+    return new When(spec.toBuilder().setJitterMs(millis("jitter", jitter)).build());
   }
 
   /**
-   * Says what happens when an occurrence is due while the one before it still runs.
+   * Sets what happens when a run is due while the previous run is still in progress.
    *
-   * @param overlap {@link Overlap#SKIP} by default
-   * @return the changed times
+   * @param overlap the policy; {@link Overlap#SKIP} by default
+   * @return the modified timing
    */
   public When withOverlap(Overlap overlap) {
     return new When(
@@ -108,67 +109,68 @@ public final class When {
   }
 
   /**
-   * Says how late an occurrence may be; later ones are missed and not made up for.
+   * Sets how late a run may start. A run that would start later is counted as missed. By default, a missed run starts
+   * late unless the next run is already due, and a one-time run starts however late it is.
    *
-   * @param window by default the latest is made up for until the next one is due, and a single one however late
-   * @return the changed times
+   * @param window the maximum lateness
+   * @return the modified timing
    */
   public When withCatchUp(Duration window) {
-    return new When(spec.toBuilder().setCatchupWindowMs(millis("a window", window)).build());
+    return new When(spec.toBuilder().setCatchupWindowMs(millis("a catch-up window", window)).build());
   }
 
   /**
-   * Allows no occurrence before a time.
+   * Prevents runs before a point in time.
    *
-   * @param start the time
-   * @return the changed times
+   * @param start the earliest time of a run
+   * @return the modified timing
    */
   public When withStart(Instant start) {
     return new When(spec.toBuilder().setStartsAtMs(start.toEpochMilli()).build());
   }
 
   /**
-   * Allows no occurrence after a time.
+   * Prevents runs after a point in time.
    *
-   * @param end the time
-   * @return the changed times
+   * @param end the latest time of a run
+   * @return the modified timing
    */
   public When withEnd(Instant end) {
     return new When(spec.toBuilder().setEndsAtMs(end.toEpochMilli()).build());
   }
 
   /**
-   * Ends the schedule after a number of firings.
+   * Ends the schedule after a number of runs.
    *
-   * @param firings 0 for no limit
-   * @return the changed times
+   * @param firings the number of runs; 0 for no limit
+   * @return the modified timing
    */
   public When withMaxFirings(long firings) {
     return new When(spec.toBuilder().setMaxFirings(firings).build());
   }
 
   /**
-   * The time of a schedule that fires once at a time.
+   * Returns the due time of a schedule that runs once at a point in time.
    *
-   * @return empty for other schedules
+   * @return the time, or empty for other schedules
    */
   public Optional<Instant> at() {
     return spec.hasAtMs() ? Optional.of(Instant.ofEpochMilli(spec.getAtMs())) : Optional.empty();
   }
 
   /**
-   * The interval of a schedule that has one.
+   * Returns the interval of a fixed-interval schedule.
    *
-   * @return empty for other schedules
+   * @return the interval, or empty for other schedules
    */
   public Optional<Duration> interval() {
     return spec.hasIntervalMs() ? Optional.of(Duration.ofMillis(spec.getIntervalMs())) : Optional.empty();
   }
 
   /**
-   * The line of a cron schedule.
+   * Returns the expression of a cron schedule.
    *
-   * @return empty for other schedules
+   * @return the expression, or empty for other schedules
    */
   public Optional<String> cron() {
     return spec.hasCron() ? Optional.of(spec.getCron()) : Optional.empty();
@@ -176,7 +178,7 @@ public final class When {
 
   private static long millis(String what, Duration duration) {
     if (duration.isNegative()) {
-      throw new IllegalArgumentException(what + " is not negative: " + duration);
+      throw new IllegalArgumentException(what + " must not be negative, got " + duration);
     }
     return duration.toMillis();
   }
@@ -191,7 +193,7 @@ public final class When {
     return spec.hashCode();
   }
 
-  /** Prints what was set. */
+  /** Returns the fields that are set, as text. */
   @Override
   public String toString() {
     return spec.toString();

@@ -19,7 +19,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 
-/** The order of one client's calls to one actor with a small mailbox, mostly against a real node. */
+/** Tests the order of one client's calls to an actor with a small mailbox, mostly against a real node. */
 @Timeout(RealNode.PATIENCE)
 class CallOrderTest {
   record Seen(List<Integer> numbers) {}

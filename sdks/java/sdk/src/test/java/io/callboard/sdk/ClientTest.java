@@ -125,7 +125,7 @@ class ClientTest {
 
   @Test
   void theDeadlineEndsTheCallAndTellsTheServer() throws Exception {
-    // A call that ends while the connection is being made may never be sent.
+    // Connect first, because a call that times out while the client is connecting may never be sent.
     client.callAsync(U1, ADD, new Add(0));
     streamed().answer(total(0));
     CallOptions options = CallOptions.DEFAULT.withTimeout(Duration.ofMillis(150));
@@ -151,7 +151,7 @@ class ClientTest {
     InvokeRequest request = InvokeRequest.newBuilder().setCreatedAtMs(System.currentTimeMillis()).build();
     Supplier<CompletableFuture<InvokeResponse>> call = () -> core.invoke(request, "a call", FakeNode.PATIENCE.toMillis(), true);
     try {
-      // This runs on the event loop, so the calls are of one moment however threads are scheduled.
+      // This runs on the event loop, so all calls start in one tick regardless of thread scheduling.
       call.get().thenRun(() -> IntStream.range(0, 1000).forEach(i -> call.get()));
       StreamedCall first = streamed();
       first.answer(total(0));
@@ -180,7 +180,7 @@ class ClientTest {
     var accepted = client.tellAsync(U1, ADD, new Add(1), later.withAt(noon));
     StreamedCall call = streamed();
     assertEquals(noon.toEpochMilli(), call.request().getDueAtMs());
-    assertEquals(0, call.request().getDelayMs(), "the one that was said last counts");
+    assertEquals(0, call.request().getDelayMs(), "the latest one takes precedence");
     call.answer(StreamReply.newBuilder().setResponse(InvokeResponse.newBuilder().setSchedule("call-1")));
     assertEquals(Optional.of("call-1"), accepted.get().schedule());
     assertThrows(IllegalArgumentException.class, () -> client.call(U1, ADD, new Add(1), later));
@@ -201,13 +201,13 @@ class ClientTest {
 
   @Test
   void aServerThatIsNotThereIsTheDeadlineWithTheCause() throws IOException {
-    // A socket of the test that does not listen refuses connections.
+    // A bound socket that does not listen refuses connections.
     try (Socket taken = new Socket()) {
       taken.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0));
       try (Client lost = FakeNode.patientClient().server("127.0.0.1:" + taken.getLocalPort()).build()) {
         CallOptions options = CallOptions.DEFAULT.withTimeout(Duration.ofMillis(300));
         CallException error;
-        // The time of a call may be over before its connection is refused.
+        // Repeat, because a call may time out before its connection is refused.
         do {
           error = assertThrows(CallException.class, () -> lost.call(U1, ADD, new Add(1), options));
           assertEquals("DEADLINE_EXCEEDED", error.reason());
@@ -290,7 +290,7 @@ class ClientTest {
 
   @Test
   void aNodeOnThisMachineIsNotLookedForBehindAProxy() throws Exception {
-    // Nobody listens there: whatever went to the proxy would fail.
+    // The proxy's port refuses connections, so any call through the proxy would fail.
     Socket deaf = new Socket();
     deaf.bind(new InetSocketAddress("127.0.0.1", 0));
     Map<String, String> proxy =

@@ -29,7 +29,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Hosts and clients with two nodes. */
+/** Tests hosts and clients with two nodes. */
 @Timeout(180)
 class ClusterTest {
   record State(long total) {}

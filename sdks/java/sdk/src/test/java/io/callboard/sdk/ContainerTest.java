@@ -15,7 +15,7 @@ import java.util.TreeSet;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
 
-/** A collection in a state keeps its behaviour from turn to turn, or is refused. */
+/** Tests that a collection in a state either keeps its behavior across turns or is rejected. */
 class ContainerTest {
   record Names(List<Map<String, Integer>> counts) {}
 
@@ -51,7 +51,7 @@ class ContainerTest {
             return size() > 3;
           }
         };
-    assertRefused("state.counts[0]: the collection would come back without its removeEldestEntry", Names.class, new Names(List.of(recent)));
+    assertRefused("state.counts[0]: the collection would be decoded without its removeEldestEntry", Names.class, new Names(List.of(recent)));
     assertRefused("without its comparator", Names.class, new Names(List.of(new TreeMap<>(String.CASE_INSENSITIVE_ORDER))));
     assertRefused("without its capacity", Jobs.class, new Jobs(new LinkedBlockingQueue<>(3)));
   }

@@ -23,10 +23,13 @@ import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 
-/** What {@code callboard gen} writes compiles under the strictest settings, and users' mistakes do not. */
+/**
+ * Tests that the output of {@code callboard gen} compiles under the strictest settings, and that misuse of it does not
+ * compile.
+ */
 class GeneratedCodeTest {
   private static final Path GENERATED = Path.of("src/test/gen");
-  /** The golden files of the generator's own tests: code in a snapshot, behind a header between dashes. */
+  /** The generator's golden files. Each is a snapshot with a header between dashes, followed by the code. */
   private static final Path GOLDEN = Path.of("../../../sdk-gen/tests/golden/java");
 
   @TempDir Path output;
@@ -57,7 +60,7 @@ class GeneratedCodeTest {
     "a state of the wrong type, compiler.err.prob.found.req",
     "a request of the wrong type, compiler.err.prob.found.req",
     "a pipe with a reply of the wrong type, compiler.err.prob.found.req",
-    "a told call with an argument of the wrong type, compiler.err.prob.found.req",
+    "a one-way call with an argument of the wrong type, compiler.err.prob.found.req",
     "a reading action tells, compiler.err.cant.resolve.location.args",
     "a handler for another context, compiler.err.does.not.override.abstract"
   })
@@ -88,7 +91,7 @@ class GeneratedCodeTest {
               """;
           case "a pipe with a reply of the wrong type" ->
               workflow("PutRequest", "context.pipe(cart.action(CartDef.PUT).with(request))");
-          case "a told call with an argument of the wrong type" ->
+          case "a one-way call with an argument of the wrong type" ->
               workflow("PutReply", "context.pipe(cart.action(CartDef.LOOK).with(request))");
           case "a reading action tells" ->
               workflow("PutReply", "context.forward(cart.action(CartDef.TAKE))")
@@ -199,7 +202,7 @@ class GeneratedCodeTest {
     return sources;
   }
 
-  /** The codes of all errors and warnings, for the generated files together with some more. */
+  /** Compiles the generated files with additional sources, and returns the codes of all errors and warnings. */
   private List<String> compileAll(List<JavaFileObject> more, String... options) throws IOException {
     JavaCompiler compiler = ToolProvider.getSystemJavaCompiler();
     assertNotNull(compiler, "a JDK is needed, not only a JRE");

@@ -50,7 +50,7 @@ class HostTest {
   private final Host host =
       Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(FakeNode.PATIENCE).actor(actor()).start();
 
-  /** Holds its turn at the last moment before the result is sent: when the stack trace is written for the node. */
+  /** Blocks its turn just before the result is sent, while the stack trace is being formatted for the node. */
   private final class SlowToPrint extends Exception {
     private static final long serialVersionUID = 1;
 
@@ -245,7 +245,8 @@ class HostTest {
   void resultsOfOneMomentShareAMessage() throws Exception {
     FakeSession session = node.session();
     int before = session.messages();
-    // Those of an unknown type need no thread, so they are of one moment however threads are scheduled.
+    // Turns of an unknown type fail on the event loop, so their results are in one tick regardless of thread
+    // scheduling.
     session.send(run("Unknown", "a", 1, "add", "{}", "add", "{}"), run("Unknown", "b", 3, "add", "{}"));
     for (int turn = 1; turn <= 3; turn++) {
       assertEquals(turn, session.result().getTurnId());
@@ -307,7 +308,7 @@ class HostTest {
   @Test
   void aHostThatIsNotReadyInTimeSaysWhatItWaitsFor() {
     TimeoutException late = assertThrows(TimeoutException.class, () -> host.awaitReady(Duration.ofMillis(20)));
-    assertTrue(late.getMessage().startsWith("no node took the actor types within 20 ms"), late.getMessage());
+    assertTrue(late.getMessage().startsWith("no node accepted the host's registration within 20 ms"), late.getMessage());
   }
 
   @Test

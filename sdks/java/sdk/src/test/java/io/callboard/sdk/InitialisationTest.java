@@ -12,7 +12,7 @@ import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 
-/** The action that runs by itself, whatever its author meant by its name. */
+/** Tests the init action, which runs automatically because of its name. */
 class InitialisationTest {
   private static <I> JsonActor.Builder<String> actor(String type, String action, Class<I> argument) {
     return JsonActor.define(type, String.class)
@@ -50,9 +50,9 @@ class InitialisationTest {
     } finally {
       log.removeHandler(reader);
     }
-    List<String> told = lines.stream().filter(line -> line.contains("runs by itself")).sorted().toList();
+    List<String> told = lines.stream().filter(line -> line.contains("runs automatically")).sorted().toList();
     assertEquals(2, told.size(), lines.toString());
     assertTrue(told.get(0).startsWith("actor type Hall: the action setup"), told.get(0));
-    assertTrue(told.get(1).contains("its argument is null"), told.get(1));
+    assertTrue(told.get(1).contains("with a null argument"), told.get(1));
   }
 }

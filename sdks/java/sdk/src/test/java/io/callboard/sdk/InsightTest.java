@@ -37,7 +37,7 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** What a client sees of a real node, and of pages and breaks that only a large or a failing cluster has. */
+/** Tests the inspection API against a real node. Pagination and broken streams are tested against a scripted server. */
 @Timeout(RealNode.PATIENCE)
 class InsightTest {
   private static final Action<String, Integer> PUT = Action.json("put", String.class, Integer.class);
@@ -215,7 +215,7 @@ class InsightTest {
         });
   }
 
-  /** Tests with a client of a server that has one method. */
+  /** Runs a test with a client of a server that implements a single method. */
   private static <Q, P> void scripted(MethodDescriptor<Q, P> method, Function<Q, List<P>> answer, Status end, Consumer<Client> test)
       throws IOException {
     ServerCallHandler<Q, P> handler =

@@ -46,7 +46,7 @@ import java.util.UUID;
 import java.util.concurrent.atomic.AtomicLong;
 import org.junit.jupiter.api.Test;
 
-/** Whatever users keep in JSON comes back as it was, or is refused with its path. */
+/** Tests that every value either survives a JSON round trip or is rejected with its path. */
 class JsonTest {
   enum Colour {
     RED,
@@ -116,7 +116,7 @@ class JsonTest {
   }
 
   private static String refusal(Codec<?> codec, Object value) {
-    @SuppressWarnings("unchecked") // What does not fit the codec is what the test is about.
+    @SuppressWarnings("unchecked") // The test deliberately passes values that do not match the codec's type.
     Codec<Object> any = (Codec<Object>) codec;
     return assertThrows(IllegalArgumentException.class, () -> any.encode(value)).getMessage();
   }
@@ -195,11 +195,11 @@ class JsonTest {
             .build();
     Map<Map<String, Object>, String> wrong =
         Map.of(
-            Map.of("due", "2026-12-23T23:00:00Z"), "value.due: \"2026-12-23T23:00:00Z\" is no date, such as \"2026-12-24\"",
-            Map.of("due", 20_000), "value.due: this is no date",
-            Map.of("due", ""), "value.due: \"\" is no LocalDate: leave the member out",
-            Map.of("colour", ""), "value.colour: \"\" is no Colour",
-            Map.of("colour", 0), "value.colour: 0 is no Colour: write the name of one of [RED, ");
+            Map.of("due", "2026-12-23T23:00:00Z"), "value.due: \"2026-12-23T23:00:00Z\" is not a date: use a date such as \"2026-12-24\"",
+            Map.of("due", 20_000), "value.due: this is not a date",
+            Map.of("due", ""), "value.due: \"\" is not a valid LocalDate: omit the field",
+            Map.of("colour", ""), "value.colour: \"\" is not a valid Colour",
+            Map.of("colour", 0), "value.colour: 0 is not a valid Colour: use one of the names [RED, ");
     wrong.forEach(
         (argument, why) -> {
           CallException refused = assertThrows(CallException.class, () -> TestKit.of(actor, "p").call(loose, argument));
@@ -296,7 +296,7 @@ class JsonTest {
     Codec<List<Entry>> list = Codecs.json(new TypeReference<List<Entry>>() {}.getType());
     assertEquals(book.entries(), back(list, book.entries()));
     assertEquals(debit, back(Codecs.json(Entry.class), debit));
-    // Where the type says which one it is, nothing else needs to.
+    // A value that is declared as the subtype needs no "@type" field.
     assertEquals("{\"cents\":3,\"type\":\"y\"}", text(Codecs.json(Credit.class), new Credit(3, "y")));
   }
 
@@ -308,7 +308,7 @@ class JsonTest {
     Settings settings = new Settings(ZoneId.of("Europe/Berlin"), EnumSet.of(DayOfWeek.MONDAY));
     assertEquals("{\"zone\":\"Europe/Berlin\",\"days\":[\"MONDAY\"]}", text(Codecs.json(Settings.class), settings));
     assertEquals(settings, back(Codecs.json(Settings.class), settings));
-    // An earlier release stored this where EnumSet is sealed.
+    // An earlier release stored this format on JDKs where EnumSet is sealed.
     Settings stored = read(Settings.class, "{\"zone\":\"Europe/Berlin\",\"days\":[\"RegularEnumSet\",[\"MONDAY\"]]}");
     assertEquals(settings, stored);
   }
@@ -353,17 +353,17 @@ class JsonTest {
     hidden.seen = 1;
     assertTrue(refusal(Codecs.json(Hidden.class), hidden).startsWith("value.seen: "));
     String sub = refusal(codec, new Holder(List.of(new Base(), new Sub()), null));
-    assertTrue(sub.startsWith("value.bases[1]: a Sub would come back as a Base"), sub);
+    assertTrue(sub.startsWith("value.bases[1]: a Sub would be decoded as a Base"), sub);
     String time = refusal(codec, new Holder(null, Map.of("list", List.of(0, Map.of("at", Instant.EPOCH)))));
-    assertTrue(time.startsWith("value.plain.list[1].at: an Instant would come back as a String"), time);
+    assertTrue(time.startsWith("value.plain.list[1].at: an Instant would be decoded as a String"), time);
     String set = refusal(codec, new Holder(null, Map.of("set", new HashSet<>(Set.of(1)))));
-    assertTrue(set.startsWith("value.plain.set: a HashSet would come back as an ArrayList"), set);
+    assertTrue(set.startsWith("value.plain.set: a HashSet would be decoded as an ArrayList"), set);
     String key = refusal(codec, new Holder(null, Map.of("map", Map.of(5, "five"))));
-    assertTrue(key.startsWith("value.plain.map.5: the key, an Integer, would come back as a String"), key);
+    assertTrue(key.startsWith("value.plain.map.5: the key, an Integer, would be decoded as a String"), key);
     String odd = refusal(Codecs.json(Odd.class), new Odd(Map.of(new Circle(1), 1)));
     assertTrue(odd.contains("Key deserializer"), odd);
     assertTrue(refusal(Codecs.json(Doubling.class), new Doubling(1)).startsWith("value.n: "));
-    // What JSON has may stand anywhere.
+    // Plain JSON values are allowed wherever the declared type is Object.
     Map<String, Object> plain = new HashMap<>(Map.of("n", 5L, "half", 0.5, "list", new ArrayList<>(List.of(true, "x"))));
     plain.put("none", null);
     back(codec, new Holder(null, plain));
@@ -383,7 +383,7 @@ class JsonTest {
     record Price(double price) {}
     record Prices(List<Price> list, double[] all) {}
     String nan = refusal(Codecs.json(Prices.class), new Prices(List.of(new Price(1), new Price(Double.NaN)), null));
-    assertTrue(nan.startsWith("value.list[1].price: NaN is no number in JSON"), nan);
+    assertTrue(nan.startsWith("value.list[1].price: NaN is not a valid JSON number"), nan);
     refusal(Codecs.json(Prices.class), new Prices(null, new double[] {1, Double.POSITIVE_INFINITY}));
     refusal(Codecs.json(Object.class), Map.of("x", Float.NEGATIVE_INFINITY));
   }
@@ -417,7 +417,7 @@ class JsonTest {
     Codec<Order> codec = Codecs.json(sparse, Order.class);
     assertEquals(new Order(Map.of("a", 1), 0), back(codec, new Order(Map.of("a", 1), 0)));
     String refused = refusal(codec, new Order(Map.of(), 5));
-    assertTrue(refused.startsWith("value.extraLines: the ObjectMapper leaves this value out"), refused);
+    assertTrue(refused.startsWith("value.extraLines: the ObjectMapper omits this value"), refused);
   }
 
   @Test

@@ -31,7 +31,7 @@ class KitLimitsTest {
   private static final ActorId OTHER = ActorId.of("Other", "o");
   private static final Map<String, String> MANY = IntStream.range(0, 65).boxed().collect(Collectors.toMap(Object::toString, one -> ""));
 
-  /** An actor whose action changes the state and then runs the body. */
+  /** Defines an actor whose action changes the state and then runs the body. */
   private static JsonActor.Builder<String> subject(Body body) {
     return JsonActor.define("Subject", String.class)
         .initial(() -> "")

@@ -27,7 +27,7 @@ class MigrationTest {
   private static final Text TEXT = Text.newBuilder().setPrice("12").setTitle("Chair").build();
   private static final Wide WIDE = Wide.newBuilder().setPrice(-12).setTitle("Chair").build();
 
-  /** A kit whose state was written as {@code stored}, under the name of the message of today. */
+  /** Returns a kit whose stored state has the bytes of {@code stored} and the type name of the current message. */
   private static <S extends Message> TestKit<S> kit(Message stored, S today, UnaryOperator<JsonActor.Builder<S>> version) {
     JsonActor.Builder<S> actor =
         JsonActor.define("Item", Codecs.protobuf(today)).initial(() -> today).action(LOOK, (context, none) -> context.reply((Void) null));
@@ -54,7 +54,7 @@ class MigrationTest {
             new Case(WIDE, Either.getDefaultInstance(), "price and title, which share a oneof"),
             new Case(WIDE, Renumbered.getDefaultInstance(), "may be price now"));
     for (Case one : cases) {
-      // This migration is for states that were JSON, and passes messages on.
+      // This migration converts JSON states, and leaves protobuf states unchanged.
       TestKit<Message> kit = kit(one.stored(), one.today(), actor -> actor.messageVersion(1, (json, version) -> one.today()));
       assertRefused(one.said(), kit, LOOK);
       assertRefused("Migration.fromBytes", kit, LOOK);

@@ -22,7 +22,7 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** A host in production: its health, reconnects, log and environment. */
+/** Tests the operational behavior of a host: health, reconnects, logging and environment variables. */
 @Timeout(180)
 class OperationTest {
   private static final JsonActor<Void> NOISY =
@@ -50,7 +50,7 @@ class OperationTest {
       FakeSession session = node.session();
       assertEquals(new HostHealth(true, List.of(node.address()), Optional.empty()), host.awaitReady(FakeNode.PATIENCE).health());
       session.close(Status.UNAVAILABLE.withDescription("gone fishing"));
-      // The node does not answer the next session until the test takes it.
+      // The fake node does not respond to the next session until the test accepts it.
       while (host.health().connected()) {
         Thread.onSpinWait();
       }

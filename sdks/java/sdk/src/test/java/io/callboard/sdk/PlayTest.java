@@ -28,7 +28,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-/** The test kit plays what the command line recorded at a real node. */
+/** Tests that the test kit replays turns that the CLI recorded from a real node. */
 @Timeout(RealNode.PATIENCE)
 class PlayTest {
   record Line(int price) {}
@@ -45,7 +45,7 @@ class PlayTest {
   private static Path recording;
   private static List<String> lines;
 
-  /** With {@code changed} it is the version that has a mistake in each action. */
+  /** Defines the actor. If {@code changed} is true, each action has a deliberate bug. */
   private static JsonActor<State> till(boolean changed) {
     return JsonActor.define("Till", State.class)
         .initial(() -> new State(List.of(), ""))
@@ -55,7 +55,7 @@ class PlayTest {
               context.setState(new State(List.of(new Line(changed ? price + 1 : price)), context.self().key() + "\u2028é"));
               return Reply.of(null);
             })
-        // Right only on the recorded state.
+        // This returns the recorded reply only if it runs on the recorded state.
         .readOnly(PRICE, (context, none) -> Reply.of(changed ? null : context.state().lines().get(0).price()))
         .readOnly(LARGE, (context, none) -> Reply.of("x".repeat(500)))
         .action(
@@ -72,7 +72,7 @@ class PlayTest {
         .build();
   }
 
-  /** Makes the calls of a round until the recorder has one of each: nobody knows with which it begins. */
+  /** Repeats a round of calls until each has been recorded, because the recorder may start at any point in a round. */
   @BeforeAll
   static void record() throws Exception {
     recording = folder.resolve("till.jsonl");
@@ -147,7 +147,7 @@ class PlayTest {
                 })
             .build();
     ObjectNode turn = (ObjectNode) new ObjectMapper().readTree(lines.get(lineOf("sell") - 1));
-    // The field twice, of which the last counts: 5 in other bytes than Java writes, and then 6.
+    // The field appears twice, and the last value wins. This encodes 5 with other bytes than Java writes, and then 6.
     StringBuilder text = new StringBuilder();
     for (byte last : new byte[] {5, 6}) {
       turn.putObject("stateAfter").put("contentType", "application/protobuf").put("data", new byte[] {8, 1, 8, last});
@@ -161,7 +161,7 @@ class PlayTest {
   void whatIsNoRecordingOfTheTypeIsRefused() {
     Map.of(
             lines.get(0) + "\n{\n" + lines.get(1), "line 2 of",
-            lines.get(0) + "\n{\"kind\":\"Actor\"}", "no \"Turn\"",
+            lines.get(0) + "\n{\"kind\":\"Actor\"}", "not a \"Turn\"",
             lines.get(0).replace("\"Till\"", "\"Other\""), "has no turn of Till",
             "", "has no turn of Till")
         .forEach(

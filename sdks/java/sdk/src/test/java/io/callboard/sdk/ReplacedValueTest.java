@@ -7,7 +7,7 @@ import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
 
-/** What a newer version added to a value stays with that value, and never becomes a part of another one. */
+/** Tests that fields added by a newer version stay with their object, and never move to an object that replaces it. */
 class ReplacedValueTest {
   record Payment(String id, String card, long amount, boolean gift) {}
 

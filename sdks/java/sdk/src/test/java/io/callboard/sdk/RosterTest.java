@@ -10,7 +10,7 @@ import java.util.List;
 import java.util.Set;
 import org.junit.jupiter.api.Test;
 
-/** Which nodes a host serves, and under which of their addresses. */
+/** Tests which nodes a host serves, and through which addresses. */
 class RosterTest {
   private static final List<Member> CLUSTER =
       List.of(new Member(1, "a:1"), new Member(2, "b:1"), new Member(3, "c:1"));

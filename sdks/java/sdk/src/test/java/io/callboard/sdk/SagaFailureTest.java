@@ -13,7 +13,7 @@ import java.util.Map;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 
-/** Sagas whose called actors crash, whose hosts are of other versions, and whose amounts are large. */
+/** Tests sagas with crashing actors, hosts of other versions, and large numbers. */
 class SagaFailureTest {
   record State(SagaProgress saga) {}
 
@@ -47,7 +47,7 @@ class SagaFailureTest {
     return order;
   }
 
-  /** Plays a saga of one step whose first calls fail; answers the ids of all its calls. */
+  /** Runs a one-step saga whose first calls fail. Returns the request ids of all its calls. */
   private static List<String> play(TestKit<State> kit, int failures, Supplier<ActorError> failure) {
     int[] left = {failures};
     kit.stub(
@@ -236,7 +236,7 @@ class SagaFailureTest {
       TestCall call = TestCall.plain().withRequestId(id).withMetadata(Map.of("callboard-key", "S/pay/0"));
       assertEquals("S/pay/0", kit.call(pay, null, call));
     }
-    // The same in every language.
+    // These ids are the same in every SDK.
     assertEquals(
         List.of("S/pay/0/0-dfe0f2f1", "S/pay/0/0-dfe0f2f1"), kit.calls().stream().map(call -> call.requestId()).toList());
   }

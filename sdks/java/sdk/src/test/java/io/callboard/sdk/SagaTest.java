@@ -24,7 +24,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Sagas: every step done or taken back, whatever fails and whenever it crashes. */
+/** Tests that every saga step is completed or compensated, for each kind of failure and each crash point. */
 class SagaTest {
   private static final List<String> STEPS = List.of("one", "two", "three");
   private static final int REFUSE = -1;
@@ -32,7 +32,7 @@ class SagaTest {
   /** A counter, and the calls that reached it. */
   record Count(long total, List<String> changes) {}
 
-  /** What the saga works on: what goes wrong, by STEP or STEP/undo; a number of bugs, or REFUSE. */
+  /** The saga's data. {@code wrong} maps STEP or STEP/undo to the number of failures to inject, or to REFUSE. */
   record Work(long amount, Map<String, Integer> wrong, List<String> seen) {}
 
   /** The coordinator's state. */
@@ -58,7 +58,10 @@ class SagaTest {
               })
           .build();
 
-  /** How often each part failed on purpose; outside of all state, as a bug would be. */
+  /**
+   * How often each step has failed on purpose. Kept outside the actors' state, so that a discarded turn does not reset
+   * it.
+   */
   private final Map<String, Integer> failures = new HashMap<>();
 
   private final Saga<Order, Work> saga =
@@ -131,7 +134,7 @@ class SagaTest {
     return STEPS.stream().map(name -> kit.add(COUNTER, name).state().changes()).toList();
   }
 
-  /** What goes wrong, and how it ends: the status, and of how many steps the changes are taken back. */
+  /** A scenario: the injected failures, the expected status, and the expected number of compensated steps. */
   record Story(String name, Map<String, Integer> wrong, SagaStatus status, int undone) {
     @Override
     public String toString() {
@@ -229,7 +232,7 @@ class SagaTest {
     fresh();
     play(Map.of("two", REFUSE));
     assertEquals(Set.of("one", "one/undo"), kit.tags().keySet());
-    // What a step told is told once; what a failed one told, never.
+    // The tells of a successful step are sent once, and those of a failed step are never sent.
     assertEquals(2, kit.effects().stream().filter(effect -> effect.target().key().equals("log")).count());
     assertEquals("two", progress().error().step());
     assertEquals("ODD", progress().error().reason());
@@ -293,7 +296,7 @@ class SagaTest {
   void aTurnThatVanishedIsNoticedByTheWatch() {
     kit.inject(atTurn(2, Fault.CRASHED_HOST));
     kit.call(START, new Work(2, Map.of(), new ArrayList<>()));
-    // The first watch knows of the first turn only, and looks again a minute later.
+    // The first watchdog call checks only the first turn, and schedules another check a minute later.
     kit.clock().advance(Duration.ofSeconds(119));
     assertEquals(SagaStatus.RUNNING, progress().status());
     assertEquals(2, progress().turn());

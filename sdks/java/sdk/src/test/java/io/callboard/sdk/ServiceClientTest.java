@@ -34,7 +34,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
 
-/** Generated methods, called at an ordinary gRPC server. */
+/** Tests generated method descriptors against an ordinary gRPC server. */
 @Timeout(120)
 class ServiceClientTest {
   private final CountDownLatch cancelled = new CountDownLatch(1);
@@ -113,7 +113,7 @@ class ServiceClientTest {
     return PutRequest.newBuilder().setItem(item).build();
   }
 
-  /** Answers each word of the request, and then fails, waits or ends. */
+  /** Returns a service that replies to each word of the request, and then fails, waits or completes. */
   private <P> ServerServiceDefinition service(MethodDescriptor<PutRequest, P> method, Function<String, P> reply) {
     return ServerServiceDefinition.builder(method.getServiceName())
         .addMethod(

@@ -14,9 +14,9 @@ import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
-/** What a program does when it is asked to end. */
+/** Tests how a program with a host shuts down. */
 class SignalTest {
-  /** The program: its host waits for a node that does not answer. */
+  /** The program under test. Its host connects to a node that never responds. */
   static final class Program {
     private static final Action<Void, Void> NOP = Action.json("nop", Void.class, Void.class);
 
@@ -49,13 +49,13 @@ class SignalTest {
       watcher.start();
       host.awaitShutdown();
       watcher.join();
-      // Exiting at the end of the host would win against this.
+      // If the process exited as soon as the host stopped, it would do so during this sleep.
       Thread.sleep(300);
       System.out.println("finished");
       node.close();
     }
 
-    /** Stands for a web server that finishes a request, when the test says so. */
+    /** Simulates a web server that finishes a request once the test closes standard input. */
     private static void lastRequest(Host host) {
       try {
         System.out.println("stopping");
@@ -70,7 +70,7 @@ class SignalTest {
   private static ProcessBuilder program(String... arguments) {
     List<String> command = new ArrayList<>();
     command.add(ProcessHandle.current().info().command().orElseThrow());
-    // The JVM warns on standard output if the file of its counters is taken, as in containers that share a folder.
+    // Otherwise the JVM warns on standard output if its perf data file is locked, as in containers that share /tmp.
     command.addAll(List.of("-XX:-UsePerfData", "-XX:TieredStopAtLevel=1"));
     command.addAll(List.of("-cp", System.getProperty("java.class.path"), Program.class.getName()));
     command.addAll(List.of(arguments));
@@ -91,7 +91,7 @@ class SignalTest {
     try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
       assertTrue(output.lines().anyMatch("going on"::equals));
       program.toHandle().destroy();
-      assertEquals(List.of(), output.lines().filter(said -> said.contains("is at work")).toList());
+      assertEquals(List.of(), output.lines().filter(said -> said.contains("is still running")).toList());
       assertEquals(0, program.waitFor());
     } finally {
       program.destroyForcibly();
@@ -118,7 +118,7 @@ class SignalTest {
     Process program = program().redirectError(ProcessBuilder.Redirect.INHERIT).start();
     try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
       assertEquals("waiting", output.readLine());
-      // Unlike that of the process itself, this leaves its output open.
+      // Unlike Process.destroy(), this leaves the output stream open.
       program.toHandle().destroy();
       assertEquals(List.of("finished"), output.lines().toList());
       assertEquals(0, program.waitFor());

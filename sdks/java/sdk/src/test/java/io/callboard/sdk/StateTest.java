@@ -18,7 +18,7 @@ import java.util.Map;
 import java.util.UUID;
 import org.junit.jupiter.api.Test;
 
-/** What happens to a state while versions of an actor change, run by the engine that hosts use. */
+/** Tests how a state evolves across versions of an actor, using the same engine as a host. */
 class StateTest {
   record Item(String sku, int count) {}
 
@@ -220,7 +220,7 @@ class StateTest {
       assertEquals(List.of(3, 1, 2), kit.state().get("all"));
       assertEquals(1, log.lines().size());
       String line = log.lines().remove();
-      assertTrue(line.startsWith("default:Scores/s more only reads, so its change of state.all[1] is dropped"), line);
+      assertTrue(line.startsWith("default:Scores/s more is read-only, so its change to state.all[1] is discarded"), line);
     }
   }
 

@@ -38,7 +38,7 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Hosts and clients in a program that has set OpenTelemetry up, at a real node. */
+/** Tests hosts and clients in a program that uses OpenTelemetry, against a real node. */
 @Timeout(RealNode.PATIENCE)
 class TelemetryTest {
   private static final String TRACEPARENT = "00-" + "1".repeat(32) + "-" + "2".repeat(16) + "-01";
@@ -82,7 +82,7 @@ class TelemetryTest {
                   context.broadcast(Channel.json("served", String.class), "now");
                   return null;
                 });
-                // On a thread that knows nothing of the turn.
+                // This runs on a thread without the turn's trace context.
                 return Reply.later(asked.thenRunAsync(() -> context.tell(C.action(NOTE).with(null)), task -> new Thread(task).start()));
               })
           .build();
@@ -126,12 +126,12 @@ class TelemetryTest {
 
   @Test
   void oneTraceGoesFromTheCallerThroughAnActionAndItsThreadsToWhatItCallsAndTells() throws Exception {
-    // A turn before the set-up must not spoil it.
+    // A turn that runs before OpenTelemetry is configured must not prevent the configuration.
     assertEquals("[]", node.client.call(C, ASK, null));
     GlobalOpenTelemetry.set(SDK);
     within("outer", () -> node.client.call(ActorId.of("Desk", "d"), SERVE, null, CallOptions.DEFAULT.withIdempotencyKey("r1")));
     NOTES.acquire();
-    // Its turn comes after that of the note, whose span has ended then.
+    // This turn runs after the NOTE turn, so the NOTE span has ended when it returns.
     assertThrows(ActorError.class, () -> node.client.call(C, CRASH, null));
     Map.of("Desk/serve", "outer", "inner", "Desk/serve", "Clerk/ask", "inner", "continued", "inner", "Clerk/note", "Desk/serve")
         .forEach(

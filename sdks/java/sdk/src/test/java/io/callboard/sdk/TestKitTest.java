@@ -41,7 +41,7 @@ class TestKitTest {
               .action(
                   PUT,
                   (c, put) -> {
-                    // In place, as a careless action would.
+                    // Modify the state in place, as a careless action would.
                     c.state().items().add(put.item());
                     c.setTag("last", put.item());
                     return c.reply(c.state().items().size());
@@ -165,7 +165,7 @@ class TestKitTest {
   @Test
   void aForgottenStubFailsTheTest() {
     AssertionError error = assertThrows(AssertionError.class, () -> kit.call(ASK, new Put("x")));
-    assertTrue(error.getMessage().contains("which no stub answers"), error.getMessage());
+    assertTrue(error.getMessage().contains("which has no stub"), error.getMessage());
   }
 
   @Test

@@ -43,7 +43,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Hosts and clients of nodes that have TLS and ask who they are. */
+/** Tests hosts and clients against nodes with TLS and authentication. */
 @Timeout(180)
 class TlsTest {
   record State(long total) {}
@@ -62,7 +62,7 @@ class TlsTest {
   private static Certificates files;
 
   private final Doorkeeper door = new Doorkeeper();
-  /** Nodes come first: hosts wait for those that are there when they close. */
+  /** Nodes are closed first, because a closing host waits for the nodes that are still running. */
   private final List<AutoCloseable> open = new ArrayList<>();
 
   @BeforeAll
@@ -138,7 +138,7 @@ class TlsTest {
 
   @Test
   void aNodeThatAsksForCertificatesIsShownThoseOfToday() throws Exception {
-    // Keeps the port from other programs while no node listens at it.
+    // Reserve the port, so that no other program takes it while no node is listening.
     Socket kept = opened(new Socket());
     kept.setReuseAddress(true);
     kept.bind(new InetSocketAddress("127.0.0.1", 0));
@@ -177,9 +177,9 @@ class TlsTest {
     String asking = node(files.server(ClientAuth.REQUIRE)).address();
     Map<Client.Builder, String> wrong =
         Map.of(
-            FakeNode.patientClient().server(tls), "if the node has TLS, its address begins with https://",
-            FakeNode.patientClient().server("https://" + plain), "the node has no TLS: write http:// before its address",
-            FakeNode.patientClient().server("https://" + tls), "set ca, or CALLBOARD_CA, to the file with",
+            FakeNode.patientClient().server(tls), "if the node uses TLS, start its address with https://",
+            FakeNode.patientClient().server("https://" + plain), "the node does not use TLS: prefix its address with http://",
+            FakeNode.patientClient().server("https://" + tls), "set ca or CALLBOARD_CA to the file that contains",
             FakeNode.patientClient().server(asking).ca(files.path("ca.pem")), "set cert and certKey, or CALLBOARD_CERT");
     CallOptions soon = CallOptions.DEFAULT.withTimeout(Duration.ofSeconds(3));
     Map<Client, String> lost = new HashMap<>();
@@ -191,7 +191,8 @@ class TlsTest {
       replies.forEach(
           (client, reply) -> {
             String message = failure(reply).getMessage();
-            // A call may end before its handshake does, and what a node says before it hangs up is lost at times.
+            // A call may time out before its handshake fails, and the node's TLS alert is sometimes lost when it
+            // disconnects.
             if (message.contains(lost.get(client))) {
               lost.remove(client);
             } else {
@@ -199,7 +200,7 @@ class TlsTest {
             }
           });
     }
-    assertEquals(0, door.waiting(), "nobody hears a token who cannot be trusted");
+    assertEquals(0, door.waiting(), "an untrusted node must not receive the token");
   }
 
   @Test
@@ -212,7 +213,7 @@ class TlsTest {
     ((StreamedCall) node.call()).breakStream(Status.UNAUTHENTICATED.withDescription("the token has ended"));
     ((StreamedCall) node.call()).answer(total(1));
     reply.get();
-    // An attempt that finds no connection in time has a token too.
+    // An attempt that fails to connect in time also consumes a token.
     assertEquals("InvokeStream Bearer t" + (asked.get() - 1), door.next());
     assertEquals("InvokeStream Bearer t" + asked.get(), door.next());
   }

@@ -21,7 +21,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Turns that wait for a place, that take long, and that are blocked. */
+/** Tests turns that wait for a thread, run for a long time, or block. */
 @Timeout(180)
 class TurnTimeTest {
   private final CountDownLatch release = new CountDownLatch(1);
@@ -80,7 +80,7 @@ class TurnTimeTest {
   void aTurnThatWaitsForItsPlaceSaysThatItIsAlive() throws Exception {
     FakeSession session = node.session();
     session.send(run("T", "a", 1, "block", ""));
-    // The first turn too says that it is alive if its thread was late.
+    // The first turn also sends a keepalive if its thread started late.
     atWork.await();
     session.signsOfLife();
     session.send(hasty(run("T", "a", 2, "block", "")));
@@ -110,7 +110,7 @@ class TurnTimeTest {
     FakeSession session = node.session();
     session.send(hasty(run("T", "a", 1, "block", "")));
     String line = line("has run for");
-    Matcher said = Pattern.compile("default:T/a block \\(attempt 1\\) has run for (\\d+) ms and may take 300 ms.*").matcher(line);
+    Matcher said = Pattern.compile("default:T/a block \\(attempt 1\\) has run for (\\d+) ms, over the timeout of 300 ms.*").matcher(line);
     assertTrue(said.matches() && Integer.parseInt(said.group(1)) >= 300, line);
   }
 
@@ -119,7 +119,7 @@ class TurnTimeTest {
     FakeSession session = node.session();
     session.send(hasty(run("T", "a", 1, "block", "")));
     String line = line("has run for");
-    assertTrue(line.contains("may take 300 ms for its caller, who waits no longer"), line);
+    assertTrue(line.contains("over the timeout of 300 ms of its caller, which has stopped waiting"), line);
   }
 
   @Test
@@ -127,12 +127,12 @@ class TurnTimeTest {
     FakeSession session = node.session();
     session.send(run("T", "a", 1, "gone", ""));
     assertEquals("UNKNOWN_ACTION", session.result().getError().getReason());
-    line("default:T/a gone (attempt 1) failed, UNKNOWN_ACTION");
+    line("default:T/a gone (attempt 1) failed: UNKNOWN_ACTION");
     NodeFrame.Builder unreadable = run("T", "a", 2, "block", "");
     unreadable.getRunBuilder().setStateFull(FakeSession.json("{\"total\":1}"));
     session.send(unreadable);
     assertEquals("STATE_UNREADABLE", session.result().getError().getReason());
-    line("default:T/a block (attempt 1) failed, STATE_UNREADABLE");
+    line("default:T/a block (attempt 1) failed: STATE_UNREADABLE");
   }
 
   @Test

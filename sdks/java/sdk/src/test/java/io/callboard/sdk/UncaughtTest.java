@@ -25,7 +25,7 @@ import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Who is blamed when a call is refused: the caller for its own argument, else the action. */
+/** Tests who is blamed for a rejected call: the caller for its own argument, and otherwise the action. */
 @Timeout(180)
 class UncaughtTest {
   private static final Action<Long, Void> TAKE = Action.json("take", Long.class, Void.class);

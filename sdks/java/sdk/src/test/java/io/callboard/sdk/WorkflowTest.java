@@ -14,7 +14,7 @@ import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
-/** What turns set going, and what the test kit makes of it. */
+/** Tests the side effects of turns in the test kit. */
 class WorkflowTest {
   record Log(List<String> lines) {}
 

@@ -11,26 +11,29 @@ import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import java.util.List;
 import java.util.function.UnaryOperator;
 
-/** Which nodes a host or a client is given, how they and those that they name are reached, and as whom. */
+/**
+ * The connection settings of a host or client: node addresses, TLS and credentials. The TLS settings and credentials
+ * also apply to discovered nodes.
+ */
 public final class Access {
   /**
-   * What a program says; the environment is asked for the rest.
+   * The options that the program set. Options that are null or empty fall back to environment variables.
    *
-   * @param servers texts with one address or several between commas; may be empty
-   * @param ca a file with the certificates to trust; null if the program says nothing, as with those that follow
-   * @param cert a file with the client's certificate
-   * @param certKey a file with its key
-   * @param token says who calls
+   * @param servers addresses or comma-separated lists of addresses; may be empty
+   * @param ca the path of the CA certificates
+   * @param cert the path of the client certificate
+   * @param certKey the path of the client certificate's private key
+   * @param token the token for authentication
    */
   public record Options(List<String> servers, String ca, String cert, String certKey, Token token) {}
 
-  /** Where the server listens if nobody says otherwise. */
+  /** The server address that is used if none is configured. */
   private static final String DEFAULT_SERVER = "127.0.0.1:7070";
 
   private final Servers servers;
-  /** Null for plain text. */
+  /** The TLS credentials, or null for plaintext. */
   private final ChannelCredentials tls;
-  /** Null if nobody says who calls. */
+  /** The token for authentication, or null if none is configured. */
   private final Token token;
 
   private Access(Servers servers, ChannelCredentials tls, Token token) {
@@ -40,12 +43,13 @@ public final class Access {
   }
 
   /**
-   * Puts together what program and environment say.
+   * Combines the program's options with the environment.
    *
-   * @param options what the program says
-   * @param environment looks up variables; null for those that are not there
-   * @return the way to the nodes
-   * @throws IllegalArgumentException if a file or a token is none, or the token would go over a network in the clear
+   * @param options the options that the program set
+   * @param environment looks up an environment variable, and returns null if it is not set
+   * @return the connection settings
+   * @throws IllegalArgumentException if a file or token is invalid, or the token would be sent over the network without
+   *     TLS
    */
   public static Access of(Options options, UnaryOperator<String> environment) {
     PemFile ca = file("ca", options.ca(), "CALLBOARD_CA", environment);
@@ -69,9 +73,9 @@ public final class Access {
     if (cert != null && key != null) {
       credentials.keyManager(new Identity(cert, key));
     } else if (cert != null) {
-      throw cert.wrong("needs the certificate's key beside it: set certKey, or CALLBOARD_CERT_KEY", null);
+      throw cert.wrong("also requires the certificate's private key: set certKey or CALLBOARD_CERT_KEY", null);
     } else if (key != null) {
-      throw key.wrong("needs the key's certificate beside it: set cert, or CALLBOARD_CERT", null);
+      throw key.wrong("also requires the key's certificate: set cert or CALLBOARD_CERT", null);
     }
     return credentials.build();
   }
@@ -94,15 +98,15 @@ public final class Access {
   }
 
   /**
-   * The nodes that the host or client is given.
+   * Returns the configured node addresses.
    *
-   * @return at least one host:port, each once
+   * @return one or more distinct host:port addresses
    */
   public List<String> addresses() {
     return servers.addresses();
   }
 
-  /** Begins a channel to a node: one of those that were given, or one that they name. */
+  /** Returns a channel builder for a configured or discovered node. */
   NettyChannelBuilder channel(String address) {
     checkSecret(address);
     NettyChannelBuilder builder =
@@ -113,8 +117,8 @@ public final class Access {
   private void checkSecret(String address) {
     if (token != null && !servers.mayHearSecrets(address)) {
       throw new IllegalArgumentException(
-          "the token would go to " + address + " in the clear: say https://" + address
-              + ", set CALLBOARD_CA, or write http://" + address + " if the network is closed");
+          "the token would be sent to " + address + " without TLS: use https://" + address
+              + ", set CALLBOARD_CA, or use http://" + address + " if the network is trusted");
     }
   }
 

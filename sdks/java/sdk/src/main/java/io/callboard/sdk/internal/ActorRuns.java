@@ -10,8 +10,8 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * One run of turns: strictly in order, each on the state that the previous one left. Leaves its thread while an action
- * answers later, and comes back to the executor when it has.
+ * Executes one run: consecutive turns of an actor, in order, each on the state that the previous turn produced. While
+ * an asynchronous reply is pending, the thread is released, and the run continues on the executor afterwards.
  *
  * @param <S> the type of the state
  */
@@ -45,7 +45,7 @@ final class ActorRuns<S> {
     this.tags = run.getTagsMap();
   }
 
-  /** Runs turns until the run is over or an action answers later. */
+  /** Executes turns until the run is finished or an action replies asynchronously. */
   void proceed() {
     while (next < turns.size() && !session.isClosed()) {
       RunningTurn turn = turns.get(next++);
@@ -55,7 +55,7 @@ final class ActorRuns<S> {
       }
       session.begins(turn);
       Payload before = cell.bytes();
-      // Whoever comes second goes on: this thread, or the one that completes the action.
+      // This thread and the completion callback race. The second one to clear the flag continues the run.
       AtomicBoolean first = new AtomicBoolean(true);
       engine.run(
           input(turn),
@@ -76,7 +76,7 @@ final class ActorRuns<S> {
   private void settle(RunningTurn turn, Payload before, TurnOutcome outcome) {
     TurnOutcome sent = session.answer(turn, outcome);
     if (sent != outcome) {
-      // The node could not take it, so the turn counts as failed.
+      // The result could not be sent as it was, so the turn failed. Restore the earlier state.
       cell = engine.cell(before);
     }
     if (sent instanceof TurnOutcome.Replied replied && replied.tags() != null) {

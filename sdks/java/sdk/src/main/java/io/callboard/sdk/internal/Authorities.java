@@ -12,7 +12,10 @@ import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509ExtendedTrustManager;
 
-/** Whom to trust. The file is read anew for each handshake, because authorities are replaced while programs run. */
+/**
+ * A trust manager that rereads the CA file for each handshake, so that CA certificates can be rotated without a
+ * restart.
+ */
 final class Authorities extends X509ExtendedTrustManager {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.sdk");
 
@@ -22,7 +25,7 @@ final class Authorities extends X509ExtendedTrustManager {
   /**
    * Reads the file for the first time.
    *
-   * @throws IllegalArgumentException if it holds no certificate
+   * @throws IllegalArgumentException if the file contains no certificate
    */
   Authorities(PemFile file) {
     this.file = file;
@@ -47,14 +50,14 @@ final class Authorities extends X509ExtendedTrustManager {
     } catch (GeneralSecurityException | IOException e) {
       throw file.wrong("cannot be used by this JVM", e);
     }
-    throw new IllegalStateException("every JVM has PKIX");
+    throw new IllegalStateException("this JVM has no PKIX trust manager");
   }
 
   private X509ExtendedTrustManager renewed() {
     try {
       now = read();
     } catch (IllegalArgumentException e) {
-      LOG.log(System.Logger.Level.WARNING, "the authorities of before are trusted once more: {0}", e.getMessage());
+      LOG.log(System.Logger.Level.WARNING, "failed to reload the CA file; using the previous certificates: {0}", e.getMessage());
     }
     return now;
   }
@@ -76,17 +79,17 @@ final class Authorities extends X509ExtendedTrustManager {
 
   @Override
   public void checkClientTrusted(X509Certificate[] chain, String kind, SSLEngine engine) throws CertificateException {
-    throw new CertificateException("this is a client");
+    throw new CertificateException("this trust manager verifies only server certificates");
   }
 
   @Override
   public void checkClientTrusted(X509Certificate[] chain, String kind, Socket socket) throws CertificateException {
-    throw new CertificateException("this is a client");
+    throw new CertificateException("this trust manager verifies only server certificates");
   }
 
   @Override
   public void checkClientTrusted(X509Certificate[] chain, String kind) throws CertificateException {
-    throw new CertificateException("this is a client");
+    throw new CertificateException("this trust manager verifies only server certificates");
   }
 
   @Override

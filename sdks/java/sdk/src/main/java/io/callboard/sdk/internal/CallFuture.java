@@ -5,10 +5,11 @@ import java.util.concurrent.CompletionException;
 import java.util.function.Function;
 
 /**
- * A call's future as users see it: completes away from the event loop, and cancelling it cancels the call.
+ * The future of a call that is returned to user code. It completes off the event loop, and cancelling it cancels the
+ * call.
  *
- * @param <R> what the call answers
- * @param <O> what the user gets
+ * @param <R> the type of the raw response
+ * @param <O> the type of the decoded result
  */
 public final class CallFuture<R, O> extends CompletableFuture<O> {
   private final CompletableFuture<R> call;
@@ -16,8 +17,8 @@ public final class CallFuture<R, O> extends CompletableFuture<O> {
   /**
    * Wraps a call.
    *
-   * @param call completes on the event loop
-   * @param decode makes the user's value of the answer
+   * @param call the internal future, which completes on the event loop
+   * @param decode converts the response to the result
    */
   public CallFuture(CompletableFuture<R> call, Function<R, O> decode) {
     this.call = call;

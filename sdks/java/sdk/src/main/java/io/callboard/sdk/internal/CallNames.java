@@ -12,11 +12,12 @@ import java.util.Set;
 import java.util.TreeSet;
 
 /**
- * Names the calls of a saga's step by the step and not by the turn, because another turn may make them again: {@code KEY/I} for
- * the I-th one. A crash is a stored outcome like any other, so that such a call needs a new id: {@code KEY/I/R} after R of them.
+ * Generates the request ids for the calls of a saga step. The ids depend on the step instead of the turn, because a
+ * later turn may retry the step. Call number I has the id {@code KEY/I}. A crash is stored as the call's outcome, so a
+ * retry after a crash needs a new id: {@code KEY/I/R} after R crashes.
  */
 public final class CallNames {
-  /** Metadata of a call: the key that it has under every one of its ids. */
+  /** The metadata entry with the call's idempotency key, which stays the same when the request id changes. */
   static final String KEY_ENTRY = "callboard-key";
 
   private static final int HASH_BYTES = 4;
@@ -28,11 +29,11 @@ public final class CallNames {
   private int next;
 
   /**
-   * Names for one try of a step.
+   * Creates the id generator for one attempt of a step.
    *
-   * @param key names the step
-   * @param again how often each call needed a new id, by its number
-   * @param compensates whether a refusal is an outcome of no use too
+   * @param key the id prefix, which identifies the step
+   * @param again how often each call has needed a new id, by call index
+   * @param compensates whether this is a compensation, in which a rejected call also needs a new id
    */
   public CallNames(String key, Map<String, Integer> again, boolean compensates) {
     this.key = key;
@@ -61,9 +62,9 @@ public final class CallNames {
   }
 
   /**
-   * How often each call needs a new id after this try.
+   * Returns how often each call has needed a new id, including this attempt.
    *
-   * @return by its number
+   * @return the counts, by call index
    */
   public synchronized Map<String, Integer> again() {
     Map<String, Integer> more = new HashMap<>(again);
@@ -72,16 +73,19 @@ public final class CallNames {
   }
 
   /**
-   * Whether a called actor's code, or its host, ended without an answer.
+   * Returns whether the called actor's code or host crashed.
    *
    * @param error the error of the call
-   * @return true also for hosts that do not say so themselves
+   * @return true for a crash, even if an older host did not set the {@code crashed} flag
    */
   public static boolean isCrash(CallException error) {
     return error.crashed() || Set.of("ACTION_ERROR", "TURN_CRASHED_HOST").contains(error.reason());
   }
 
-  /** The id of a call of a turn that itself runs under several ids in turn; empty for other turns, whose calls the node names. */
+  /**
+   * Returns the request id for a call made by a turn that was itself called from a saga step, and whose own request id
+   * may therefore change. Returns an empty string for other turns, for which the node derives the id.
+   */
   static String own(TurnInput input, int number) {
     String key = input.turn().getMetadataMap().get(KEY_ENTRY);
     if (key == null) {
@@ -93,7 +97,7 @@ public final class CallNames {
       byte[] hash = MessageDigest.getInstance("SHA-256").digest(caller.getBytes(StandardCharsets.UTF_8));
       return key + "/" + number + "-" + HexFormat.of().formatHex(hash, 0, HASH_BYTES);
     } catch (NoSuchAlgorithmException e) {
-      throw new IllegalStateException("every JVM has SHA-256", e);
+      throw new IllegalStateException("this JVM does not support SHA-256", e);
     }
   }
 }

@@ -6,19 +6,19 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
-/** Carries the calls that a turn makes: over the session in a host, to the stubs in a test kit. */
+/** Sends the calls that a turn makes: through the session in a host, or to stubs and actors in a test kit. */
 @FunctionalInterface
 public interface CallPort {
   /**
-   * One call of a turn.
+   * A call that a turn makes.
    *
    * @param index the call's number within the turn, from 0
-   * @param target whom to call, system included
-   * @param action which action
-   * @param argument its argument, encoded
-   * @param timeout how long to wait; zero for as long as the turn may take
-   * @param metadata text that travels with the call
-   * @param requestId the call's own request id; empty for one that follows from the turn's
+   * @param target the actor to call, including its system
+   * @param action the name of the action
+   * @param argument the encoded argument
+   * @param timeout the timeout; zero to wait as long as the turn may take
+   * @param metadata key-value pairs that are sent with the call
+   * @param requestId an explicit request id; empty to derive it from the turn's request id
    */
   record TurnCallOut(
       int index,
@@ -30,10 +30,10 @@ public interface CallPort {
       String requestId) {}
 
   /**
-   * Makes a call. The future may complete on any thread, so nothing of the user's may hang on it directly.
+   * Makes a call. The future may complete on any thread, so user callbacks must not be attached to it directly.
    *
    * @param call the call
-   * @return completes with the encoded reply, or exceptionally with a CallException or CancellationException
+   * @return a future that completes with the encoded reply, or fails with a CallException or CancellationException
    */
   CompletableFuture<Payload> call(TurnCallOut call);
 }

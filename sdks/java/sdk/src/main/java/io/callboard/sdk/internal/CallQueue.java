@@ -14,7 +14,7 @@ import java.util.function.Consumer;
  * with a window that starts at one call and grows with each answer.
  */
 final class CallQueue {
-  /** The most unanswered calls to one actor. No mailbox is larger. */
+  /** The maximum number of unanswered calls to one actor. This equals the largest possible mailbox. */
   static final int CALLS_MAX = 100_000;
   /** After this long without a refusal, the calls in flight are assumed to be accepted and merely slow. */
   static final long STALL_MS = 50;
@@ -66,19 +66,20 @@ final class CallQueue {
     if (sameId == null) {
       predecessors.add(call);
     } else {
-      // The node cannot tell a duplicate from its original, so naming it would let a call overtake those between the two.
+      // The node cannot distinguish a duplicate from its original. Using the duplicate as a predecessor would let a
+      // later call overtake the calls between the two.
       sameId.duplicate = call;
     }
     return call;
   }
 
-  /** Sends nothing more. */
+  /** Stops sending calls. */
   void stop() {
     stopped = true;
   }
 
   private void sendReady() {
-    // An attempt can fail before it returns, which leads back here.
+    // An attempt can fail synchronously, which re-enters this method.
     if (sending || stopped) {
       return;
     }
@@ -135,7 +136,7 @@ final class CallQueue {
     private final Consumer<String> send;
     /** The next call with the same request id. */
     private Call duplicate;
-    /** The predecessor that the last attempt named, and how often that one had been sent by then. */
+    /** The predecessor of the last attempt, and how often that predecessor had been sent at the time. */
     private Call predecessor;
     private int predecessorSends;
     private int sends;
@@ -157,7 +158,9 @@ final class CallQueue {
       sendReady();
     }
 
-    /** The attempt failed and may be repeated. Only the oldest unsent call backs off; the others wait behind it. */
+    /**
+     * Requeues the call after a retryable failure. Only the oldest unsent call backs off; the others wait behind it.
+     */
     void refused(long backoffMs) {
       requeue();
       if (unsent.first() == this) {
@@ -172,7 +175,7 @@ final class CallQueue {
       sendReady();
     }
 
-    /** The node had not accepted the predecessor. */
+    /** Requeues the call because the node had not yet accepted its predecessor. */
     void outOfOrder() {
       outOfOrder = true;
       requeue();

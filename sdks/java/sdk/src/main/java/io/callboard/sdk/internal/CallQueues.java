@@ -31,7 +31,7 @@ final class CallQueues {
     return queue.add(requestId, send);
   }
 
-  /** Sends none of the waiting calls, even when the calls before them end. */
+  /** Stops all queues, so that no waiting call is sent. */
   void stop() {
     queues.values().forEach(CallQueue::stop);
   }

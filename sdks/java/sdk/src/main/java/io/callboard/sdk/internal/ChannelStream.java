@@ -9,23 +9,24 @@ import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 
 /**
- * One subscription below its typed surface: a stream that is opened again whenever it breaks, and a bounded queue of what
- * was heard and not taken yet. A full queue asks the node for no more, so that the node knows who is slow.
+ * The untyped implementation of a subscription: a stream that reconnects when it breaks, and a bounded queue of
+ * received items. When the queue is full, no more items are requested, so the node can detect a slow subscriber.
  *
- * <p>The stream lives on the event loop; the queue is shared with whoever takes, under the lock of this object.
+ * <p>The stream is confined to the event loop. The queue is shared with the reading thread and guarded by this object's
+ * lock.
  */
 public final class ChannelStream {
-  /** Most items that were heard, or asked for, and not taken yet. */
+  /** The maximum number of items that are queued or requested but not yet read. */
   static final int ITEMS_AHEAD = 256;
 
-  /** Opens streams; the client does. */
+  /** Opens subscription streams. Implemented by the client. */
   interface Opener {
     /**
-     * Opens a stream at the node in use, on the event loop.
+     * Opens a stream to the current node. Runs on the event loop.
      *
-     * @param request what to hear and from where on
-     * @param heard told each item, on the event loop
-     * @param ended told why the stream ended, once, on the event loop
+     * @param request the channels and the resume token
+     * @param heard called with each item, on the event loop
+     * @param ended called once with the reason why the stream ended, on the event loop
      * @return the open stream
      */
     Opened open(SubscribeRequest request, Consumer<SubscribeResponse> heard, Consumer<CallException> ended);
@@ -33,7 +34,7 @@ public final class ChannelStream {
 
   /** An open stream. */
   interface Opened {
-    /** Asks for more items. */
+    /** Requests more items. */
     void request(int items);
 
     /** Ends the stream. */
@@ -44,16 +45,16 @@ public final class ChannelStream {
   private final Opener opener;
   private final Consumer<ChannelStream> whenOver;
 
-  // On the event loop.
+  // Accessed only on the event loop.
   private SubscribeRequest request;
   private Opened stream;
   private int requested;
   private int failures;
   private boolean waiting = true;
-  /** Tells what comes from the present stream from what comes late of an earlier one. */
+  /** The generation of the current stream, used to ignore late callbacks from earlier streams. */
   private int number;
 
-  // Under the lock.
+  // Guarded by this object's lock.
   private final ArrayDeque<SubscribeResponse> items = new ArrayDeque<>();
   private boolean held;
   private String firstToken = "";
@@ -67,14 +68,14 @@ public final class ChannelStream {
     this.whenOver = whenOver;
   }
 
-  // === for whoever takes ===
+  // === called by the reading thread ===
 
   /**
    * Waits for an item.
    *
-   * @param nanos how long at most
-   * @return null if none came in time, or the subscription is closed
-   * @throws CallException if the subscription ended by an error that no retry can help
+   * @param nanos the timeout in nanoseconds
+   * @return the item, or null if the timeout expires or the subscription is closed
+   * @throws CallException if the subscription failed with an error that is not retryable
    * @throws InterruptedException if the thread is interrupted
    */
   public SubscribeResponse take(long nanos) throws InterruptedException {
@@ -93,11 +94,11 @@ public final class ChannelStream {
   }
 
   /**
-   * Waits until a node said that the subscription holds.
+   * Waits until a node has confirmed the subscription.
    *
-   * @param nanos how long at most
-   * @return false if none did in time
-   * @throws CallException if the subscription ended by an error that no retry can help
+   * @param nanos the timeout in nanoseconds
+   * @return false if the timeout expires
+   * @throws CallException if the subscription failed with an error that is not retryable
    * @throws InterruptedException if the thread is interrupted
    */
   public synchronized boolean awaitHeld(long nanos) throws InterruptedException {
@@ -120,15 +121,15 @@ public final class ChannelStream {
   }
 
   /**
-   * Where the subscription was when it first held.
+   * Returns the resume token from the first confirmation of the subscription.
    *
-   * @return empty until it held
+   * @return the token, or an empty string before the confirmation
    */
   public synchronized String firstToken() {
     return firstToken;
   }
 
-  /** Ends the subscription, from any thread. */
+  /** Closes the subscription. May be called from any thread. */
   public void close() {
     synchronized (this) {
       closed = true;
@@ -139,7 +140,7 @@ public final class ChannelStream {
 
   // === on the event loop ===
 
-  /** Opens the stream if there is room for what comes, or asks for more. */
+  /** Requests as many items as the queue has capacity for, opening the stream first if necessary. */
   void proceed() {
     int room;
     synchronized (this) {
@@ -155,7 +156,7 @@ public final class ChannelStream {
       waiting = false;
       open();
     }
-    // A stream that could not be opened at all has ended by now.
+    // The stream is null here if it failed synchronously in open().
     if (stream != null) {
       requested += room;
       stream.request(room);

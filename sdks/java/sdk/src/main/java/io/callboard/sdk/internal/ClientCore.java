@@ -27,11 +27,11 @@ import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
- * What a client does below its typed surface: starts logical calls in order, over a stream or one by one, at one of the
- * nodes that it knows.
+ * The untyped implementation of a client. It starts calls in order and sends them to the current node, over a stream or
+ * as unary requests.
  */
 public final class ClientCore {
-  /** What the client keeps for a node. */
+  /** The connection to one node. */
   private record Connection(Link link, StreamTransport stream) {}
 
   private final Loop loop = new Loop("callboard-client");
@@ -49,9 +49,9 @@ public final class ClientCore {
   private boolean closed;
 
   /**
-   * Prepares a client. Connects when the first call needs it.
+   * Creates a client that connects on the first call.
    *
-   * @param access which nodes there are, and how they are reached
+   * @param access the connection settings
    * @param streaming true to send all calls over one stream
    */
   public ClientCore(Access access, boolean streaming) {
@@ -68,13 +68,13 @@ public final class ClientCore {
   }
 
   /**
-   * Runs an action.
+   * Calls an action.
    *
    * @param request the call; its timeout is set for each attempt
-   * @param name names the call in errors
-   * @param timeoutMs how long it may take, retries included
+   * @param name a description of the call, for error messages
+   * @param timeoutMs the timeout, including retries
    * @param retry whether to retry where that is safe
-   * @return completes on the event loop, so nothing of the user's may hang on it directly
+   * @return a future that completes on the event loop, so user callbacks must not be attached to it directly
    */
   public CompletableFuture<InvokeResponse> invoke(
       InvokeRequest request, String name, long timeoutMs, boolean retry) {
@@ -92,13 +92,13 @@ public final class ClientCore {
   }
 
   /**
-   * Runs a streaming action.
+   * Calls a streaming action.
    *
    * @param request the call
-   * @param name names the call in errors
+   * @param name a description of the call, for error messages
    * @param timeoutMs how long the whole stream may take, retries included
    * @param retry whether to retry where that is safe
-   * @return its items
+   * @return the items of the stream
    */
   public TypedStream.Source stream(InvokeRequest request, String name, long timeoutMs, boolean retry) {
     StreamingCall<StreamActionResponse> stream = new StreamingCall<>(loop, streams::remove);
@@ -122,14 +122,14 @@ public final class ClientCore {
   }
 
   /**
-   * Calls a method that answers a stream for as long as the node goes on.
+   * Calls a server-streaming method without an overall deadline.
    *
    * @param method the method
    * @param request the request
    * @param timeoutMs how long the first item may take, retries included
    * @param <Q> the request's type
    * @param <P> the items' type
-   * @return its items
+   * @return the items of the stream
    */
   public <Q, P> StreamingCall<P> follow(MethodDescriptor<Q, P> method, Q request, long timeoutMs) {
     StreamingCall<P> stream = new StreamingCall<>(loop, streams::remove);
@@ -158,7 +158,7 @@ public final class ClientCore {
         .setAgeMs(ageMs(request.getCreatedAtMs()));
   }
 
-  /** How long ago a call was first made. This machine's clock may be wrong, and is so at both times. */
+  /** Returns the age of a call. Both timestamps come from the local clock, so a constant clock offset cancels out. */
   private static long ageMs(long createdAtMs) {
     return Math.max(0, System.currentTimeMillis() - createdAtMs);
   }
@@ -168,10 +168,10 @@ public final class ClientCore {
    *
    * @param method the method
    * @param request the request
-   * @param timeoutMs how long it may take, retries included
+   * @param timeoutMs the timeout, including retries
    * @param <Q> the request's type
    * @param <P> the response's type
-   * @return completes on the event loop
+   * @return a future that completes on the event loop
    */
   public <Q, P> CompletableFuture<P> query(MethodDescriptor<Q, P> method, Q request, long timeoutMs) {
     RetryingCall.Sender<P> sender = (remainingMs, done) -> unary(method, request, remainingMs, done);
@@ -179,12 +179,12 @@ public final class ClientCore {
   }
 
   /**
-   * Says something on a channel.
+   * Publishes a message to a channel.
    *
    * @param request the publication; its timeout is set for each attempt
-   * @param timeoutMs how long it may take, retries included
+   * @param timeoutMs the timeout, including retries
    * @param retry whether to retry where that is safe
-   * @return completes on the event loop
+   * @return a future that completes on the event loop
    */
   public CompletableFuture<PublishResponse> publish(PublishRequest request, long timeoutMs, boolean retry) {
     long ageMs = ageMs(request.getCreatedAtMs());
@@ -197,14 +197,14 @@ public final class ClientCore {
                   .build();
           return unary(GatewayServiceMethods.PUBLISH, attempt, remainingMs, done);
         };
-    String name = "the publication on " + request.getChannel();
+    String name = "the publication to " + request.getChannel();
     return start(new RetryingCall<>(loop, name, timeoutMs, ageMs, retry, sender));
   }
 
   /**
-   * Hears what is said on channels.
+   * Subscribes to channels.
    *
-   * @param request which, and from where on
+   * @param request the channels and the resume token
    * @return the subscription, which is opened in the background
    */
   public ChannelStream subscribe(SubscribeRequest request) {
@@ -269,7 +269,7 @@ public final class ClientCore {
     }
   }
 
-  /** Reports to {@code done}, and moves the client on if the node in use cannot answer. */
+  /** Wraps {@code done} so that the client fails over if the error shows that the current node is unavailable. */
   private <P> BiConsumer<P, CallException> watched(BiConsumer<P, CallException> done) {
     String address = nodes.address();
     return (reply, error) -> {
@@ -317,20 +317,23 @@ public final class ClientCore {
     return send(link, call, request);
   }
 
-  /** A little longer than the caller waits, so that the caller's own deadline is what it sees. */
+  /** Returns a gRPC deadline slightly later than the call's own, so that the call's own timeout error is reported. */
   private static CallOptions within(long remainingMs) {
     return CallOptions.DEFAULT.withDeadlineAfter(remainingMs + RetryingCall.GRACE_MS + 50, TimeUnit.MILLISECONDS);
   }
 
-  /** Sends the only request of a call, and answers what gives the call up. */
+  /** Sends the single request of a call. Returns a callback that cancels the call. */
   private <Q> Runnable send(Link link, ClientCall<Q, ?> call, Q request) {
     call.sendMessage(request);
     call.halfClose();
     giveUpIfSilent(link, call);
-    return () -> call.cancel("nobody waits any longer", null);
+    return () -> call.cancel("cancelled by the caller", null);
   }
 
-  /** A node that is there and says nothing would otherwise be waited for. */
+  /**
+   * Cancels the call if the channel is not ready in time. Otherwise a node that accepts the connection but never
+   * responds would block the call.
+   */
   private void giveUpIfSilent(Link link, ClientCall<?, ?> call) {
     if (link.channel().getState(false) != ConnectivityState.READY) {
       loop.later(
@@ -386,7 +389,7 @@ public final class ClientCore {
 
       @Override
       public void cancel() {
-        call.cancel("nobody listens any longer", null);
+        call.cancel("the subscription was closed", null);
       }
     };
   }
@@ -394,9 +397,9 @@ public final class ClientCore {
   /**
    * Waits for a call.
    *
-   * @param future what {@link #invoke} or {@link #query} answered
-   * @param name names the call in errors
-   * @param <R> what the call answers
+   * @param future the result of {@link #invoke} or {@link #query}
+   * @param name a description of the call, for error messages
+   * @param <R> the type of the response
    * @return the reply
    */
   public static <R> R await(CompletableFuture<R> future, String name) {

@@ -15,11 +15,11 @@ import java.util.List;
 import java.util.NoSuchElementException;
 
 /**
- * Decides which exceptions of an argument's decoder may be quoted. Every caller sees the text of a refusal, and that of an
- * unexpected exception may contain addresses or secrets.
+ * Decides which exceptions from an argument's decoder may be quoted in the error. Any caller can read that error, and
+ * the text of an unexpected exception may contain addresses or secrets.
  */
 final class DecodeFailures {
-  /** How constructors, setters and parsers conventionally reject a value. */
+  /** The exceptions that constructors, setters and parsers conventionally throw for an invalid value. */
   private static final List<Class<? extends Throwable>> INVALID_VALUE =
       List.of(
           IllegalArgumentException.class,
@@ -39,7 +39,9 @@ final class DecodeFailures {
 
   private DecodeFailures() {}
 
-  /** The exception behind a codec's failure; null if it only says that the value is invalid. */
+  /**
+   * Returns the underlying exception of a decode failure, or null if that exception merely reports an invalid value.
+   */
   static Throwable unexpected(Throwable thrown) {
     if (isWrapper(thrown)) {
       return unexpected(thrown.getCause());

@@ -7,11 +7,13 @@ import java.util.Collection;
 import java.util.LinkedHashSet;
 import java.util.Set;
 
-/** Puts together the descriptor set that a host registers. */
+/** Builds the descriptor set that a host registers. */
 final class Descriptors {
   private Descriptors() {}
 
-  /** The files and all that they import, each after its imports. Empty if there are none. */
+  /**
+   * Serializes the files and their transitive imports in dependency order. Returns empty bytes if there are no files.
+   */
   static ByteString set(Collection<FileDescriptor> files) {
     Set<FileDescriptor> ordered = new LinkedHashSet<>();
     files.forEach(file -> add(file, ordered));

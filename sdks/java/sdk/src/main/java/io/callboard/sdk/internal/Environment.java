@@ -11,12 +11,13 @@ public final class Environment {
   private Environment() {}
 
   /**
-   * The value of a variable. Env files leave line ends, blanks and quotes in values: {@code docker --env-file} keeps the
-   * quotes, and a shell keeps the carriage return and the byte order mark of a Windows file.
+   * Returns the value of a variable without surrounding whitespace and quotes. Env files often leave these in:
+   * {@code docker --env-file} keeps the quotes, and a shell keeps the carriage return and the byte order mark of a
+   * Windows file.
    *
    * @param name the variable
-   * @param environment looks it up
-   * @return null if it is unset or blank
+   * @param environment looks up a variable by name
+   * @return the value, or null if the variable is unset or blank
    */
   public static String variable(String name, UnaryOperator<String> environment) {
     String given = environment.apply(name);

@@ -9,8 +9,8 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * The SDK's loggers. Keys, action names and error messages come from callers, so their control characters are escaped: they
- * could otherwise forge a log line or drive the reader's terminal.
+ * A logger that escapes control characters. Keys, action names and error messages come from callers, and could
+ * otherwise forge a log line or send escape sequences to the reader's terminal.
  */
 final class EscapingLogger implements System.Logger {
   /** Control characters except the tab, Unicode's line separators, and its text direction overrides. */
@@ -88,7 +88,7 @@ final class EscapingLogger implements System.Logger {
     try {
       return String.valueOf(thrown.toString());
     } catch (RuntimeException | StackOverflowError e) {
-      // Methods of an exception are the user's code, and must not keep a turn from its answer.
+      // An exception's methods are user code. If they throw, the turn must still get its result.
       return thrown.getClass().getName();
     }
   }
@@ -97,7 +97,7 @@ final class EscapingLogger implements System.Logger {
     return Collections.newSetFromMap(new IdentityHashMap<>());
   }
 
-  /** Prints as another exception does, with that one's class name and escaped message. */
+  /** A stand-in exception that prints the original's class name and escaped message. */
   private static final class Escaped extends Exception {
     private static final long serialVersionUID = 1L;
 

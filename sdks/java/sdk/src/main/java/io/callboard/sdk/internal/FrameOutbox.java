@@ -6,8 +6,9 @@ import io.grpc.ClientCall;
 import java.util.ArrayDeque;
 
 /**
- * The frames on their way to the node. Any thread adds; the event loop takes whatever has accumulated since its last
- * tick and sends it as one message. While the transport is congested frames gather here; the credits bound them.
+ * The send buffer for frames to the node. Any thread may add frames. The event loop sends the frames that accumulated
+ * since its last tick as one message. While the transport is congested, frames queue up here, bounded by the session's
+ * credits.
  */
 final class FrameOutbox {
   private final Loop loop;
@@ -23,7 +24,7 @@ final class FrameOutbox {
     this.call = call;
   }
 
-  /** Keeps messages below what the node takes. */
+  /** Lowers the maximum message size to the node's limit. */
   synchronized void limit(int bytesMax) {
     if (bytesMax > 0) {
       messageBytesMax = Math.min(messageBytesMax, bytesMax);
@@ -44,7 +45,7 @@ final class FrameOutbox {
     loop.nextTick(this::flush);
   }
 
-  /** Sends what there is, then runs the action once everything is handed to the transport. */
+  /** Flushes the buffer, and runs the action once all frames have been passed to the transport. */
   void thenWhenEmpty(Runnable action) {
     synchronized (this) {
       whenEmpty = action;
@@ -52,14 +53,17 @@ final class FrameOutbox {
     loop.onLoop(this::flush);
   }
 
-  /** Drops what is left; nothing is taken any more. */
+  /** Discards the buffered frames and ignores any that are added later. */
   synchronized void close() {
     closed = true;
     frames.clear();
     whenEmpty = null;
   }
 
-  /** On the event loop. Stops while the transport is congested; its readiness callback calls again. */
+  /**
+   * Sends the buffered frames. Runs on the event loop. Stops if the transport is congested; its onReady callback then
+   * calls this again.
+   */
   void flush() {
     while (true) {
       ConnectRequest message;

@@ -16,15 +16,16 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
- * Platform threads for turns. A few run at a time; where these are blocked, by a database say, others are added until every
- * waiting turn has one. Turns that compute are not: more threads would only make each of them slower.
+ * A pool of platform threads for turns. A fixed number of turns run at a time. If these block, for example on a
+ * database, threads are added for the waiting turns. No threads are added for CPU-bound turns, because that would only
+ * slow each of them down.
  *
- * <p>Calls inside turns are known to block and get their thread at once, from the pool below. For everything else a watcher looks
- * which threads compute, while turns wait.
+ * <p>A call inside a turn is known to block, so the underlying {@link ForkJoinPool} compensates for it immediately.
+ * Other blocking is detected by a monitor thread, which samples each thread's CPU time while turns are waiting.
  */
 final class GrowingPool extends AbstractExecutorService {
   private static final long WATCH_MS = 50;
-  /** A thread that computed less than this between two looks was blocked. */
+  /** A thread that used less CPU time than this between two samples is considered blocked. */
   private static final long COMPUTES_NANOS = TimeUnit.MILLISECONDS.toNanos(WATCH_MS) / 20;
   private static final int IDLE_SECONDS = 60;
 
@@ -39,7 +40,7 @@ final class GrowingPool extends AbstractExecutorService {
   private final Object watcherLock = new Object();
   private volatile boolean watched;
 
-  /** Runs {@code threads} turns at a time, and {@code blockedMax} more that are blocked. */
+  /** Creates a pool that runs {@code threads} turns at a time, plus up to {@code blockedMax} blocked ones. */
   GrowingPool(int threads, int blockedMax) {
     this.threads = threads;
     this.addedMax = blockedMax;
@@ -111,7 +112,8 @@ final class GrowingPool extends AbstractExecutorService {
     Map<Thread, Long> before = cpuNanos();
     while (true) {
       synchronized (watcherLock) {
-        // First this and then the look, so that a turn that comes now is seen here or starts the next watcher.
+        // Clear the flag before checking the queue, so that a concurrently added turn is either seen here or starts a
+        // new monitor.
         watched = false;
         if (waiting.isEmpty() || pool.isTerminated()) {
           return;
@@ -130,7 +132,7 @@ final class GrowingPool extends AbstractExecutorService {
     }
   }
 
-  /** What each thread at work has computed so far. */
+  /** Returns the CPU time of each thread that is running a task. */
   private Map<Thread, Long> cpuNanos() {
     boolean known = times.isThreadCpuTimeSupported() && times.isThreadCpuTimeEnabled();
     Map<Thread, Long> nanos = new HashMap<>();
@@ -140,7 +142,7 @@ final class GrowingPool extends AbstractExecutorService {
     return nanos;
   }
 
-  /** How many threads do more than wait; those that have just begun are believed to. */
+  /** Counts the threads that used CPU time between two samples. Threads without an earlier sample count too. */
   private static int computing(Map<Thread, Long> before, Map<Thread, Long> now) {
     int computing = 0;
     for (Map.Entry<Thread, Long> thread : now.entrySet()) {
@@ -173,7 +175,7 @@ final class GrowingPool extends AbstractExecutorService {
     }
   }
 
-  // === the end ===
+  // === shutdown ===
 
   @Override
   public void shutdown() {

@@ -18,8 +18,8 @@ import java.util.concurrent.Executors;
 import java.util.stream.Collectors;
 
 /**
- * The sessions of one host: one to every node of the cluster, or as a sidecar to the one that it was given. What happens
- * to one node disturbs no session with another.
+ * Manages the sessions of a host: one per node of the cluster, or a single one in sidecar mode. A failure of one node
+ * does not affect the sessions with other nodes.
  */
 public final class HostRunner implements NodeLink.Owner {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
@@ -28,7 +28,7 @@ public final class HostRunner implements NodeLink.Owner {
   private final HostSettings settings;
   private final ExecutorService executor;
   private final ExecutorService callbackRunner;
-  /** Complete while there is a session; replaced when the last one is lost. */
+  /** Is complete while the host has a session. Replaced by a new future when the last session is lost. */
   private volatile CompletableFuture<Void> ready = new CompletableFuture<>();
 
   private volatile HostHealth health = new HostHealth(false, List.of(), Optional.of("not connected yet"));
@@ -36,18 +36,18 @@ public final class HostRunner implements NodeLink.Owner {
   // On the event loop only.
   private final Roster roster;
   private final Map<String, NodeLink> links = new HashMap<>();
-  /** Links that are wanted no more and finish their turns. */
+  /** Links that were removed and are finishing their turns. */
   private final Set<NodeLink> leaving = new HashSet<>();
   private CallException refusal;
   private boolean everRegistered;
   private boolean draining;
 
   /**
-   * Prepares a host. Owns the executor from now on.
+   * Creates the runner, which takes ownership of the executor.
    *
-   * @param addresses host:port of the nodes that it was given
-   * @param discovers false to serve only them
-   * @param settings what the host offers
+   * @param addresses the configured host:port addresses
+   * @param discovers false to serve only the configured nodes
+   * @param settings the host's settings
    * @param executor runs the turns
    */
   public HostRunner(List<String> addresses, boolean discovers, HostSettings settings, ExecutorService executor) {
@@ -63,16 +63,16 @@ public final class HostRunner implements NodeLink.Owner {
             });
   }
 
-  /** Begins to connect. */
+  /** Starts connecting. */
   public void start() {
     settings.engines().values().forEach(engine -> Initialisation.warn(engine.definition()));
     loop.onLoop(this::adjust);
   }
 
   /**
-   * The sessions at this moment.
+   * Returns the current connection status.
    *
-   * @return never null
+   * @return the status, never null
    */
   public HostHealth health() {
     return health;
@@ -83,24 +83,24 @@ public final class HostRunner implements NodeLink.Owner {
   }
 
   /**
-   * Completes when the host has a session with a node that has taken the types.
+   * Returns a future that completes when a node has accepted the host's registration.
    *
-   * @return completes exceptionally if the host is refused or drained before
+   * @return the future, which fails if the host is rejected or drained first
    */
   public CompletableFuture<Void> ready() {
     return ready;
   }
 
   /**
-   * Completes when the host has ended.
+   * Returns a future that completes when the host has stopped.
    *
-   * @return completes exceptionally if the nodes refused the host
+   * @return the future, which fails if the nodes rejected the host
    */
   public CompletableFuture<Void> done() {
     return done;
   }
 
-  /** Begins to drain. {@link #done} completes when that is over, at the latest after the drain timeout. */
+  /** Starts draining. {@link #done} completes when the drain has finished or timed out. */
   public void drain() {
     loop.onLoop(
         () -> {
@@ -117,7 +117,7 @@ public final class HostRunner implements NodeLink.Owner {
         });
   }
 
-  // === what links tell ===
+  // === link callbacks ===
 
   @Override
   public int credits() {
@@ -131,7 +131,7 @@ public final class HostRunner implements NodeLink.Owner {
       links.remove(link.address(), link);
       leaving.add(link);
     }
-    // The link first becomes one of those that share the credits.
+    // Deferred so that the link is live, and gets a share of the credits, when this runs.
     loop.nextTick(this::adjust);
     return serves;
   }
@@ -166,10 +166,10 @@ public final class HostRunner implements NodeLink.Owner {
   @Override
   public boolean refused(NodeLink link, CallException cause) {
     if (everRegistered) {
-      // Others have taken the types: this node may be older or newer, and comes round when it is replaced.
+      // The registration was accepted before. This node may run another version, so keep retrying until it is replaced.
       return false;
     }
-    LOG.log(System.Logger.Level.ERROR, "the node at {0} refused this host: {1}", link.address(), cause);
+    LOG.log(System.Logger.Level.ERROR, "the node at {0} rejected this host: {1}", link.address(), cause);
     refusal = cause;
     drain();
     return true;
@@ -181,9 +181,9 @@ public final class HostRunner implements NodeLink.Owner {
     finishIfDone();
   }
 
-  // === what follows from it ===
+  // === link management ===
 
-  /** Opens and closes links until they are those that are wanted, and shares the credits out anew. */
+  /** Opens and closes links to match the wanted addresses, and redistributes the credits. */
   private void adjust() {
     if (draining) {
       return;
@@ -220,7 +220,7 @@ public final class HostRunner implements NodeLink.Owner {
     }
     String problems =
         links.values().stream().map(link -> "no session with " + link.address() + ": " + link.problem()).collect(Collectors.joining("; "));
-    String ending = refusal == null ? "the host is shutting down" : "the node refused the host: " + refusal.getMessage();
+    String ending = refusal == null ? "the host is shutting down" : "the node rejected the host: " + refusal.getMessage();
     health = new HostHealth(false, nodes, Optional.of(draining ? ending : problems));
   }
 

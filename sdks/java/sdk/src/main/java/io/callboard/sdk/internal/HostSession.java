@@ -41,33 +41,34 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 
 /**
- * One session with a node: one stream, from Hello to its end. Frames are handled on the event loop; turns run on the
- * executor. Made and dropped by {@link NodeLink}.
+ * One session with a node, which is a single stream that starts with Hello. Frames are handled on the event loop, and
+ * turns run on the executor. Owned by a {@link NodeLink}.
  */
 final class HostSession {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
   private static final long REGISTER_ID = 1;
   private static final int MESSAGES_AHEAD = 4;
   private static final long WELCOME_MS_MAX = 10_000;
-  // A node that does not close its side in this time is not waited for.
+  // How long to wait for the node to close its side of the stream.
   private static final long HALF_CLOSED_MS_MAX = 2_000;
-  // Far more than the turns in flight, which the credits bound; a duplicate comes soon or never.
+  // Far more than the number of turns in flight, which the credits bound. A duplicate turn arrives soon after the
+  // original, if at all.
   private static final int TURN_IDS_REMEMBERED = 16_384;
   private static final long LOOK_MS_MIN = 50;
   private static final long LOOK_MS_MAX = 1_000;
 
-  /** What the owner of a session is told, on the event loop. */
+  /** Callbacks for the owner of a session. They run on the event loop. */
   interface Owner {
-    /** The node answered Hello. False ends the session before it offers anything. */
+    /** Called when the node replies to Hello. Returns false to end the session before the types are registered. */
     boolean welcomed(HostSession session, Welcome welcome);
 
-    /** The nodes of the cluster changed. */
+    /** Called when the cluster's membership changes. */
     void topology(Topology topology);
 
-    /** The node took the types: turns come from now on. */
+    /** Called when the node has accepted the registration and may send turns. */
     void sessionReady(HostSession session);
 
-    /** The session is over. */
+    /** Called when the session has ended. */
     void sessionEnded(HostSession session, CallException cause, boolean hopeless);
   }
 
@@ -84,10 +85,10 @@ final class HostSession {
   private volatile Limits limits = Limits.getDefaultInstance();
   private volatile NodeFeatures features = new NodeFeatures(0);
   private volatile boolean closed;
-  /** True once no more turns come, so that the session ends when the last one is answered. */
+  /** True once the node has stopped sending turns. The session then ends after the last result is sent. */
   private volatile boolean lastTurnsCame;
   private int credits;
-  /** When turns are looked at next; 0 for never. */
+  /** The {@link System#nanoTime} of the next timeout check; 0 if none is scheduled. */
   private long looksAt;
   private boolean welcomed;
   private boolean registered;
@@ -113,7 +114,7 @@ final class HostSession {
     this.lanes = new Lanes(executor);
   }
 
-  // === life, on the event loop ===
+  // === lifecycle, on the event loop ===
 
   void open() {
     call.start(new Listener(), new Metadata());
@@ -124,11 +125,11 @@ final class HostSession {
 
   private void abandonIfSilent() {
     if (!welcomed) {
-      call.cancel("the node did not answer Hello within " + WELCOME_MS_MAX + " ms", null);
+      call.cancel("the node did not respond to Hello within " + WELCOME_MS_MAX + " ms", null);
     }
   }
 
-  /** Sets how many turns may come at a time. */
+  /** Sets the maximum number of concurrent turns. */
   void credits(int turns) {
     if (turns != credits && !closed) {
       credits = turns;
@@ -136,7 +137,7 @@ final class HostSession {
     }
   }
 
-  /** Asks the node to send no more turns, and ends the session when those that came are answered. */
+  /** Asks the node to stop sending turns, and ends the session once the received turns have completed. */
   void drain() {
     if (!registered) {
       abandon();
@@ -148,7 +149,7 @@ final class HostSession {
 
   /** Ends the session at once. */
   void abandon() {
-    call.cancel("the host gives up the session", null);
+    call.cancel("the host closed the session", null);
   }
 
   boolean isClosed() {
@@ -165,7 +166,7 @@ final class HostSession {
         new CallException(
             ErrorCode.UNAVAILABLE,
             "SESSION_LOST",
-            "the session with the node ended while the turn ran; the node runs the turn again",
+            "the session with the node ended while the turn was running; the node will retry the turn",
             RetryAdvice.SAME_ID);
     List<RunningTurn> left = new ArrayList<>(turns.values());
     turns.clear();
@@ -181,8 +182,9 @@ final class HostSession {
             call.halfClose();
             loop.later(this::abandon, HALF_CLOSED_MS_MAX);
             if (leaving && !drainAsked) {
-              // The node goes; the host need not wait for that to look for the next session.
-              end(Statuses.exception(Status.OK.withDescription("the node is leaving"), null), false);
+              // The node is shutting down. End the session now, so that reconnecting does not wait for the stream to
+              // close.
+              end(Statuses.exception(Status.OK.withDescription("the node is shutting down"), null), false);
             }
           });
     }
@@ -225,8 +227,8 @@ final class HostSession {
       }
       case TOPOLOGY -> owner.topology(frame.getTopology());
       default -> {
-        // Deactivated: no state is cached here. Anything else is a frame of a later minor version, which a host
-        // ignores.
+        // Deactivated needs no handling because this SDK caches no state. Other frames are from a later minor version
+        // and must be ignored.
       }
     }
   }
@@ -237,12 +239,12 @@ final class HostSession {
     }
     welcomed = true;
     if (welcome.getProtocolMajor() != Version.PROTOCOL_MAJOR) {
-      refuse("PROTOCOL_VERSION", "the node speaks protocol " + welcome.getProtocolMajor() + ", this SDK "
-          + Version.PROTOCOL_MAJOR + "; use versions that fit together");
+      refuse("PROTOCOL_VERSION", "the node uses protocol version " + welcome.getProtocolMajor() + ", but this SDK uses "
+          + Version.PROTOCOL_MAJOR + "; use compatible versions of the node and the SDK");
       return;
     }
     if (!owner.welcomed(this, welcome)) {
-      end(Statuses.exception(Status.OK.withDescription("the node is served over another session"), null), false);
+      end(Statuses.exception(Status.OK.withDescription("the host already has a session with this node"), null), false);
       abandon();
       return;
     }
@@ -280,7 +282,7 @@ final class HostSession {
 
   private void run(TurnRun run) {
     if (run.hasStateToken() && run.getTurnsCount() > 0) {
-      // No state is kept here between runs, which Hello said; the node sends the run again in full.
+      // This SDK caches no state between runs, as declared in Hello. The node will resend the run with the full state.
       long first = run.getTurns(0).getTurnId();
       outbox.add(
           HostFrame.newBuilder().setStateMissing(StateMissing.newBuilder().setTurnId(first)).build());
@@ -310,9 +312,9 @@ final class HostSession {
     look(fresh.get(0).timeoutMs());
   }
 
-  // === the time of turns, on the event loop ===
+  // === turn timeouts, on the event loop ===
 
-  /** Looks soon whether turns wait for too long or run for too long, and again as long as there are any. */
+  /** Schedules a check for turns that have waited or run too long. The check repeats while there are turns. */
   private void look(long timeoutMs) {
     long inMs = Math.max(LOOK_MS_MIN, Math.min(LOOK_MS_MAX, timeoutMs / 4));
     long at = System.nanoTime() + inMs * 1_000_000;
@@ -365,16 +367,18 @@ final class HostSession {
     }
   }
 
-  // === answers, on any thread ===
+  // === results, on any thread ===
 
-  /** An action begins. If it had to wait for a place, its time begins now. */
+  /**
+   * Called when an action starts. If the turn had to wait for a thread, notifies the node so that the timeout restarts.
+   */
   void begins(RunningTurn turn) {
     if (turn.begin()) {
       tellAlive(turn);
     }
   }
 
-  /** An action says that it is at work. */
+  /** Called when an action sends a heartbeat. */
   void beats(RunningTurn turn) {
     if (turn.beat()) {
       tellAlive(turn);
@@ -394,12 +398,16 @@ final class HostSession {
     return limits.getPayloadBytesMax();
   }
 
-  /** Answers a turn. Gives back the outcome that was really sent: another one if the node could not take it. */
+  /**
+   * Sends the result of a turn. Returns the outcome that was sent, which is a failure if the node would not accept the
+   * original.
+   */
   TurnOutcome answer(RunningTurn turn, TurnOutcome outcome) {
     TurnOutcome fitting = ResultLimits.fitting(features.supported(outcome), limits);
     TurnLog.ended(turn, fitting);
     HostFrame frame = HostFrame.newBuilder().setResult(result(turn, fitting)).build();
-    // The turn counts until its result is in the outbox: a session that drains closes its side when it sees no turn.
+    // Keep the turn in the map until its result is buffered, because a draining session half-closes as soon as the map
+    // is empty.
     turns.computeIfPresent(
         turn.turn().getTurnId(),
         (id, answered) -> {
@@ -490,7 +498,7 @@ final class HostSession {
           });
     }
 
-    /** Refusals that would come again, as opposed to a node that cannot be reached now. */
+    /** Returns whether the status is a permanent rejection, as opposed to a temporary failure to reach the node. */
     private static boolean hopeless(Status status) {
       return switch (status.getCode()) {
         case FAILED_PRECONDITION, INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED -> true;

@@ -6,15 +6,15 @@ import java.time.Duration;
 import java.util.Map;
 
 /**
- * What a host offers and how, the same for all its sessions.
+ * The settings that all sessions of a host share.
  *
- * @param access how the nodes are reached
+ * @param access the connection settings
  * @param system the system that the types belong to
  * @param engines the engines by type name
  * @param registration the message that registers the types
- * @param labels facts about the host that placement may use
- * @param instanceId names the process
- * @param credits how many turns the host takes at a time, over all sessions
+ * @param labels labels that the node may use for placement
+ * @param instanceId the id of this host process
+ * @param credits the maximum number of concurrent turns across all sessions
  * @param drainTimeout how long a drain may take
  */
 public record HostSettings(

@@ -10,7 +10,10 @@ import java.util.List;
 import javax.net.ssl.SSLEngine;
 import javax.net.ssl.X509ExtendedKeyManager;
 
-/** The client certificate. Its files are read anew for each handshake, because certificates are renewed while programs run. */
+/**
+ * A key manager that rereads the client certificate and key for each handshake, so that they can be renewed without a
+ * restart.
+ */
 final class Identity extends X509ExtendedKeyManager {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.sdk");
   private static final String ALIAS = "client";
@@ -24,7 +27,7 @@ final class Identity extends X509ExtendedKeyManager {
   /**
    * Reads the files for the first time.
    *
-   * @throws IllegalArgumentException if they do not hold a certificate and its key
+   * @throws IllegalArgumentException if the files do not contain a certificate and its key
    */
   Identity(PemFile cert, PemFile certKey) {
     this.cert = cert;
@@ -36,7 +39,7 @@ final class Identity extends X509ExtendedKeyManager {
     List<X509Certificate> chain = cert.certificates();
     PrivateKey key = certKey.key();
     if (!fit(key, chain.get(0))) {
-      // The handshake would fail, and say nothing of the kind.
+      // Otherwise the handshake would fail with an error that does not mention the mismatch.
       throw certKey.wrong("is not the key of the first certificate in " + cert.path(), null);
     }
     return new Pair(chain, key);
@@ -61,8 +64,8 @@ final class Identity extends X509ExtendedKeyManager {
     try {
       now = read();
     } catch (IllegalArgumentException e) {
-      // Perhaps only one of the two has been written so far.
-      LOG.log(System.Logger.Level.WARNING, "the certificate of before is shown once more: {0}", e.getMessage());
+      // During a renewal, only one of the two files may have been written so far.
+      LOG.log(System.Logger.Level.WARNING, "failed to reload the client certificate; using the previous one: {0}", e.getMessage());
     }
     return List.of(kinds).contains(now.key().getAlgorithm()) ? ALIAS : null;
   }

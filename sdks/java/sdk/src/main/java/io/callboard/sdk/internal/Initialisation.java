@@ -4,16 +4,16 @@ import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.internal.json.JsonCodec;
 import java.util.List;
 
-/** The action that a node runs by itself, first in each life of an actor and without an argument. */
+/** Checks the init action, which the node runs without an argument each time it activates an actor. */
 public final class Initialisation {
-  /** The names that make an action one. */
+  /** The names that mark an action as the init action. */
   public static final List<String> NAMES = List.of("init", "Init", "setup", "Setup");
 
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
 
   private Initialisation() {}
 
-  /** Says what surprises of an action that runs by itself: its name, if only its author calls it, and an argument. */
+  /** Warns about init actions that are probably unintended: one that takes an argument, or one that is named setup. */
   static void warn(ActorDefinition<?, ?> definition) {
     for (String name : NAMES) {
       var binding = definition.binding(name);
@@ -23,15 +23,15 @@ public final class Initialisation {
       if (binding.action().input() instanceof JsonCodec<?> json && !json.isNothing()) {
         LOG.log(
             System.Logger.Level.WARNING,
-            "actor type {0}: the action {1} runs by itself at the start of each life of an actor, and its argument is null "
-                + "then; give an action that you call another name, open for example",
+            "actor type {0}: the action {1} runs automatically on each activation, with a null "
+                + "argument; if you want to call it yourself, rename it, for example to open",
             definition.name(),
             name);
       } else if (name.equalsIgnoreCase("setup")) {
         LOG.log(
             System.Logger.Level.WARNING,
-            "actor type {0}: the action {1} runs by itself at the start of each life of an actor, before any call; "
-                + "name it init to say so, or otherwise if only you shall call it",
+            "actor type {0}: the action {1} runs automatically on each activation, before any call; "
+                + "name it init if that is intended, or choose another name if it should run only when called",
             definition.name(),
             name);
       }

@@ -27,23 +27,23 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * Asks what is going on in a cluster, and reads the answers.
+ * Queries a cluster's status and statistics, and converts the responses to the SDK's types.
  *
- * @param queries asks a node
+ * @param queries sends requests to a node
  * @param system the client's system
  */
 public record Insights(Queries queries, String system) {
   /**
-   * The newest turns that failed.
+   * Returns the most recent failed turns.
    *
-   * @param type empty for all
-   * @param key empty for all
-   * @param limit 0 for the default
+   * @param type the actor type; empty for all
+   * @param key the actor key; empty for all
+   * @param limit the maximum number of turns; 0 for the default
    * @return the turns
    */
   public Failures failures(String type, String key, int limit) {
     if (limit < 0) {
-      throw new IllegalArgumentException("a limit is not negative: " + limit);
+      throw new IllegalArgumentException("the limit must not be negative, got " + limit);
     }
     var request = ListFailuresRequest.newBuilder().setSystem(system).setType(type).setKey(key).setLimit(limit);
     var found = queries.ask(InsightServiceMethods.LIST_FAILURES, request.build());
@@ -51,9 +51,9 @@ public record Insights(Queries queries, String system) {
   }
 
   /**
-   * Counters.
+   * Returns the statistics of actor types.
    *
-   * @param type empty for all
+   * @param type the actor type; empty for all
    * @return the counters
    */
   public Activity activity(String type) {
@@ -67,7 +67,7 @@ public record Insights(Queries queries, String system) {
   }
 
   /**
-   * The host sessions of all nodes.
+   * Lists the host sessions of all nodes.
    *
    * @return the sessions
    */
@@ -77,10 +77,10 @@ public record Insights(Queries queries, String system) {
   }
 
   /**
-   * Reads an actor.
+   * Converts an actor's status.
    *
-   * @param from as it travels
-   * @return as users see it
+   * @param from the protocol message
+   * @return the SDK's representation
    */
   public static ActorInfo actor(Actor from) {
     return new ActorInfo(
@@ -112,10 +112,10 @@ public record Insights(Queries queries, String system) {
   }
 
   /**
-   * Reads a turn.
+   * Converts a completed turn.
    *
-   * @param from as it travels
-   * @return as users see it
+   * @param from the protocol message
+   * @return the SDK's representation
    */
   public static EndedTurn turn(io.callboard.control.v1.EndedTurn from) {
     return new EndedTurn(

@@ -5,17 +5,17 @@ import io.callboard.options.v1.Options;
 import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.ActorSettings;
 
-/** Finds out which actions are internal. */
+/** Determines which actions are internal. */
 public final class InternalActions {
   private InternalActions() {}
 
   /**
-   * Whether the type's settings or its proto mark an action as internal.
+   * Returns whether the type's settings or its proto mark an action as internal.
    *
    * @param type the definition
-   * @param settings its settings
+   * @param settings the type's settings
    * @param action the action's name
-   * @return true if callers from outside are refused
+   * @return true if calls from clients are rejected
    */
   public static boolean isInternal(ActorDefinition<?, ?> type, ActorSettings settings, String action) {
     ActorSettings.ActionSettings own = settings.actions().get(action);

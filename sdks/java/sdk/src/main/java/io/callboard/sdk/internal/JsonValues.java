@@ -8,14 +8,14 @@ import com.google.protobuf.ByteString;
 import com.google.protobuf.Value;
 import io.callboard.type.v1.Payload;
 
-/** JSON that came as a protobuf value or as text. */
+/** Converts a {@code google.protobuf.Value} or JSON text to a JSON payload. */
 public final class JsonValues {
   private static final JsonNodeFactory JSON = JsonNodeFactory.instance;
 
   private JsonValues() {}
 
   /**
-   * The same as a JSON payload.
+   * Converts a protobuf value to a JSON payload.
    *
    * @param value the value
    * @return the payload
@@ -25,7 +25,7 @@ public final class JsonValues {
   }
 
   /**
-   * JSON text as a payload.
+   * Wraps JSON text in a payload.
    *
    * @param text the text
    * @return the payload
@@ -56,7 +56,7 @@ public final class JsonValues {
     };
   }
 
-  /** Whole numbers without a fraction, so that they can be read as integers. */
+  /** Converts a number. Whole numbers are written without a fraction, so that they can be decoded as integers. */
   private static JsonNode number(double number) {
     boolean whole = number == Math.rint(number) && Math.abs(number) <= 0x1p53;
     return whole ? JSON.numberNode((long) number) : JSON.numberNode(number);

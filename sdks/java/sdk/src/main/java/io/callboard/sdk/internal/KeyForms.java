@@ -5,7 +5,10 @@ import java.nio.BufferUnderflowException;
 import java.nio.ByteBuffer;
 import java.util.HexFormat;
 
-/** Private keys as other languages take them, too: Java reads only PKCS #8, which names the kind of key around it. */
+/**
+ * Converts PKCS #1 (RSA) and SEC 1 (EC) private keys to PKCS #8, the only format that Java reads. The other SDKs accept
+ * all three.
+ */
 final class KeyForms {
   private static final int SEQUENCE = 0x30;
   private static final int OCTETS = 0x04;
@@ -17,12 +20,12 @@ final class KeyForms {
   private KeyForms() {}
 
   /**
-   * The key in PKCS #8.
+   * Returns the key in PKCS #8 format.
    *
-   * @param label what its PEM block is called
-   * @param key what the block holds
+   * @param label the label of the PEM block
+   * @param key the decoded content of the PEM block
    * @return the bytes
-   * @throws IllegalArgumentException if the key is damaged
+   * @throws IllegalArgumentException if the key is malformed
    */
   static byte[] pkcs8(String label, byte[] key) {
     return switch (label) {
@@ -36,7 +39,7 @@ final class KeyForms {
     return element(SEQUENCE, joined(VERSION, element(SEQUENCE, kind), element(OCTETS, key)));
   }
 
-  /** The curve that an EC key names behind its number. */
+  /** Extracts the curve identifier, which follows the private value in a SEC 1 key. */
   private static byte[] curve(byte[] key) {
     try {
       ByteBuffer all = ByteBuffer.wrap(key);
@@ -51,7 +54,7 @@ final class KeyForms {
         }
       }
     } catch (BufferUnderflowException e) {
-      throw new IllegalArgumentException("the key names no curve");
+      throw new IllegalArgumentException("the EC key does not specify a curve");
     }
   }
 

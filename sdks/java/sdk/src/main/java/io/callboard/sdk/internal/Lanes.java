@@ -8,21 +8,23 @@ import java.util.Queue;
 import java.util.concurrent.Executor;
 
 /**
- * Keeps the runs of one activation behind each other, while different activations run at the same time. A lane exists
- * only as long as something runs in it.
+ * Executes the runs of one activation sequentially, and those of different activations concurrently. An activation has
+ * a queue only while one of its runs is executing.
  */
 final class Lanes {
   private record Lane(ActorId actor, long activation) {}
 
   private final Executor executor;
-  /** What waits behind the run of a lane. An absent lane is idle. */
+  /** The runs that are waiting, by activation. An idle activation has no entry. */
   private final Map<Lane, Queue<Runnable>> busy = new HashMap<>();
 
   Lanes(Executor executor) {
     this.executor = executor;
   }
 
-  /** Starts a run now or behind those before it. It must end by calling {@link #over}. */
+  /**
+   * Starts a run, or queues it behind the activation's earlier runs. The run must call {@link #over} when it finishes.
+   */
   void submit(ActorId actor, long activation, Runnable run) {
     synchronized (busy) {
       Lane lane = new Lane(actor, activation);
@@ -36,7 +38,7 @@ final class Lanes {
     executor.execute(run);
   }
 
-  /** The run of this lane has ended. */
+  /** Marks the activation's current run as finished, and starts the next one. */
   void over(ActorId actor, long activation) {
     Runnable following;
     synchronized (busy) {

@@ -7,9 +7,9 @@ import io.grpc.netty.shaded.io.netty.channel.socket.nio.NioSocketChannel;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 
-/** A connection to one node, on the event loop of its owner. */
+/** A gRPC channel to one node, served by the event loop of the host or client. */
 public final class Link {
-  /** Longest wait for a connection. */
+  /** The connect timeout. */
   static final int CONNECT_TIMEOUT_MS = 5_000;
   private static final int INBOUND_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -18,14 +18,14 @@ public final class Link {
   private final ManagedChannel channel;
 
   /**
-   * Prepares a connection; it is made when the first stream needs it.
+   * Creates the channel, which connects when the first stream is opened.
    *
-   * @param loop serves the connection
-   * @param access how the node is reached
+   * @param loop the event loop that serves the connection
+   * @param access the connection settings
    * @param address host:port
-   * @param failover true if other nodes can answer in place of this one, so that a silent one is left sooner: early
-   *     enough for its calls to be answered inside the default timeout
-   * @throws IllegalArgumentException if the address is none, or would get a token in the clear
+   * @param failover true if the client has other nodes. Keepalive then detects an unresponsive node early enough to
+   *     retry its calls within the default timeout
+   * @throws IllegalArgumentException if the address is invalid, or the token would be sent without TLS
    */
   public Link(Loop loop, Access access, String address, boolean failover) {
     this.loop = loop;
@@ -33,7 +33,7 @@ public final class Link {
     Executor direct = Runnable::run;
     NettyChannelBuilder builder = access.channel(address);
     if (Servers.isOnThisMachine(address)) {
-      // A proxy of the environment or of the JVM's properties would look for the node on its own machine.
+      // Bypass any configured proxy, which would resolve a loopback address to its own machine.
       builder.proxyDetector(target -> null);
     }
     channel =
@@ -50,7 +50,7 @@ public final class Link {
   }
 
   /**
-   * The loop that serves the connection.
+   * Returns the event loop that serves the connection.
    *
    * @return never null
    */
@@ -59,7 +59,7 @@ public final class Link {
   }
 
   /**
-   * The node's address.
+   * Returns the node's address.
    *
    * @return host:port
    */
@@ -68,7 +68,7 @@ public final class Link {
   }
 
   /**
-   * The channel.
+   * Returns the gRPC channel.
    *
    * @return never null
    */
@@ -76,7 +76,7 @@ public final class Link {
     return channel;
   }
 
-  /** Lets the next stream connect at once, whatever the channel's own backoff says: ours decides. */
+  /** Resets gRPC's connect backoff, so that only the SDK's own backoff delays the next stream. */
   public void reconnectNow() {
     channel.resetConnectBackoff();
   }

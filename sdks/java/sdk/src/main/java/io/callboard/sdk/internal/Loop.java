@@ -9,25 +9,27 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
 /**
- * The one event loop of a host or a client, which serves all of its connections. All mutable state of links, sessions and
- * transports is touched on it only; code of the user never runs there, because a blocked loop answers no pings.
+ * The single event loop of a host or client, which serves all of its connections. The mutable state of links, sessions
+ * and transports is accessed only on this loop. User code never runs on it, because a blocked loop cannot respond to
+ * pings.
  */
 public final class Loop {
   private static final long BACKOFF_FIRST_MS = 50;
   /**
-   * The longest delay while a node is away. A client with three addresses then finds the node that is back within a second.
+   * The maximum delay while a node is unreachable. With it, a client with three addresses finds a restarted node within
+   * a second.
    */
   private static final long RECONNECT_MAX_MS = 300;
-  /** The longest delay after a node has refused something, such as a call to a full mailbox. */
+  /** The maximum delay after a node has rejected a request, such as a call to a full mailbox. */
   private static final long REFUSED_MAX_MS = 5_000;
 
   private final NioEventLoopGroup group;
   private final EventLoop loop;
 
   /**
-   * Prepares the loop; its thread starts with the first task.
+   * Creates the loop. Its thread starts with the first task.
    *
-   * @param threadName names the thread
+   * @param threadName the name of the thread
    */
   public Loop(String threadName) {
     group = new NioEventLoopGroup(1, new DefaultThreadFactory(threadName, true));
@@ -39,9 +41,10 @@ public final class Loop {
   }
 
   /**
-   * Runs something on the event loop: at once if this is its thread, never if the loop is closed.
+   * Runs a task on the event loop, immediately if called from the loop's thread. The task is dropped if the loop is
+   * closed.
    *
-   * @param task what to run
+   * @param task the task
    */
   public void onLoop(Runnable task) {
     if (loop.inEventLoop()) {
@@ -52,24 +55,24 @@ public final class Loop {
   }
 
   /**
-   * Runs something in the event loop's next tick, so that what accumulates until then goes out together.
+   * Runs a task in the event loop's next tick, so that work that accumulates until then is batched.
    *
-   * @param task what to run
+   * @param task the task
    */
   public void nextTick(Runnable task) {
     try {
       loop.execute(task);
     } catch (RejectedExecutionException closed) {
-      // Whatever belonged to the loop was ended when it was closed.
+      // The loop is closed, and closing it already failed all pending work.
     }
   }
 
   /**
-   * Runs something on the event loop later.
+   * Runs a task on the event loop after a delay.
    *
-   * @param task what to run
-   * @param delayMs how much later, in milliseconds
-   * @return cancels it
+   * @param task the task
+   * @param delayMs the delay in milliseconds
+   * @return a callback that cancels the task
    */
   public Runnable later(Runnable task, long delayMs) {
     try {
@@ -80,17 +83,17 @@ public final class Loop {
     }
   }
 
-  /** Ends the loop. */
+  /** Shuts down the loop. */
   public void close() {
     group.shutdownGracefully(0, 500, TimeUnit.MILLISECONDS);
   }
 
   /**
-   * How long to wait before trying again: exponential with full jitter.
+   * Returns the delay before a retry, using exponential backoff with full jitter.
    *
-   * @param failures how many tries have failed in a row, at least 1
-   * @param refused true if a node answered and refused; false if it is away
-   * @return milliseconds
+   * @param failures the number of consecutive failures, at least 1
+   * @param refused true if the node rejected the request, false if it is unreachable
+   * @return the delay in milliseconds
    */
   public static long backoffMs(int failures, boolean refused) {
     long ceiling = Math.min(refused ? REFUSED_MAX_MS : RECONNECT_MAX_MS, BACKOFF_FIRST_MS << Math.min(failures - 1, 10));

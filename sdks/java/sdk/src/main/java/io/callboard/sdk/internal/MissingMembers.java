@@ -4,15 +4,15 @@ import java.lang.reflect.RecordComponent;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Says which members of an argument have no value, for callers whose call ended in a NullPointerException. */
+/** Lists the null fields of an argument, for the error of a call that failed with a NullPointerException. */
 final class MissingMembers {
   private MissingMembers() {}
 
-  /** A part of a sentence, empty if nothing is missing. */
+  /** Returns a suffix for the error message, or an empty string if no field is null. */
   static String in(Object argument) {
     List<String> missing = new ArrayList<>();
     if (argument != null) {
-      // Actions without an argument have none; only members can be missing.
+      // A null argument is normal for an action that takes none, so only fields are reported.
       collect(argument, "argument", missing);
     }
     return missing.isEmpty() ? "" : " (null or missing: " + String.join(", ", missing) + ")";
@@ -27,7 +27,7 @@ final class MissingMembers {
           component.getAccessor().setAccessible(true);
           collect(component.getAccessor().invoke(value), path + "." + component.getName(), missing);
         } catch (ReflectiveOperationException | RuntimeException e) {
-          // A closed module, or an accessor that throws: the rest is still worth telling.
+          // The module is not open, or the accessor threw. Still report the other fields.
         }
       }
     }

@@ -17,7 +17,7 @@ record NodeFeatures(int protocolMinor) {
   /** The version that added internal actions and named timers. */
   private static final int MINOR_NEEDED = 1;
 
-  /** The reason why these types must not be registered with the node, if there is one. */
+  /** Returns why these types cannot be registered with the node, or empty if they can. */
   Optional<String> unsupported(Register register) {
     List<String> internal = new ArrayList<>();
     for (ActorTypeDefinition type : register.getTypesList()) {
@@ -35,7 +35,7 @@ record NodeFeatures(int protocolMinor) {
             + ". Nothing was registered; upgrade the node");
   }
 
-  /** The outcome, or a failure in its place if the node would ignore its timers. */
+  /** Returns the outcome, or a failure if it sets timers that the node would ignore. */
   TurnOutcome supported(TurnOutcome outcome) {
     if (protocolMinor < MINOR_NEEDED
         && outcome instanceof TurnOutcome.Replied replied

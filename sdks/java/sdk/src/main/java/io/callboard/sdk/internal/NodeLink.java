@@ -10,36 +10,38 @@ import java.util.Set;
 import java.util.concurrent.Executor;
 
 /**
- * Keeps a host connected to one node: one session after the other for as long as the {@link HostRunner} wants the node.
- * Lives on the event loop.
+ * Keeps a host connected to one node by opening a new session whenever one ends, until the {@link HostRunner} drains
+ * the link. Confined to the event loop.
  */
 final class NodeLink implements HostSession.Owner {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
 
-  /** What the host is told, on the event loop. */
+  /** Callbacks for the host. They run on the event loop. */
   interface Owner {
-    /** How many turns to ask for in the Hello of a new session. */
+    /** Returns the credits to announce in the Hello of a new session. */
     int credits();
 
-    /** The node answered. False if another link serves it. */
+    /** Called when the node replies to Hello. Returns false if another link already serves the node. */
     boolean welcomed(NodeLink link, Welcome welcome);
 
-    /** A node told who belongs to the cluster. */
+    /** Called when a node reports the cluster's membership. */
     void topology(Topology topology);
 
-    /** The node took the types. */
+    /** Called when the node has accepted the registration. */
     void registered(NodeLink link);
 
-    /** There is no session any more; {@code answered} if the node had welcomed it. */
+    /** Called when a session has ended. {@code answered} is true if the node had sent Welcome. */
     void lost(NodeLink link, boolean answered);
 
-    /** A session could not even be begun. */
+    /** Called when a session could not be created. */
     void failed(NodeLink link);
 
-    /** The node refused the host for good. True if that ends the host, false to keep trying. */
+    /**
+     * Called when the node has rejected the host permanently. Returns true to stop the host, or false to keep retrying.
+     */
     boolean refused(NodeLink link, CallException cause);
 
-    /** The link has ended. */
+    /** Called when the link has finished draining. */
     void ended(NodeLink link);
   }
 
@@ -55,7 +57,7 @@ final class NodeLink implements HostSession.Owner {
   private String problem = "not connected yet";
   private int failures;
   private boolean answered;
-  /** Why there was no session, for each reason since the last one. */
+  /** The failure reasons that were logged since the last successful session. */
   private final Set<String> complaints = new HashSet<>();
   private boolean draining;
   private boolean over;
@@ -79,12 +81,12 @@ final class NodeLink implements HostSession.Owner {
     return address;
   }
 
-  /** Why there is no session; null while the node may send turns. */
+  /** Returns why there is no session, or null while the session is ready. */
   String problem() {
     return problem;
   }
 
-  /** True while the node has greeted the host and the host is not leaving it. */
+  /** Returns true if the node has sent Welcome and the link is not draining. */
   boolean isLive() {
     return answered && !draining;
   }
@@ -95,7 +97,7 @@ final class NodeLink implements HostSession.Owner {
     }
   }
 
-  /** Opens the first session. */
+  /** Opens a session. */
   void connect() {
     pendingConnect = null;
     try {
@@ -113,7 +115,7 @@ final class NodeLink implements HostSession.Owner {
     session.open();
   }
 
-  /** Takes no more turns, finishes those that came within the drain timeout, and ends. */
+  /** Stops accepting turns, waits up to the drain timeout for the accepted ones, and closes the link. */
   void drain() {
     if (draining) {
       return;
@@ -177,9 +179,10 @@ final class NodeLink implements HostSession.Owner {
 
   private void again(CallException cause, boolean refused) {
     failures++;
-    // Once is enough for a node that stays away, but one that came back may refuse the host's new key.
+    // Warn once per reason. A node that stays down is logged once, but a new reason, such as a rejected API key, is
+    // logged again.
     System.Logger.Level level = complaints.add(cause.reason()) ? System.Logger.Level.WARNING : System.Logger.Level.DEBUG;
-    LOG.log(level, "no session with {0} ({1}); connecting again until it works", address, cause.getMessage());
+    LOG.log(level, "no session with {0} ({1}); reconnecting", address, cause.getMessage());
     pendingConnect = loop.later(this::connect, Loop.backoffMs(failures, refused));
   }
 

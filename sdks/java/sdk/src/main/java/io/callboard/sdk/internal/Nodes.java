@@ -10,14 +10,14 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * The nodes that a client knows, and the one that it uses. Any node takes any call, so a client stays with one until that
- * one cannot answer, and then goes on to the next. Clients begin at different nodes, which spreads them. Lives on the
- * event loop.
+ * Selects which of a client's nodes receives its calls. Any node accepts any call, so the client uses one node until it
+ * becomes unavailable, and then fails over to the next. The first node is chosen at random to spread the load. Confined
+ * to the event loop.
  *
- * @param <T> what the client keeps for each node
+ * @param <T> the type of the connection to a node
  */
 public final class Nodes<T> {
-  /** Reasons that are the node's own: another one may well answer. */
+  /** The error reasons that are specific to one node, and therefore cause a failover. */
   private static final Set<String> LEAVES =
       Set.of("CONNECTION_LOST", "SHUTTING_DOWN", "LEASE_LOST", "NOT_OWNER", "STORE_UNAVAILABLE");
 
@@ -26,11 +26,11 @@ public final class Nodes<T> {
   private int current;
 
   /**
-   * The nodes at these addresses.
+   * Creates the selector.
    *
    * @param addresses at least one host:port
-   * @param open prepares what is kept for a node, called once for each, here and now: an address that is none is refused
-   *     before any call
+   * @param open creates the connection object for an address. It is called for all addresses immediately, so that an
+   *     invalid address is rejected before the first call
    */
   public Nodes(List<String> addresses, Function<String, T> open) {
     this.addresses = List.copyOf(addresses);
@@ -39,7 +39,7 @@ public final class Nodes<T> {
   }
 
   /**
-   * The node in use.
+   * Returns the address of the current node.
    *
    * @return host:port
    */
@@ -48,31 +48,32 @@ public final class Nodes<T> {
   }
 
   /**
-   * The connection to the node in use. It is kept when the client moves on, for the calls that the node has taken.
+   * Returns the connection to the current node. It stays open after a failover, for the calls that the node has
+   * accepted.
    *
-   * @return what was prepared for it
+   * @return the connection
    */
   public T connection() {
     return opened.get(address());
   }
 
   /**
-   * Goes on to the next node if the error is the node's own.
+   * Fails over to the next node if the error is specific to the current node.
    *
-   * @param address where the error came from
+   * @param address the address of the node that returned the error
    * @param error the error
    */
   public void failed(String address, CallException error) {
-    // Many calls fail together when a node goes; only the first of them moves the client.
+    // Many calls fail together when a node goes down. Only the first failure causes a failover.
     if (address.equals(address()) && !error.fromActor() && LEAVES.contains(error.reason())) {
       current = (current + 1) % addresses.size();
     }
   }
 
   /**
-   * Does something to every connection.
+   * Applies an action to every connection.
    *
-   * @param action what to do
+   * @param action the action
    */
   public void each(Consumer<T> action) {
     opened.values().forEach(action);

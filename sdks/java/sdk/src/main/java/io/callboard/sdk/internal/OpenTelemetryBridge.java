@@ -16,10 +16,10 @@ import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
 
-/** What {@link Telemetry} does where the API of OpenTelemetry is there. */
+/** The implementation of {@link Telemetry} that is used when the OpenTelemetry API is on the class path. */
 final class OpenTelemetryBridge {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.sdk");
-  /** The form that nodes read, whatever propagators the program has. */
+  /** Nodes read the W3C format, regardless of the propagators that the program has configured. */
   private static final W3CTraceContextPropagator W3C = W3CTraceContextPropagator.getInstance();
 
   private static final Callable<Boolean> HAS_GLOBAL = hasGlobal();
@@ -39,7 +39,10 @@ final class OpenTelemetryBridge {
 
   private OpenTelemetryBridge() {}
 
-  /** Whoever asks for the global instance before the program has set it makes it one that does nothing, for good. */
+  /**
+   * Returns a check for whether the global instance is set. Getting the instance before the program sets it would
+   * permanently install a no-op instance.
+   */
   private static Callable<Boolean> hasGlobal() {
     if (ClassLoader.getSystemResource("io/opentelemetry/javaagent/OpenTelemetryAgent.class") != null) {
       return () -> true;
@@ -77,8 +80,8 @@ final class OpenTelemetryBridge {
   }
 
   /**
-   * Where the program has no global instance, the node's span stands in for the turn's: spans of instances that the program
-   * keeps to itself hang under that.
+   * Starts the span of a turn. Without a global instance, uses the node's span instead, so that spans from the
+   * program's own instances become its children.
    */
   static Telemetry.TurnSpan begin(TurnInput input) {
     Turn turn = input.turn();
@@ -87,7 +90,7 @@ final class OpenTelemetryBridge {
       if (!traces && !turn.containsMetadata("traceparent")) {
         return null;
       }
-      // Not the current context: that is whatever the thread did before.
+      // Start from the root, because the current context is left over from the thread's previous task.
       Context parent = W3C.extract(Context.root(), turn.getMetadataMap(), ENTRIES);
       if (!traces) {
         return new Begun(parent);
@@ -106,8 +109,8 @@ final class OpenTelemetryBridge {
               .setAttribute("callboard.attempt", turn.getAttempt())
               .startSpan();
       return new Begun(parent.with(span));
-    } catch (Exception | LinkageError e) { // Samplers and processors are the user's code, and cost no turn.
-      LOG.log(System.Logger.Level.DEBUG, "the span of a turn could not be begun", e);
+    } catch (Exception | LinkageError e) { // Samplers and processors are user code, and must not fail the turn.
+      LOG.log(System.Logger.Level.DEBUG, "failed to start the span of a turn", e);
       return null;
     }
   }
@@ -142,8 +145,8 @@ final class OpenTelemetryBridge {
           span.setAttribute("error.type", "CANCELLED").setStatus(StatusCode.ERROR, "CANCELLED");
         }
         span.end();
-      } catch (RuntimeException | LinkageError e) { // As above.
-        LOG.log(System.Logger.Level.DEBUG, "the span of a turn could not be ended", e);
+      } catch (RuntimeException | LinkageError e) { // Span processors are user code, and must not fail the turn.
+        LOG.log(System.Logger.Level.DEBUG, "failed to end the span of a turn", e);
       }
     }
   }

@@ -5,27 +5,27 @@ import java.util.Objects;
 import java.util.function.Function;
 import java.util.stream.Stream;
 
-/** Lists that nodes give a page at a time. */
+/** Turns paginated responses into lazy streams. */
 public final class Pages {
   private Pages() {}
 
   /**
    * One page.
    *
-   * @param items what is on it
-   * @param next where the next page begins; null if there is none
+   * @param items the items of the page
+   * @param next the cursor of the next page; null if there is none
    * @param <T> the type of the items
-   * @param <K> what says where a page begins
+   * @param <K> the type of the cursor
    */
   public record Page<T, K>(List<T> items, K next) {}
 
   /**
-   * All items. A page is asked for when the stream comes to it.
+   * Returns a stream of all items, which fetches each page when it is needed.
    *
-   * @param first where the first page begins
-   * @param load asks for the page that begins there
+   * @param first the cursor of the first page
+   * @param load fetches the page at a cursor
    * @param <T> the type of the items
-   * @param <K> what says where a page begins
+   * @param <K> the type of the cursor
    * @return the items in their order
    */
   public static <T, K> Stream<T> stream(K first, Function<K, Page<T, K>> load) {
@@ -37,10 +37,10 @@ public final class Pages {
   }
 
   /**
-   * A page token, where empty says that there are no more pages.
+   * Converts a page token to a cursor. An empty token means that there are no more pages.
    *
    * @param token the token
-   * @return null if it is empty
+   * @return the token, or null if it is empty
    */
   public static String more(String token) {
     return token.isEmpty() ? null : token;

@@ -22,13 +22,14 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * A file with certificates or a key, whatever else it says and however its lines end.
+ * A PEM file with certificates or a private key. Text outside the PEM blocks is ignored, and any line ending is
+ * accepted.
  *
  * @param name the option or variable that names the file
- * @param path where it is
+ * @param path the path of the file
  */
 record PemFile(String name, String path) {
-  /** Several times the certificates of all public authorities. */
+  /** Several times the size of a bundle of all public CA certificates. */
   private static final int BYTES_MAX = 4 * 1024 * 1024;
   private static final Pattern BLOCK = Pattern.compile("-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \\1-----", Pattern.DOTALL);
 
@@ -38,7 +39,7 @@ record PemFile(String name, String path) {
     }
   }
 
-  /** The certificates, at least one. */
+  /** Returns the certificates, and throws if there are none. */
   List<X509Certificate> certificates() {
     List<X509Certificate> found = new ArrayList<>();
     for (Block block : blocks()) {
@@ -47,7 +48,7 @@ record PemFile(String name, String path) {
       }
     }
     if (found.isEmpty()) {
-      throw wrong("holds no certificate (-----BEGIN CERTIFICATE-----)", null);
+      throw wrong("contains no certificate (-----BEGIN CERTIFICATE-----)", null);
     }
     return found;
   }
@@ -57,24 +58,24 @@ record PemFile(String name, String path) {
       InputStream bytes = new ByteArrayInputStream(block.bytes());
       return (X509Certificate) CertificateFactory.getInstance("X.509").generateCertificate(bytes);
     } catch (CertificateException | IllegalArgumentException e) {
-      throw wrong("holds a certificate that is damaged", e);
+      throw wrong("contains a malformed certificate", e);
     }
   }
 
-  /** The private key. */
+  /** Returns the private key. */
   PrivateKey key() {
     for (Block block : blocks()) {
       if (block.label().endsWith("PRIVATE KEY")) {
         return key(block);
       }
     }
-    throw wrong("holds no key (-----BEGIN PRIVATE KEY-----)", null);
+    throw wrong("contains no private key (-----BEGIN PRIVATE KEY-----)", null);
   }
 
   private PrivateKey key(Block block) {
-    // Older files say it inside the block.
+    // The legacy format marks encryption with a header inside the block.
     if (block.label().startsWith("ENCRYPTED") || block.text().contains("Proc-Type:")) {
-      throw wrong("is encrypted; `openssl pkey -in " + path + "` writes the key without its password", null);
+      throw wrong("is encrypted; decrypt it with `openssl pkey -in " + path + "`", null);
     }
     try {
       PKCS8EncodedKeySpec spec = new PKCS8EncodedKeySpec(KeyForms.pkcs8(block.label(), block.bytes()));
@@ -82,14 +83,14 @@ record PemFile(String name, String path) {
         try {
           return KeyFactory.getInstance(algorithm).generatePrivate(spec);
         } catch (InvalidKeySpecException e) {
-          // It is one of another kind.
+          // The key uses another algorithm. Try the next one.
         }
       }
     } catch (GeneralSecurityException | IllegalArgumentException e) {
-      // The cause could quote what it could not read.
-      throw wrong("holds a key that is damaged", null);
+      // Omit the cause, because its message could contain key material.
+      throw wrong("contains a malformed key", null);
     }
-    throw wrong("holds a key that is damaged, or neither RSA nor EC", null);
+    throw wrong("contains a key that is malformed, or neither RSA nor EC", null);
   }
 
   private List<Block> blocks() {
@@ -115,18 +116,18 @@ record PemFile(String name, String path) {
       throw wrong("is empty", null);
     }
     if (bytes.length > BYTES_MAX) {
-      throw wrong("has more than " + BYTES_MAX + " bytes and is no PEM file", null);
+      throw wrong("is larger than " + BYTES_MAX + " bytes, which is too large for a PEM file", null);
     }
     return new String(bytes, charset(bytes));
   }
 
-  /** What counts is ASCII, in one byte each or, as the shell of Windows writes it, in two. */
+  /** Detects the encoding. PEM is ASCII, but Windows PowerShell writes it as UTF-16 with a byte order mark. */
   private static Charset charset(byte[] bytes) {
     int mark = bytes.length < 2 ? 0 : (bytes[0] & 0xFF) << 8 | bytes[1] & 0xFF;
     return mark == 0xFFFE || mark == 0xFEFF ? StandardCharsets.UTF_16 : StandardCharsets.ISO_8859_1;
   }
 
-  /** An error that names the file. */
+  /** Returns an exception whose message includes the option and the path. */
   IllegalArgumentException wrong(String what, Exception cause) {
     String why = cause == null ? "" : ": " + cause.getMessage();
     return new IllegalArgumentException(name + ": the file " + path + " " + what + why, cause);

@@ -5,30 +5,33 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 
-/** Who outside made the call that a turn serves. It travels in the turn's metadata, where only nodes can write it. */
+/**
+ * Reads and writes the principal of the original caller. It is stored in a metadata entry of the turn that only nodes
+ * can set.
+ */
 public final class Principals {
   private static final String ENTRY = "callboard-principal";
-  /** What a node calls those who said nothing, if it lets them in. */
+  /** The principal that a node assigns to an admitted caller without credentials. */
   private static final String ANONYMOUS = "anonymous";
 
   private Principals() {}
 
   /**
-   * Whom a turn serves.
+   * Returns the principal of a turn.
    *
-   * @param metadata the turn's, as the node sent it
-   * @return empty if nobody is known
+   * @param metadata the turn's metadata, as sent by the node
+   * @return the principal, or empty if it is unknown
    */
   public static Optional<String> of(Map<String, String> metadata) {
     return Optional.ofNullable(metadata.get(ENTRY)).filter(name -> !name.isEmpty() && !name.equals(ANONYMOUS));
   }
 
   /**
-   * Metadata as a node passes it on: whom the call serves, whatever the caller wrote.
+   * Sets the principal entry as a node does, overwriting any value from the caller.
    *
-   * @param metadata the caller's
-   * @param principal who made the call; empty if nobody is known
-   * @return not modifiable
+   * @param metadata the caller's metadata
+   * @param principal the principal; empty if it is unknown
+   * @return the resulting metadata, which must not be modified
    */
   public static Map<String, String> with(Map<String, String> metadata, Optional<String> principal) {
     if (principal.isEmpty() && !metadata.containsKey(ENTRY)) {

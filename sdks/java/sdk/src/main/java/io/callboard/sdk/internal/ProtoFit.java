@@ -19,15 +19,15 @@ import java.util.stream.Stream;
  * an error. A state that was written with another schema would then be read, and stored again, with wrong values.
  */
 final class ProtoFit {
-  /** Messages that are nested deeper are refused, as the parser refuses them. */
+  /** The maximum nesting depth, which matches the limit of the protobuf parser. */
   private static final int DEPTH_MAX = 100;
 
   /** A stored value: a Long for a varint, a ByteString, or an UnknownFieldSet for a group. */
   private record Stored(int wireType, Object data) {}
 
-  /** Values that a parser would drop or change, each as a clause with its path. */
+  /** Descriptions of the values that a parser would drop or change, each with its path. */
   private final List<String> conflicts = new ArrayList<>();
-  /** Unknown fields that a declared field without a value could have held: they may have been renumbered. */
+  /** Unknown fields whose wire type matches an unset declared field, which suggests that the field was renumbered. */
   private final List<String> moved = new ArrayList<>();
 
   private final List<String> unknown = new ArrayList<>();
@@ -36,12 +36,12 @@ final class ProtoFit {
     message(type, data, "state", 0);
   }
 
-  /** Why the parsed message may differ from the one that was written; empty if it does not. */
+  /** Returns why the parsed message may differ from the stored one, or empty if the bytes are compatible. */
   Optional<String> problem() {
     return Stream.concat(conflicts.stream(), moved.stream()).findFirst();
   }
 
-  /** Stored fields whose number is neither declared nor reserved. */
+  /** Returns the stored fields whose number is neither declared nor reserved. */
   List<String> unknown() {
     return unknown;
   }
@@ -122,7 +122,7 @@ final class ProtoFit {
     return wireType == field.getLiteType().getWireType() || wireType == WireFormat.WIRETYPE_LENGTH_DELIMITED && field.isPackable();
   }
 
-  /** Whether a scalar field can hold a stored value, or each value of a packed list. */
+  /** Returns whether a scalar field can represent a stored value, or every value of a packed list. */
   private static boolean holds(FieldDescriptor field, Stored value) {
     if (!(value.data() instanceof ByteString bytes)) {
       return value.wireType() != WireFormat.WIRETYPE_VARINT || isInRange(field, (Long) value.data());

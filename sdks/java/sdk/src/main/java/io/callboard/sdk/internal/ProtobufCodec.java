@@ -12,7 +12,7 @@ import java.util.Map;
 import java.util.Optional;
 
 /**
- * Protobuf messages of one type.
+ * The codec for protobuf messages of one type.
  *
  * @param <M> the type
  */
@@ -24,7 +24,7 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
   private final String typeName;
 
   /**
-   * A codec.
+   * Creates the codec.
    *
    * @param prototype the type's default instance
    */
@@ -44,10 +44,10 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
   }
 
   /**
-   * A message as it travels.
+   * Encodes a message as a payload.
    *
    * @param message any message
-   * @return its bytes with their type
+   * @return the bytes with their content type and type URL
    */
   public static Payload payload(Message message) {
     return Payload.newBuilder()
@@ -58,7 +58,7 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
   }
 
   /**
-   * Whether a payload holds a protobuf message.
+   * Returns whether a payload contains a protobuf message.
    *
    * @param payload the payload
    * @return false for JSON, other bytes and no value
@@ -87,21 +87,21 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
     }
   }
 
-  /** How a payload differs from this type; empty unless it would be parsed as one. */
+  /** Compares a payload with this message type. Returns empty if the payload would not be parsed as this type. */
   Optional<ProtoFit> fit(Payload payload) {
     String given = payload.getTypeUrl().substring(payload.getTypeUrl().lastIndexOf('/') + 1);
     boolean parsed = isMessage(payload) && (given.isEmpty() || given.equals(typeName));
     return parsed ? Optional.of(new ProtoFit(prototype.getDescriptorForType(), payload.getData())) : Optional.empty();
   }
 
-  /** The file that declares the messages. */
+  /** Returns the file that declares the message type. */
   FileDescriptor file() {
     return prototype.getDescriptorForType().getFile();
   }
 
   /**
-   * What a turn left, with the fields that this version does not know. Messages keep them when they are changed; one that was
-   * built anew has lost them.
+   * Returns {@code next} with the unknown fields of {@code before}. A message that was modified through its builder
+   * keeps unknown fields, but one that was built from scratch has lost them.
    */
   static Message carry(Message before, Message next) {
     Message.Builder changed = null;

@@ -2,18 +2,18 @@ package io.callboard.sdk.internal;
 
 import io.grpc.MethodDescriptor;
 
-/** Asks a node something that may be asked again, and waits for the answer. */
+/** Sends idempotent requests to a node and waits for the responses. */
 @FunctionalInterface
 public interface Queries {
   /**
-   * Asks, with the client's timeout.
+   * Sends a request with the client's timeout.
    *
    * @param method the method
    * @param request the request
    * @param <Q> the request's type
    * @param <P> the response's type
    * @return the response
-   * @throws io.callboard.sdk.CallException if there is none
+   * @throws io.callboard.sdk.CallException if the request fails
    */
   <Q, P> P ask(MethodDescriptor<Q, P> method, Q request);
 }

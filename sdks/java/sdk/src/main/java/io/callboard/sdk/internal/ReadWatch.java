@@ -9,18 +9,18 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
- * Watches actions that only read for changes of a state that can be changed in place. Nobody stores them, and an action may make
- * them for its answer alone, so they are no error: the log says once that they are dropped.
+ * Detects read-only actions that modify a mutable state in place. Such changes are never stored, and an action may make
+ * them just to build its reply. They are therefore not an error, and only one warning is logged per action.
  */
 final class ReadWatch {
-  /** An action is watched in so many turns: each costs as much as writing the state twice. */
+  /** The number of turns that are checked per action. Each check encodes the state twice. */
   private static final int TURNS = 100;
 
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
 
   private final Map<String, AtomicInteger> left = new ConcurrentHashMap<>();
 
-  /** What a state says before a reading action has it; null if this turn is not watched. */
+  /** Encodes the state before a read-only action runs. Returns null if this turn is not checked. */
   <S> Payload before(TurnInput input, Codec<S> codec, S state) {
     if (!codec.mutable() || state == null || left(input).getAndDecrement() <= 0) {
       return null;
@@ -28,7 +28,7 @@ final class ReadWatch {
     return written(codec, state);
   }
 
-  /** Says of a reading action that it changed the state, if it did. */
+  /** Logs a warning if the read-only action changed the state. */
   <S> void after(TurnInput input, Codec<S> codec, S state, Payload before) {
     Payload after = before == null ? null : written(codec, state);
     String changed = after == null || after.equals(before) ? null : ChangedMember.between(before, after);
@@ -36,8 +36,8 @@ final class ReadWatch {
       left(input).set(0);
       LOG.log(
           System.Logger.Level.WARNING,
-          input.self() + " " + input.turn().getAction() + " only reads, so its change of state" + changed
-              + " is dropped: define it with action(...) to keep it, or change a copy");
+          input.self() + " " + input.turn().getAction() + " is read-only, so its change to state" + changed
+              + " is discarded: define it with action(...) to keep the change, or modify a copy");
     }
   }
 
@@ -49,7 +49,7 @@ final class ReadWatch {
     try {
       return codec instanceof JsonCodec<S> json ? json.write(state) : codec.encode(state);
     } catch (RuntimeException e) {
-      // What cannot be written was not stored either; whoever stores it hears of it.
+      // Skip the check. The encoding error is reported when a turn tries to store this state.
       return null;
     }
   }

@@ -3,7 +3,7 @@ package io.callboard.sdk.internal;
 import java.util.HashSet;
 import java.util.Set;
 
-/** Remembers the newest ids it was given, up to a number. Used on the event loop only. */
+/** A bounded set of the most recently added ids. Confined to the event loop. */
 final class RecentIds {
   private final long[] ring;
   private final Set<Long> ids;
@@ -15,7 +15,7 @@ final class RecentIds {
     ids = new HashSet<>(size * 2);
   }
 
-  /** Remembers an id. Answers false if it is remembered already. */
+  /** Adds an id. Returns false if the set already contains it. */
   boolean add(long id) {
     if (!ids.add(id)) {
       return false;

@@ -15,7 +15,10 @@ import java.util.List;
 
 /** Builds the message with which a host registers its types, including proto descriptors and JSON schemas. */
 public final class Registration {
-  /** A node refuses a type with more than this. Applied to the whole host, it also keeps the message within its limit. */
+  /**
+   * A node rejects a type whose schemas exceed this size. Applying the limit to the whole host also keeps the message
+   * small enough.
+   */
   private static final int SCHEMA_BYTES_MAX = 1024 * 1024;
 
   private final List<FileDescriptor> files = new ArrayList<>();
@@ -53,7 +56,7 @@ public final class Registration {
     return out;
   }
 
-  /** The node takes no type that names a message without its file. */
+  /** Adds the codec's proto file. The node rejects a type that refers to a message without its descriptor. */
   private void addFile(Codec<?> codec) {
     if (codec instanceof ProtobufCodec<?> messages) {
       files.add(messages.file());

@@ -14,14 +14,15 @@ public final class Replies {
   private Replies() {}
 
   /**
-   * Decodes a reply. One that cannot be read is an error of the call, because its caller and its actor disagree.
+   * Decodes a reply. A failure is reported as a call error, because it means that the caller and the actor disagree on
+   * the type.
    *
-   * @param target who replied
-   * @param action to which action
+   * @param target the actor that replied
+   * @param action the action that was called
    * @param reply the reply
    * @param <O> the type of the reply
    * @return the value
-   * @throws CallException if it cannot be read
+   * @throws CallException if the reply cannot be decoded
    */
   public static <O> O decode(ActorId target, Action<?, O> action, Payload reply) {
     try {
@@ -36,10 +37,10 @@ public final class Replies {
   }
 
   /**
-   * Hands reply metadata to the caller that asked for it.
+   * Passes reply metadata to the call's listener, if it has one.
    *
-   * @param options how it called
-   * @param entries what the action attached
+   * @param options the call options
+   * @param entries the reply metadata
    */
   public static void tell(CallOptions options, Map<String, String> entries) {
     if (!entries.isEmpty()) {

@@ -3,14 +3,14 @@ package io.callboard.sdk.internal;
 import java.util.UUID;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** Makes request ids: UUIDs of version 7, whose order is the order of time. */
+/** Generates request ids. They are version 7 UUIDs, which sort by time. */
 public final class RequestIds {
   private RequestIds() {}
 
   /**
-   * A new id.
+   * Generates an id.
    *
-   * @param unixMs the time that it begins with
+   * @param unixMs the timestamp to embed in the id
    * @return the id
    */
   public static String next(long unixMs) {

@@ -10,23 +10,26 @@ import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
 import io.callboard.type.v1.Payload;
 
-/** Sees to it that no result goes out which the node would not take: such a turn fails, and its caller is told why. */
+/**
+ * Checks results against the node's size limits before they are sent. A turn with an oversized result fails with an
+ * error that explains the limit.
+ */
 public final class ResultLimits {
-  /** What a result needs beside reply, state and workflow: ids, headers, tags. */
+  /** The space reserved in a result for ids, metadata and tags. */
   private static final int RESULT_BYTES_EXTRA = 64 * 1024;
 
-  /** Largest argument, reply or message that a node takes if it does not say otherwise. */
+  /** A node's default size limit for an argument, reply or message. */
   public static final int PAYLOAD_BYTES_MAX = 4 * 1024 * 1024;
 
   private ResultLimits() {}
 
   /**
-   * What an argument that no node would take is refused with, before it is sent.
+   * Checks the size of an argument before it is sent.
    *
    * @param argument the argument
-   * @param limit its largest size; 0 for none
-   * @param call names the call
-   * @return PAYLOAD_TOO_LARGE; null if the argument fits
+   * @param limit the maximum size in bytes; 0 for no limit
+   * @param call a description of the call, for the error message
+   * @return a PAYLOAD_TOO_LARGE error, or null if the argument is within the limit
    */
   public static CallException ofArgument(Payload argument, int limit, String call) {
     if (!tooLarge(argument, limit)) {
@@ -35,12 +38,12 @@ public final class ResultLimits {
     return new CallException(
         ErrorCode.INVALID_ARGUMENT,
         "PAYLOAD_TOO_LARGE",
-        "the argument of " + call + " has " + size(argument) + " bytes and a node takes " + limit
-            + "; nothing was sent, split it or store it elsewhere and send where it is",
+        "the argument of " + call + " has " + size(argument) + " bytes, but the limit is " + limit
+            + "; nothing was sent. Split the argument, or store it elsewhere and send a reference",
         RetryAdvice.NEVER);
   }
 
-  /** What an action gets that hands over more than the node takes. */
+  /** Returns the exception that is thrown to an action when it exceeds a size limit. */
   static CallException overLimit(String reason, String what, long bytes, int limit) {
     return Wire.exception(refused(reason, what, bytes, limit).error());
   }
@@ -48,9 +51,9 @@ public final class ResultLimits {
   /**
    * Checks the sizes of a result.
    *
-   * @param outcome how a turn ended
-   * @param limits those of the session
-   * @return the outcome itself, or a failure if a part of it or the whole is over a limit
+   * @param outcome the outcome of the turn
+   * @param limits the limits of the session
+   * @return the same outcome, or a failure if it exceeds a limit
    */
   public static TurnOutcome fitting(TurnOutcome outcome, Limits limits) {
     if (!(outcome instanceof TurnOutcome.Replied replied)) {
@@ -111,7 +114,7 @@ public final class ResultLimits {
 
   private static TurnOutcome.Failed refused(String reason, String what, long bytes, int limit) {
     String message =
-        "the " + what + " has " + bytes + " bytes and the node takes " + limit
+        "the " + what + " has " + bytes + " bytes, but the node's limit is " + limit
             + "; the turn had no effect, and a retry fails the same way: " + remedy(reason);
     ErrorCode code = reason.startsWith("STATE") ? ErrorCode.FAILED_PRECONDITION : ErrorCode.INVALID_ARGUMENT;
     return new TurnOutcome.Failed(Wire.refusal(code, reason, message), null);

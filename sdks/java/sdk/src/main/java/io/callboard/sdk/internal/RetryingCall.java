@@ -10,29 +10,29 @@ import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
- * One logical call: attempts with the same request id until there is an outcome, the error is final, or time is up.
- * Lives on the event loop; its future may be cancelled from any thread.
+ * One logical call. It makes attempts with the same request id until it has an outcome, a final error or a timeout.
+ * Confined to the event loop, except that its future may be cancelled from any thread.
  *
- * @param <R> what the call answers
+ * @param <R> the type of the response
  */
 final class RetryingCall<R> {
-  /** No retry later than this after the call was first made: the server keeps outcomes for twice as long. */
+  /** The maximum age of a call that is still retried. The server keeps outcomes for twice as long. */
   static final long HORIZON_MS = 5 * 60 * 1_000;
-  /** How much longer than its timeout a call is waited for, so that the node, which knows why, answers first. */
+  /** Extra time to wait after the timeout, so that the node's more specific error can arrive first. */
   static final long GRACE_MS = 500;
 
   /**
    * Makes one attempt.
    *
-   * @param <R> what the call answers
+   * @param <R> the type of the response
    */
   interface Sender<R> {
     /**
      * Sends the call, on the event loop.
      *
      * @param remainingMs how much time is left, at least 1
-     * @param done told the reply or the error, on the event loop, at most once
-     * @return gives the attempt up
+     * @param done called at most once with the reply or the error, on the event loop
+     * @return a callback that cancels the attempt
      */
     Runnable send(long remainingMs, BiConsumer<R, CallException> done);
   }
@@ -40,7 +40,7 @@ final class RetryingCall<R> {
   /**
    * Makes one attempt of a call that must follow another one.
    *
-   * @param <R> what the call answers
+   * @param <R> the type of the response
    */
   interface OrderedSender<R> {
     /** Like {@link Sender#send}. {@code after} is the request id of the predecessor, or empty. */
@@ -52,7 +52,7 @@ final class RetryingCall<R> {
     CallQueue.Call enqueue(Consumer<String> send);
   }
 
-  /** Completes on the event loop; cancelling it cancels the call. */
+  /** The call's future. It completes on the event loop, and cancelling it cancels the call. */
   final class Future extends CompletableFuture<R> {
     @Override
     public boolean cancel(boolean mayInterrupt) {
@@ -110,7 +110,7 @@ final class RetryingCall<R> {
     return future;
   }
 
-  /** Makes the first attempt. On the event loop, where the call also says that it is over. */
+  /** Makes the first attempt. Runs on the event loop, where {@code over} is also called when the call completes. */
   void start(Consumer<RetryingCall<?>> over) {
     if (future.isDone()) {
       over.accept(this);
@@ -135,7 +135,7 @@ final class RetryingCall<R> {
 
   private void attemptInOrder(String after) {
     if (started && remainingMs() <= 0) {
-      // Its time ran out in the queue.
+      // The call timed out while it was queued.
       expire();
     } else {
       attempt(after);
@@ -162,7 +162,8 @@ final class RetryingCall<R> {
     cancelAttempt = null;
     inFlight = false;
     if (error == null || error.fromActor()) {
-      // An action that asks for a retry has had its turn. It may be waiting for a later call, so it must not block that one.
+      // Leave the queue even if the action asked for a retry. The action may be waiting for a later call, which must
+      // not be blocked.
       leaveQueue(true);
     }
     if (error == null) {
@@ -190,11 +191,11 @@ final class RetryingCall<R> {
     } else if (delayMs < remainingMs()) {
       retryAfter(delayMs);
     } else if (!error.reason().equals("CONNECTION_LOST")) {
-      // There is no time for another attempt, and nobody knows better than the node.
+      // There is no time for another attempt, so report the node's error, which is more specific than a timeout.
       finish();
       future.completeExceptionally(error);
     } else {
-      // The deadline comes first, and ends the call.
+      // The deadline expires before the next attempt, and its timer will fail the call.
       leaveQueue(false);
     }
   }
@@ -225,7 +226,7 @@ final class RetryingCall<R> {
     String message =
         attempt == 0
             ? name + " timed out behind earlier calls to the same actor that are being retried; it was not sent"
-            : name + " had no outcome in time; it may have run, a retry with the same request id is safe" + last;
+            : name + " timed out and may have run; a retry with the same request id is safe" + last;
     future.completeExceptionally(
         new CallException(ErrorCode.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, RetryAdvice.SAME_ID));
   }
@@ -237,7 +238,7 @@ final class RetryingCall<R> {
         new CallException(
             ErrorCode.CANCELLED,
             "CLIENT_CLOSED",
-            "the client was closed before " + name + " had an outcome; it may have run",
+            "the client was closed before " + name + " completed; it may have run",
             RetryAdvice.SAME_ID));
   }
 
@@ -264,7 +265,7 @@ final class RetryingCall<R> {
     return (deadlineNanos - System.nanoTime()) / 1_000_000;
   }
 
-  /** Waits for the future, and gives its error the trace of the waiting thread. */
+  /** Waits for the future. A {@link CallException} is rethrown with the waiting thread's stack trace. */
   static <R> R await(CompletableFuture<R> future, String name) {
     try {
       return future.get();
@@ -274,7 +275,7 @@ final class RetryingCall<R> {
       throw new CancellationException("interrupted while waiting for " + name);
     } catch (java.util.concurrent.ExecutionException e) {
       if (e.getCause() instanceof CallException error) {
-        // That of the event loop says nothing about the program.
+        // The event loop's stack trace would not show which user code made the call.
         StackTraceElement[] trace = Thread.currentThread().getStackTrace();
         error.setStackTrace(Arrays.copyOfRange(trace, 2, trace.length));
         throw error;

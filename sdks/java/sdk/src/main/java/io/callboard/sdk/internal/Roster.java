@@ -9,15 +9,15 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Which addresses a host keeps a session with: those that it was given, and in cluster mode those that the nodes tell.
- * Only decides; {@link HostRunner} opens and closes. A node is served once, whatever names it has: whoever reached it
- * first keeps it, which also makes do where the addresses that nodes tell cannot be reached from here.
+ * Decides which addresses a host keeps sessions with: the configured ones and, in cluster mode, the ones that nodes
+ * advertise. {@link HostRunner} opens and closes the sessions. A node with several addresses is served only through the
+ * first one that connects. This also works when the advertised addresses are unreachable from the host.
  */
 public final class Roster {
   /**
-   * A node as Welcome and Topology name it.
+   * A node as listed in Welcome and Topology frames.
    *
-   * @param nodeId its number
+   * @param nodeId the node's id
    * @param address host:port
    */
   public record Member(long nodeId, String address) {}
@@ -25,24 +25,24 @@ public final class Roster {
   private final List<String> configured;
   private final boolean discovers;
   private final Map<Long, String> members = new LinkedHashMap<>();
-  /** Nodes that a Topology no longer named; an older Welcome must not bring them back. */
+  /** Nodes that a Topology frame has removed. An older Welcome must not add them again. */
   private final Set<Long> departed = new HashSet<>();
-  /** Who answered at an address last. */
+  /** The id of the node that last responded at each address. */
   private final Map<String, Long> answered = new HashMap<>();
-  /** Where a node is being served. */
+  /** The address of the current session with each node. */
   private final Map<Long, String> held = new HashMap<>();
-  /** Where a node was served last; it gets the first try when that session is lost. */
+  /** The address of the most recent session with each node. It is tried first after the session is lost. */
   private final Map<Long, String> last = new HashMap<>();
-  /** Addresses where the last try got no answer. */
+  /** The addresses at which the last connection attempt failed. */
   private final Set<String> failing = new HashSet<>();
   private int live;
   private long version;
 
   /**
-   * A roster before any node has answered.
+   * Creates a roster that contains only the configured addresses.
    *
-   * @param configured the addresses that the host was given
-   * @param discovers false to stay with them
+   * @param configured the configured addresses
+   * @param discovers false to ignore advertised addresses
    */
   public Roster(List<String> configured, boolean discovers) {
     this.configured = List.copyOf(configured);
@@ -50,12 +50,12 @@ public final class Roster {
   }
 
   /**
-   * A node answered.
+   * Records a Welcome frame.
    *
-   * @param address where
-   * @param nodeId which node
-   * @param nodes the nodes that it names
-   * @return false if the node is served elsewhere already
+   * @param address the address of the session
+   * @param nodeId the id of the node
+   * @param nodes the cluster members that the node listed
+   * @return false if the node is already served through another address
    */
   public boolean welcomed(String address, long nodeId, List<Member> nodes) {
     failing.remove(address);
@@ -67,7 +67,7 @@ public final class Roster {
       return false;
     }
     if (live == 0 && !nodes.isEmpty()) {
-      // Nothing that was known before is known to hold still.
+      // All sessions were lost, so the known membership may be stale.
       members.clear();
     }
     live++;
@@ -84,7 +84,7 @@ public final class Roster {
   }
 
   /**
-   * The cluster's nodes as of a version of its view. Older versions than one seen before change nothing.
+   * Records the membership at a version of the cluster view. Versions older than the latest known one are ignored.
    *
    * @param version the view's version
    * @param nodes all nodes
@@ -105,9 +105,9 @@ public final class Roster {
   }
 
   /**
-   * A session that was welcomed is over.
+   * Records the end of a session that had received Welcome.
    *
-   * @param address where it was
+   * @param address the address of the session
    */
   public void closed(String address) {
     live--;
@@ -116,25 +116,25 @@ public final class Roster {
       held.remove(nodeId, address);
     }
     if (live == 0) {
-      // Whoever answers next may belong to a cluster that counts its views anew.
+      // The next node may belong to a new cluster, whose view versions start again from zero.
       version = 0;
       departed.clear();
     }
   }
 
   /**
-   * No node answered.
+   * Records a failed connection attempt.
    *
-   * @param address where
+   * @param address the address that did not respond
    */
   public void failed(String address) {
     failing.add(address);
   }
 
   /**
-   * The addresses to keep a session with.
+   * Returns the addresses to keep sessions with.
    *
-   * @return each once
+   * @return the distinct addresses
    */
   public Set<String> wanted() {
     if (!discovers) {
@@ -155,7 +155,7 @@ public final class Roster {
     return wanted;
   }
 
-  /** The one address at which a node is to be served; null if every one may be tried. */
+  /** Returns the address through which a node should be served, or null if any of its addresses may be tried. */
   private String server(long nodeId) {
     String holder = held.get(nodeId);
     if (holder != null) {

@@ -13,12 +13,14 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 
-/** A turn from its arrival to its answer, with the calls that it waits for and its time. Safe for any thread. */
+/**
+ * Tracks a turn from its arrival until its result is sent, including its pending calls and its timeout. Thread-safe.
+ */
 final class RunningTurn {
   private static final int TIMEOUT_MS_DEFAULT = 30_000;
-  /** A turn that waited for less time than this began as the node expects it to. */
+  /** If a turn waits less than this before it starts, the node is not asked to restart its timeout. */
   private static final long WAIT_MS_UNNOTICED = 1_000;
-  /** How often a heartbeat is passed on. */
+  /** The minimum interval between heartbeats that are sent to the node. */
   private static final long HEARTBEAT_MS = 1_000;
 
   private final ActorId self;
@@ -29,17 +31,17 @@ final class RunningTurn {
   private final long actionMs;
   private Map<Integer, CompletableFuture<Payload>> calls;
   private RuntimeException aborted;
-  /** When its time began, by the clock that never jumps. */
+  /** The {@link System#nanoTime} from which the timeout is counted. */
   private long since = System.nanoTime();
-  /** When the node last heard that the turn is alive; the arrival at first. */
+  /** When the node was last notified that the turn is alive. Initially the arrival time. */
   private long told = since;
   private long begun;
   private boolean begins = true;
   private boolean beaten;
-  /** The next time limit of which the log must speak when it is over. */
+  /** The next time limit whose expiry is logged. */
   private long limitMs;
 
-  /** A turn that the node gives up after {@code actionMs}, whatever its caller waits for. */
+  /** Creates a turn. The node aborts it after {@code actionMs}, regardless of the caller's timeout. */
   RunningTurn(ActorId self, Turn turn, long actionMs, Executor callbackRunner, Consumer<TurnMessage> reader) {
     this.self = self;
     this.turn = turn;
@@ -72,7 +74,7 @@ final class RunningTurn {
     return timeoutMs;
   }
 
-  /** The action begins now. True if the node must hear of it, because the turn has waited. */
+  /** Records the start of the action. Returns true if the turn waited so long that the node must be notified. */
   synchronized boolean begin() {
     begins = false;
     begun = System.nanoTime();
@@ -84,7 +86,7 @@ final class RunningTurn {
     return true;
   }
 
-  /** Whether the turn waits for a place and the node must hear that it is alive. */
+  /** Returns true if the turn is still waiting for a thread and a keepalive to the node is due. */
   synchronized boolean waits() {
     if (!begins || millis(told) < timeoutMs / 3) {
       return false;
@@ -93,7 +95,7 @@ final class RunningTurn {
     return true;
   }
 
-  /** The action says that it is at work. True if the node is to be told. */
+  /** Records a heartbeat from the action. Returns true if it should be sent to the node. */
   synchronized boolean beat() {
     if (beaten && millis(told) < HEARTBEAT_MS) {
       return false;
@@ -109,22 +111,22 @@ final class RunningTurn {
   }
 
   /**
-   * A time limit that is over.
+   * An expired time limit.
    *
-   * @param ranMs for how long the action runs
-   * @param limitMs for how long it may
-   * @param ofCaller whether only the caller's time is over, and the turn goes on
+   * @param ranMs how long the action has been running
+   * @param limitMs the limit
+   * @param ofCaller true if only the caller's timeout expired, so the turn continues
    */
   record Overdue(long ranMs, long limitMs, boolean ofCaller) {}
 
-  /** The time limit that is over and of which nobody has spoken; null if there is none. */
+  /** Returns the time limit that has expired and was not yet reported, or null if there is none. */
   synchronized Overdue overdue() {
     since = replies.countsSince(since);
     if (begins || millis(since) < limitMs) {
       return null;
     }
     boolean ofCaller = limitMs < actionMs && millis(since) < actionMs;
-    // The node counts from when it handed the turn out, unless it has heard of a later beginning or a heartbeat.
+    // The node counts from when it sent the turn, unless it was notified of a later start or a heartbeat.
     Overdue overdue = new Overdue(Math.max(millis(begun), millis(since)), ofCaller ? limitMs : Math.max(limitMs, actionMs), ofCaller);
     limitMs = ofCaller ? actionMs : Long.MAX_VALUE;
     return overdue;
@@ -136,7 +138,9 @@ final class RunningTurn {
 
   // === calls ===
 
-  /** Expects the reply of a call. Fails it at once if the turn is aborted. */
+  /**
+   * Registers a pending call and returns the future of its reply. The future fails immediately if the turn was aborted.
+   */
   CompletableFuture<Payload> expect(int index) {
     CompletableFuture<Payload> reply = new CompletableFuture<>();
     RuntimeException failure;
@@ -155,7 +159,7 @@ final class RunningTurn {
     return reply;
   }
 
-  /** The expected reply of a call, which is then not expected any more; null if it is not. */
+  /** Removes a pending call and returns its future, or null if there is no such call. */
   synchronized CompletableFuture<Payload> arrived(int index) {
     return calls == null ? null : calls.remove(index);
   }

@@ -10,24 +10,26 @@ import java.util.Set;
 import java.util.regex.Pattern;
 
 /**
- * The nodes' addresses, with what somebody wrote before them.
+ * The parsed node addresses and their schemes.
  *
- * @param addresses host:port of each node, once and in their order
- * @param tls whether they are reached by TLS
- * @param inTheClear those of them before which somebody wrote http://, and so wants even secrets to go in the clear
+ * @param addresses the distinct host:port addresses, in their configured order
+ * @param tls whether connections use TLS
+ * @param inTheClear the addresses with an explicit http:// prefix, which permits sending a token without TLS
  */
 record Servers(List<String> addresses, boolean tls, Set<String> inTheClear) {
   private static final String HTTP = "http://";
   private static final String HTTPS = "https://";
-  /** Numbers only: 127.example.com is anywhere. */
+  /**
+   * Matches loopback hosts. The 127 pattern allows only digits, because 127.example.com could resolve to any address.
+   */
   private static final Pattern LOOPBACK = Pattern.compile("127(\\.\\d{1,3}){3}|\\[::1]|(.+\\.)?localhost");
 
   /**
-   * Reads addresses.
+   * Parses addresses.
    *
-   * @param texts each with one address
-   * @param tlsUnlessSaid whether addresses that do not say it are reached by TLS
-   * @throws IllegalArgumentException if only some of them are reached by TLS
+   * @param texts the addresses, one per element
+   * @param tlsUnlessSaid whether addresses without a scheme use TLS
+   * @throws IllegalArgumentException if only some of the addresses use TLS
    */
   static Servers of(List<String> texts, boolean tlsUnlessSaid) {
     Set<String> addresses = new LinkedHashSet<>();
@@ -46,13 +48,13 @@ record Servers(List<String> addresses, boolean tls, Set<String> inTheClear) {
     }
     if (!byTls.isEmpty() && !plain.isEmpty()) {
       throw new IllegalArgumentException(
-          "the servers are a mixture: TLS for " + String.join(", ", byTls) + ", but plain text for "
+          "the server addresses mix schemes: TLS for " + String.join(", ", byTls) + ", but plain text for "
               + String.join(", ", plain) + "; write " + HTTPS + " before each of them");
     }
     return new Servers(List.copyOf(addresses), plain.isEmpty(), inTheClear);
   }
 
-  /** The addresses in texts with one or several between commas. */
+  /** Splits comma-separated lists into single addresses. */
   static List<String> split(List<String> texts) {
     return texts.stream()
         .flatMap(text -> Arrays.stream(text.split(",")))
@@ -61,13 +63,13 @@ record Servers(List<String> addresses, boolean tls, Set<String> inTheClear) {
         .toList();
   }
 
-  /** Whether a token may go to a node, one of these or one that they name, which is reached as these are. */
+  /** Returns whether a token may be sent to a configured or discovered node. */
   boolean mayHearSecrets(String address) {
     return tls || isOnThisMachine(address) || inTheClear.contains(address) || inTheClear.containsAll(addresses);
   }
 
   static boolean isOnThisMachine(String address) {
-    // gRPC has forms of its own, such as dns:///name:7070.
+    // Strip a gRPC target scheme, as in dns:///name:7070.
     String target = address.substring(address.lastIndexOf('/') + 1);
     int end = target.lastIndexOf(':');
     String host = end < 0 || target.endsWith("]") ? target : target.substring(0, end);

@@ -20,7 +20,7 @@ import java.util.function.Consumer;
 import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
 
-/** Plain gRPC calls at the node in use, whose replies the calling thread waits for. */
+/** Makes blocking plain gRPC calls to the current node. */
 public final class ServiceCalls {
   private final Loop loop = new Loop("callboard-services");
   /** Guarded by itself. */
@@ -29,9 +29,9 @@ public final class ServiceCalls {
   private volatile boolean closed;
 
   /**
-   * Prepares the connections.
+   * Creates the channels.
    *
-   * @param access how the nodes are reached
+   * @param access the connection settings
    */
   public ServiceCalls(Access access) {
     boolean failover = access.addresses().size() > 1;
@@ -41,10 +41,10 @@ public final class ServiceCalls {
   /**
    * Starts a call.
    *
-   * @param method what to call
-   * @param request its one request
-   * @param headers what goes with it
-   * @param timeout null for none
+   * @param method the method
+   * @param request the request
+   * @param headers the request headers
+   * @param timeout the timeout; null for none
    * @param <Q> the request's type
    * @param <P> the reply's type
    * @return the replies; closing it cancels the call
@@ -69,7 +69,7 @@ public final class ServiceCalls {
     call.request(1);
     call.sendMessage(request);
     call.halfClose();
-    return StreamSupport.stream(reader, false).onClose(() -> call.cancel("nobody reads any longer", null));
+    return StreamSupport.stream(reader, false).onClose(() -> call.cancel("the stream was closed by the caller", null));
   }
 
   /** Closes the connections. */
@@ -79,7 +79,7 @@ public final class ServiceCalls {
     loop.close();
   }
 
-  /** Asks for a message when the one before is taken, so that a slow reader holds the server back. */
+  /** Requests each message only after the previous one was read, so that a slow reader applies backpressure. */
   private final class Reader<P> extends Spliterators.AbstractSpliterator<P> {
     private final ClientCall<?, P> call;
     /** At most one message, and an empty item for the end. */
@@ -127,7 +127,7 @@ public final class ServiceCalls {
         action.accept(next.get());
         return true;
       }
-      // For whoever asks again.
+      // Put the end marker back, so that later calls do not block.
       arrived.add(next);
       if (failure != null) {
         throw failure;
@@ -136,7 +136,10 @@ public final class ServiceCalls {
     }
   }
 
-  /** Other servers than nodes give no details, and their INTERNAL or UNKNOWN is no lost connection. */
+  /**
+   * Converts a status to an exception. Servers other than nodes send no error details, and their INTERNAL or UNKNOWN
+   * must not be reported as a lost connection.
+   */
   private static CallException explain(Status status, Metadata trailers) {
     ErrorCode code = ErrorCode.of(status.getCode().value());
     CallException explained;

@@ -13,18 +13,18 @@ final class ShutdownHooks {
   private static final long POLL_MS = 10;
 
   private final Thread exiting = Thread.currentThread();
-  /** Ids rise in the order in which threads are created. */
+  /** An upper bound for the ids of existing threads. Thread ids increase in order of creation. */
   private final long firstLaterId = new Thread(() -> {}).getId();
 
   private final Set<Thread> started = Thread.getAllStackTraces().keySet();
 
-  /** To be created by the thread that calls {@link System#exit} next. */
+  /** Must be called by the thread that is about to call {@link System#exit}. */
   ShutdownHooks() {}
 
   /**
-   * Waits, in a hook, until the other hooks have ended.
+   * Waits until the other hooks have finished. Must be called from a shutdown hook.
    *
-   * @param ignored true for a hook that waits for this one
+   * @param ignored matches hooks that are waiting for this one, which would otherwise deadlock
    * @return false if they took longer than the timeout
    */
   boolean await(Duration timeout, Predicate<Thread> ignored) throws InterruptedException {

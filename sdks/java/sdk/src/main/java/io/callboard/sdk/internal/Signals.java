@@ -10,21 +10,22 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Drains the hosts of this process when it is asked to end. The first SIGTERM or SIGINT drains, lets the threads finish that wait
- * for the end of a host, {@code main} above all, and then exits with 0; a second one exits at once. Where the JVM has no signal
- * handling for programs, a shutdown hook drains instead, and the JVM chooses the exit code.
+ * Drains the hosts of this process on SIGTERM or SIGINT. The first signal drains the hosts, waits for the threads that
+ * called {@code awaitShutdown()}, such as {@code main}, and exits with code 0. A second signal exits immediately. If
+ * the JVM does not support signal handlers, a shutdown hook drains the hosts instead, and the JVM chooses the exit
+ * code.
  *
- * <p>If the process has a client, the order is reversed: the exit begins first, and the hosts drain after the other
- * shutdown hooks. Web servers finish their requests in those, and the requests may call actors. Without a client the hosts
- * go first, because hooks also close what turns need, such as the log.
+ * <p>If the process has a client, the order is reversed: the exit starts first, and the hosts drain after the other
+ * shutdown hooks. Web servers finish their requests in those hooks, and the requests may call actors. Without a client,
+ * the hosts drain first, because hooks also close resources that turns need, such as the log.
  */
 public final class Signals {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
-  /** For all that the program does after its hosts have ended. */
+  /** The time that the program has to clean up after its hosts have stopped. */
   private static final Duration FINISH_MAX = Duration.ofSeconds(10);
 
   private static final List<HostRunner> HOSTS = new ArrayList<>();
-  /** Threads that wait for the end of a host, or did so when a signal came. */
+  /** The threads that are in {@code awaitShutdown()}, or were when the signal arrived. */
   private static final Set<Thread> WAITING = new LinkedHashSet<>();
   private static boolean installed;
   private static boolean asked;
@@ -35,7 +36,7 @@ public final class Signals {
   private Signals() {}
 
   /**
-   * Drains this host too.
+   * Registers a host to be drained on a signal.
    *
    * @param host the host
    */
@@ -52,14 +53,17 @@ public final class Signals {
     }
   }
 
-  /** Other code in this process may call actors. */
+  /** Records that the process has a client, so other code in it may call actors. */
   public static synchronized void clientCreated() {
     hasClient = true;
   }
 
-  /** The calling thread waits for the end of a host. What it does then belongs to the program, which must not exit before. */
+  /**
+   * Records that the calling thread is waiting for a host to stop. After a signal, the exit is delayed until this
+   * thread has finished.
+   */
   public static synchronized void waits() {
-    // Threads of a pool go on when their task is over.
+    // A pool thread outlives its task, so joining it would only time out.
     boolean pooled =
         StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getClassName().startsWith("java.util.concurrent.")));
     if (!pooled) {
@@ -67,7 +71,7 @@ public final class Signals {
     }
   }
 
-  /** The calling thread waits no longer. */
+  /** Records that the calling thread has stopped waiting. */
   public static synchronized void waited() {
     if (!asked) {
       WAITING.remove(Thread.currentThread());
@@ -103,11 +107,14 @@ public final class Signals {
     return hasClient && !HOSTS.isEmpty();
   }
 
-  /** The threads of a host keep no program from ending, so that a main without awaitShutdown() serves nothing. */
+  /**
+   * Warns if the program exits while a host is running. Hosts use daemon threads, so a {@code main} without
+   * {@code awaitShutdown()} exits immediately.
+   */
   private static synchronized void warn() {
     if (!asked && !HOSTS.isEmpty()) {
       // The log may be closed by now.
-      System.err.println("The program ends while its host serves actors: call awaitShutdown() at the end of main, or close() before.");
+      System.err.println("The program is exiting while its host is running: call awaitShutdown() at the end of main, or close() the host first.");
     }
   }
 
@@ -115,7 +122,10 @@ public final class Signals {
     HOSTS.remove(host);
   }
 
-  /** The class is in every JDK but not in the standard, so it is looked up. */
+  /**
+   * Installs a signal handler. Uses reflection, because {@code sun.misc.Signal} is in every JDK but not in the Java
+   * standard.
+   */
   private static boolean handle(String signal) {
     try {
       Class<?> type = Class.forName("sun.misc.Signal");
@@ -150,7 +160,7 @@ public final class Signals {
       }
       asked = true;
     }
-    LOG.log(System.Logger.Level.INFO, "draining; another signal exits at once");
+    LOG.log(System.Logger.Level.INFO, "draining; a second signal exits immediately");
     Thread drain =
         new Thread(
             () -> {
@@ -189,7 +199,7 @@ public final class Signals {
       for (Thread thread : threads) {
         thread.join(Math.max(1, (end - System.nanoTime()) / 1_000_000));
         if (thread.isAlive()) {
-          LOG.log(System.Logger.Level.WARNING, "the program exits while {0} is at work after awaitShutdown()", thread.getName());
+          LOG.log(System.Logger.Level.WARNING, "exiting although thread {0} is still running after awaitShutdown()", thread.getName());
         }
       }
     } catch (InterruptedException e) {

@@ -7,24 +7,27 @@ import java.io.StringWriter;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Exceptions as text, for the operators of a node. */
+/** Formats stack traces to send to the node. */
 final class StackTraces {
-  /** What a node keeps of a stack trace. */
+  /** The maximum size of a stack trace that a node stores. */
   private static final int BYTES_MAX = 8 * 1024;
-  /** Of a chain that is too long for it, the first exceptions and the last cause are shown. */
+  /** The maximum number of exceptions in a truncated trace. The first exceptions and the root cause are kept. */
   private static final int EXCEPTIONS_MAX = 6;
 
   private static final String CUT = " [...]";
 
   private StackTraces() {}
 
-  /** The trace as Java prints it. Where that is more than a node keeps, each cause keeps its message and innermost frames. */
+  /**
+   * Returns the trace as Java prints it. If it exceeds the size limit, each cause is truncated to its message and
+   * innermost frames.
+   */
   static String of(Throwable thrown) {
     StringWriter printed = new StringWriter();
     try {
       thrown.printStackTrace(new PrintWriter(printed));
     } catch (RuntimeException | StackOverflowError e) {
-      // Methods of an exception are the user's code, and the turn has its answer with what was printed so far.
+      // An exception's methods are user code. If they throw, use the text that was printed so far.
     }
     String whole = printed.toString();
     if (bytes(whole) <= BYTES_MAX) {
@@ -48,7 +51,7 @@ final class StackTraces {
     return message + head(part.substring(frames), bytes - bytes(message));
   }
 
-  /** The beginning of a text in whole characters. Halves of surrogate pairs, which no protobuf string holds, are replaced. */
+  /** Truncates text at a character boundary. Replaces unpaired surrogates, which a protobuf string cannot contain. */
   private static String head(String text, int bytes) {
     byte[] encoded = text.getBytes(UTF_8);
     if (encoded.length <= bytes) {

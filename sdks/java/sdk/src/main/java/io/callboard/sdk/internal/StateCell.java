@@ -13,8 +13,8 @@ import java.util.Set;
 import java.util.TreeSet;
 
 /**
- * The state of one actor between the turns of a run: its bytes, and the value decoded from them as long as it is good.
- * Used by one turn after the other, never by two at a time.
+ * Holds an actor's state between the turns of a run: the encoded bytes and a cached decoded value. Not thread-safe;
+ * turns use it sequentially.
  *
  * @param <S> the type of the state
  */
@@ -22,24 +22,24 @@ public final class StateCell<S> {
   private final Codec<S> codec;
   private final StateVersion version;
   private Payload bytes;
-  /** The bytes as the codec gets them: in the shape of today, with a bare content type. Null until they are needed. */
+  /** The input for the codec: the bytes after migration, without the version in the content type. Computed lazily. */
   private Payload shaped;
-  /** What the codec makes of the stored value: how the state looks if nobody changes it. Null until it is needed. */
+  /** The stored value as this codec re-encodes it, which is the baseline for detecting changes. Computed lazily. */
   private Payload known;
   private S value;
   private boolean decoded;
 
-  /** What a turn left, encoded and found readable. */
+  /** A turn's new state, which was encoded and verified to be decodable. */
   private record Left<S>(Payload shaped, Payload known, S value) {}
 
   private Left<S> left;
 
   /**
-   * Starts from bytes.
+   * Creates a cell from stored bytes.
    *
-   * @param codec how the state is encoded
-   * @param version the version of its shape
-   * @param bytes the state; without content type there is none yet
+   * @param codec the codec for the state
+   * @param version the current schema version
+   * @param bytes the stored state; an empty content type means that there is none
    */
   public StateCell(Codec<S> codec, StateVersion version, Payload bytes) {
     this.codec = codec;
@@ -48,9 +48,9 @@ public final class StateCell<S> {
   }
 
   /**
-   * The encoded state.
+   * Returns the encoded state.
    *
-   * @return without content type if there is none yet
+   * @return the state; an empty content type means that there is none
    */
   public Payload bytes() {
     return bytes;
@@ -60,7 +60,10 @@ public final class StateCell<S> {
     return !bytes.getContentType().isEmpty();
   }
 
-  /** Decodes the state if there is one and it was not decoded yet. What fails it is the code's own: any exception. */
+  /**
+   * Decodes the state if it exists and is not decoded yet. Migrations and codecs are user code and may throw any
+   * exception.
+   */
   void load() throws Exception {
     if (!decoded && exists()) {
       if (shaped == null) {
@@ -75,14 +78,15 @@ public final class StateCell<S> {
     int stored = MediaType.version(bytes.getContentType());
     if (stored > version.number()) {
       throw new IllegalArgumentException(
-          "it has version " + stored + " and this host knows " + version.number() + " at most");
+          "it has version " + stored + ", but this host supports only versions up to " + version.number());
     }
     Payload bare = bytes.toBuilder().setContentType(MediaType.bare(bytes.getContentType())).build();
     if (stored == version.number()) {
       return bare;
     }
     Payload migrated = version.migration() == null ? bare : version.migration().migrate(bare, stored);
-    // A migration may pass the bytes on, or parse them with today's class, which keeps what does not fit as unknown fields.
+    // A migration may return the bytes unchanged, or parse them with the current class, which keeps mismatched values
+    // as unknown fields.
     requireFit(migrated, "it has version " + stored);
     return migrated;
   }
@@ -101,14 +105,14 @@ public final class StateCell<S> {
     }
   }
 
-  /** The decoded state. Only after {@link #load}. */
+  /** Returns the decoded state. Requires a prior {@link #load}. */
   S value() {
     return value;
   }
 
   /**
-   * Refuses a state with data that this version of the code would misread or ignore. Turns keep unknown fields, because a
-   * newer host may have added them. Only after {@link #load}.
+   * Throws if the state contains data that this version of the code would misread or ignore. Normal turns skip this
+   * check and keep unknown fields, because a newer host may have added them. Requires a prior {@link #load}.
    */
   void check() {
     if (!exists()) {
@@ -122,12 +126,12 @@ public final class StateCell<S> {
     if (!names.isEmpty()) {
       throw new IllegalArgumentException(
           "it has fields that this code does not read: " + String.join(", ", names)
-              + "; for a renamed field raise the state version and write a migration, for a removed one "
-              + (codec instanceof JsonCodec<S> ? "drop it there" : "reserve its number"));
+              + "; for a renamed field, raise the state version and write a migration; for a removed field, "
+              + (codec instanceof JsonCodec<S> ? "drop it in a migration" : "reserve its number"));
     }
   }
 
-  /** Keeps what is needed to see a change, before an action that may change the value in place gets it. */
+  /** Records the baseline for change detection. Must be called before an action can modify the value in place. */
   void expose() {
     if (exists() && codec.mutable()) {
       known();
@@ -139,9 +143,9 @@ public final class StateCell<S> {
   }
 
   /**
-   * Encodes the value that a turn left. Answers the bytes if the turn changed it, else null.
+   * Encodes a turn's new state. Returns the bytes if the state changed, and null otherwise.
    *
-   * @throws IllegalArgumentException if the codec could not read them again
+   * @throws IllegalArgumentException if the codec could not decode the bytes again
    */
   Payload changed(S next) {
     left = null;
@@ -174,32 +178,33 @@ public final class StateCell<S> {
         .build();
   }
 
-  /** The value as the next turn will read it. */
+  /** Returns the value that the next turn will decode. */
   private S readBack(S next, Payload written) {
     try {
       return codec instanceof JsonCodec<S> json ? json.readBack(next, written) : codec.decode(written);
     } catch (ValueRefusal refusal) {
       throw refusal.named("state");
     } catch (RuntimeException e) {
-      throw new IllegalArgumentException("the state could not be read again, " + e.getMessage(), e);
+      throw new IllegalArgumentException("the state could not be decoded after encoding: " + e.getMessage(), e);
     }
   }
 
-  /** What this version makes of the stored state, to tell what a turn changed. */
+  /** Returns the stored state as this version encodes it, which is the baseline for detecting changes. */
   private Payload known() {
     if (known == null) {
       try {
         known = write(value);
       } catch (IllegalArgumentException e) {
-        // An earlier version stored what is refused today; it can be read, and the turn may mend it.
+        // An earlier version stored a value that this codec refuses to encode. It is still readable, and the turn may
+        // fix it.
         known = shaped;
       }
     }
     return known;
   }
 
-  /** What a turn left, with what this version does not know of the stored state. */
-  @SuppressWarnings("unchecked") // The codec of messages of a type has states of that type.
+  /** Returns the new state merged with the stored fields that this version does not know. */
+  @SuppressWarnings("unchecked") // A protobuf codec's states are messages of its own type.
   private Payload carried(S next, Payload written) {
     if (codec instanceof JsonCodec<S> json) {
       return known().equals(shaped) ? written : json.carry(shaped, known, written);
@@ -211,7 +216,7 @@ public final class StateCell<S> {
     return written;
   }
 
-  /** Takes over what a turn left, after {@link #changed}. */
+  /** Adopts a turn's new state. Requires a prior {@link #changed}. */
   void commit(S next, Payload encoded) {
     if (encoded != null) {
       bytes = encoded;
@@ -226,7 +231,7 @@ public final class StateCell<S> {
     }
   }
 
-  /** Forgets what a failed turn may have changed in place. */
+  /** Discards the decoded value, which a failed turn may have modified in place. */
   void discard() {
     if (codec.mutable()) {
       value = null;

@@ -18,34 +18,34 @@ import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
 
-/** Reads the errors of unary methods and of streams as a whole. */
+/** Converts the gRPC status of a unary call or a stream to a {@link CallException}. */
 public final class Statuses {
   private static final String DOMAIN = "callboard.io";
   private static final String RETRY = "retry";
   private static final String FROM_ACTOR = "from_actor";
-  /** What gRPC says of its own inside when a handshake fails. */
+  /** Matches the Netty internals that gRPC appends to the message of a failed handshake. */
   private static final Pattern PIPELINE = Pattern.compile("\\s*Channel Pipeline: .*");
-  /** What to change, by what gRPC says where only one side encrypts, or one does not trust the other. */
+  /** Hints for TLS misconfigurations, keyed by a pattern for gRPC's error message. */
   private static final Map<Pattern, String> WAYS_OUT =
       Map.of(
           Pattern.compile("Network closed for unknown reason|First received frame was not SETTINGS"),
-          "if the node has TLS, its address begins with https://",
+          "if the node uses TLS, start its address with https://",
           Pattern.compile("not an SSL/TLS record"),
-          "the node has no TLS: write http:// before its address",
+          "the node does not use TLS: prefix its address with http://",
           Pattern.compile("unable to find valid certification path|Path does not chain"),
-          "set ca, or CALLBOARD_CA, to the file with the certificate of the node's authority",
+          "set ca or CALLBOARD_CA to the file that contains the node's CA certificate",
           Pattern.compile("CERTIFICATE_REQUIRED"),
           "set cert and certKey, or CALLBOARD_CERT and CALLBOARD_CERT_KEY");
 
   private Statuses() {}
 
   /**
-   * The error that a gRPC status stands for. Without Callboard's details it is the transport's own: whether the call
-   * ran is then not known.
+   * Converts a gRPC status. A status without Callboard's error details comes from the transport, so it is unknown
+   * whether the call ran.
    *
    * @param status the status
-   * @param trailers its trailers; null if there are none
-   * @return the exception, not thrown
+   * @param trailers the trailers; null if there are none
+   * @return the exception
    */
   public static CallException exception(Status status, Metadata trailers) {
     ErrorCode code = ErrorCode.of(status.getCode().value());
@@ -65,7 +65,7 @@ public final class Statuses {
           details.add(detail);
         }
       } catch (InvalidProtocolBufferException e) {
-        // A detail that cannot be read explains nothing; the status itself still does.
+        // Keep a malformed detail as it is. The status is still usable.
         details.add(detail);
       }
     }
@@ -84,14 +84,14 @@ public final class Statuses {
   }
 
   /**
-   * The error of each call that was under way on a stream which ended. Whatever ended the stream, the calls may have
-   * run, and may be sent again with their ids; only a refusal of the client as such is final. One that was let in and is
-   * unknown now had a token that has ended, and the next one may be good.
+   * Returns the error for the calls that were in flight when a stream ended. The calls may have run, and may be retried
+   * with the same ids. Only a rejection of the client itself is final. UNAUTHENTICATED on a stream that the node had
+   * accepted means that the token expired, so a retry with a new token may succeed.
    *
    * @param status how the stream ended
-   * @param trailers its trailers
-   * @param letIn whether the node had taken the stream
-   * @return the exception, not thrown
+   * @param trailers the trailers
+   * @param letIn whether the node had accepted the stream
+   * @return the exception
    */
   static CallException streamLost(Status status, Metadata trailers, boolean letIn) {
     CallException cause = exception(status, trailers);
@@ -114,12 +114,12 @@ public final class Statuses {
   }
 
   /**
-   * The error of a subscription whose stream ended.
+   * Returns the error for a subscription whose stream ended.
    *
    * @param status how the stream ended
-   * @param trailers its trailers
-   * @param letIn whether the node had taken the stream
-   * @return the exception, not thrown
+   * @param trailers the trailers
+   * @param letIn whether the node had accepted the stream
+   * @return the exception
    */
   static CallException subscriptionLost(Status status, Metadata trailers, boolean letIn) {
     boolean tokenEnded = letIn && status.getCode() == Status.Code.UNAUTHENTICATED;
@@ -139,12 +139,12 @@ public final class Statuses {
 
   private static CallException plain(Status status, ErrorCode code) {
     String cause = status.getCause() == null ? "" : " (" + rootMessage(status.getCause()) + ")";
-    String text = status.isOk() ? "the server ended it" : code.name();
+    String text = status.isOk() ? "the server closed the stream" : code.name();
     String said = status.getDescription() == null ? text : PIPELINE.matcher(status.getDescription()).replaceFirst("");
     String message = said + cause + wayOut(said + cause);
     RetryAdvice advice =
         switch (status.getCode()) {
-          // A proxy or a lost connection; the call may have run.
+          // These codes come from a proxy or a lost connection, so the call may have run.
           case UNAVAILABLE, OK, UNKNOWN, CANCELLED, INTERNAL -> RetryAdvice.SAME_ID;
           default -> RetryAdvice.NEVER;
         };

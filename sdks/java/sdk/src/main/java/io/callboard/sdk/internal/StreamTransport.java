@@ -19,7 +19,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.BiConsumer;
 
-/** The calls of a client to one node over one stream, those of one tick in one message. Lives on the event loop. */
+/**
+ * Sends a client's calls to one node over a single stream, batching the calls of each tick into one message. Confined
+ * to the event loop.
+ */
 final class StreamTransport {
   private static final int MESSAGE_BYTES_MAX = 1024 * 1024;
   private static final int MESSAGES_AHEAD = 4;
@@ -40,7 +43,7 @@ final class StreamTransport {
     this.loop = link.loop();
   }
 
-  /** Sends a call in this tick's message. Answers what gives it up. */
+  /** Adds the call to the next batch. Returns a callback that cancels it. */
   Runnable send(InvokeRequest request, BiConsumer<InvokeResponse, CallException> done) {
     long streamId = ++lastStreamId;
     pending.put(streamId, new Pending(done));
@@ -73,7 +76,7 @@ final class StreamTransport {
       }
       open();
     }
-    // A stream that could not be opened at all ends inside open(), and takes what was queued with it.
+    // If open() fails synchronously, it fails the queued calls and leaves the stream null.
     while (stream != null && stream.isReady() && !(calls.isEmpty() && cancels.isEmpty())) {
       stream.sendMessage(take());
     }
@@ -103,7 +106,7 @@ final class StreamTransport {
     Listener listener = new Listener(opened);
     opened.start(listener, new Metadata());
     opened.request(MESSAGES_AHEAD);
-    // A node that is there and says nothing would otherwise be waited for.
+    // Without this timeout, a node that accepts the connection but never responds would block the calls.
     loop.later(listener::giveUpIfSilent, Link.CONNECT_TIMEOUT_MS);
   }
 
@@ -122,7 +125,7 @@ final class StreamTransport {
   private final class Listener extends ClientCall.Listener<InvokeStreamResponse> {
     private final ClientCall<?, ?> mine;
     private volatile boolean connected;
-    /** True once the node has taken the stream. */
+    /** True once the node has accepted the stream. */
     private volatile boolean letIn;
 
     Listener(ClientCall<?, ?> mine) {

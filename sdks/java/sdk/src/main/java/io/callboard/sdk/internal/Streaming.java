@@ -9,11 +9,11 @@ import io.callboard.sdk.internal.json.ValueRefusal;
 import io.callboard.type.v1.Payload;
 
 /**
- * Runs a streaming action as one that replies no value.
+ * Adapts a streaming handler to an ordinary handler that returns no value.
  *
- * @param output how its messages are encoded
+ * @param output the codec for the messages
  * @param handler the user's code
- * @param <A> the class of the object that runs it
+ * @param <A> the class of the actor object
  * @param <S> the type of the state
  * @param <I> the type of the argument
  * @param <O> the type of the messages
@@ -23,7 +23,7 @@ public record Streaming<A, S, I, O>(Codec<O> output, StreamingHandler.Of<A, ? su
   @Override
   public Reply<O> handle(A actor, Context<S> context, I argument) throws Exception {
     handler.handle(actor, context, argument, message -> emit(((TurnContext<S>) context).openInput(), message));
-    // An action that caught its cancellation has not sent all that it meant to.
+    // If the action swallowed its CancellationException, the stream is incomplete and the turn must not commit.
     context.cancellation().throwIfCancelled();
     return Reply.of(null);
   }

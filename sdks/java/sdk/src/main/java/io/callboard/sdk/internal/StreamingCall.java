@@ -13,23 +13,23 @@ import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
- * A client's call that answers a stream. Up to its first item it is a call like others, with retries; after it another attempt
- * would repeat or miss items, so every error is the reader's.
+ * A client's server-streaming call. It is retried like any other call until its first item arrives. After that, a retry
+ * would repeat or skip items, so every error is passed to the reader.
  *
  * @param <P> the type of the items
  */
 public final class StreamingCall<P> {
-  /** Most items that were asked for and not taken yet, which bounds the queue. */
+  /** The maximum number of items that are requested but not yet read, which bounds the queue. */
   private static final int ITEMS_AHEAD = 16;
 
-  /** An item or a failure; {@code ended} if the node closed the stream in order. */
+  /** An item or a failure. {@code ended} is true if the node closed the stream normally. */
   private record Heard<P>(P item, RuntimeException failure, boolean ended) {}
 
   private final Loop loop;
   private final Consumer<StreamingCall<?>> whenOver;
   private final BlockingQueue<Heard<P>> heard = new LinkedBlockingQueue<>();
   private volatile CompletableFuture<Void> opening;
-  /** The newest attempt. On the event loop only. */
+  /** The latest attempt. Accessed only on the event loop. */
   private ClientCall<?, P> call;
 
   StreamingCall(Loop loop, Consumer<StreamingCall<?>> whenOver) {
@@ -37,7 +37,10 @@ public final class StreamingCall<P> {
     this.whenOver = whenOver;
   }
 
-  /** Follows the attempts, which complete with the first item. */
+  /**
+   * Sets the future of the connection attempts, which completes when the first item arrives. Its failure is passed to
+   * the reader.
+   */
   void opensBy(CompletableFuture<Void> attempts) {
     opening = attempts;
     attempts.whenComplete(
@@ -48,7 +51,7 @@ public final class StreamingCall<P> {
         });
   }
 
-  /** Starts an attempt, on the event loop. {@code done} hears of its first item, or of an error before that. */
+  /** Starts an attempt. Runs on the event loop. {@code done} is called on the first item, or on an error before it. */
   void start(ClientCall<?, P> attempt, BiConsumer<Void, CallException> done) {
     call = attempt;
     attempt.start(
@@ -66,7 +69,7 @@ public final class StreamingCall<P> {
 
           @Override
           public void onClose(Status status, Metadata trailers) {
-            // After the end of the action nobody takes it.
+            // If the stream has already delivered its end item, this entry is never read.
             CallException cause = Statuses.exception(status, trailers);
             if (begun) {
               heard.add(new Heard<>(null, cause, status.isOk()));
@@ -79,15 +82,15 @@ public final class StreamingCall<P> {
     attempt.request(ITEMS_AHEAD);
   }
 
-  /** The next item of a stream whose last item says that it is the last. */
+  /** Waits for the next item of a stream that marks its last item explicitly. */
   P take() throws InterruptedException {
     return item(heard.take());
   }
 
   /**
-   * Waits for an item, or throws what the call failed with.
+   * Waits for an item, or throws the call's error.
    *
-   * @return null at the end
+   * @return the item, or null at the end of the stream
    * @throws InterruptedException if the thread is interrupted
    */
   public P takeOrEnd() throws InterruptedException {
@@ -103,7 +106,7 @@ public final class StreamingCall<P> {
     return next.item();
   }
 
-  /** Cancels the call, unless it has ended. Whoever waits gets an exception. */
+  /** Cancels the call if it is still running. A waiting reader receives an exception. */
   public void close() {
     String message = "the client was closed before the stream had ended; its action may have run";
     heard.add(new Heard<>(null, new CallException(ErrorCode.CANCELLED, "CLIENT_CLOSED", message, RetryAdvice.SAME_ID), false));
@@ -112,7 +115,7 @@ public final class StreamingCall<P> {
     loop.onLoop(
         () -> {
           if (call != null) {
-            call.cancel("nobody reads any longer", null);
+            call.cancel("the stream was closed by the caller", null);
           }
         });
   }

@@ -5,8 +5,8 @@ import java.util.Map;
 import java.util.concurrent.Executor;
 
 /**
- * Joins the OpenTelemetry set-up of the program, if it has one. Only {@link OpenTelemetryBridge} names classes of the API, and
- * it is not loaded where they are missing.
+ * Integrates with the program's OpenTelemetry setup, if it has one. Only {@link OpenTelemetryBridge} refers to
+ * OpenTelemetry classes, and it is not loaded if they are missing.
  */
 public final class Telemetry {
   private static final boolean PRESENT = hasApi();
@@ -15,10 +15,13 @@ public final class Telemetry {
 
   /** The span of a turn. */
   interface TurnSpan {
-    /** Runs the action with the span as the current one. */
+    /** Runs the action with this span as the current span. */
     void around(Runnable action);
 
-    /** The trace context for what the action calls now. Threads of its own have no current span, and get this one. */
+    /**
+     * Returns the trace context for the action's outgoing calls. Threads that the action starts have no current span,
+     * so they use this one.
+     */
     Map<String, String> entries();
 
     void end(TurnOutcome outcome);
@@ -34,10 +37,10 @@ public final class Telemetry {
   }
 
   /**
-   * The metadata of a client's call.
+   * Adds the current trace context to the metadata of a client's call, unless the metadata already has one.
    *
-   * @param own what the caller gave
-   * @return that with the current trace context, unless it has one
+   * @param own the caller's metadata
+   * @return the metadata to send
    */
   public static Map<String, String> withCurrent(Map<String, String> own) {
     Map<String, String> current = PRESENT && !own.containsKey("traceparent") ? OpenTelemetryBridge.current() : Map.of();
@@ -49,12 +52,12 @@ public final class Telemetry {
     return all;
   }
 
-  /** Begins the span of a turn; null if the program traces nothing. */
+  /** Starts the span of a turn. Returns null if the program does not use tracing. */
   static TurnSpan begin(TurnInput input) {
     return PRESENT ? OpenTelemetryBridge.begin(input) : null;
   }
 
-  /** An executor whose tasks go on in the context that is current now. */
+  /** Returns an executor that runs tasks in the current trace context. */
   static Executor carrying(Executor executor) {
     return PRESENT ? OpenTelemetryBridge.carrying(executor) : executor;
   }

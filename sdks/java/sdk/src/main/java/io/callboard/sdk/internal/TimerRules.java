@@ -14,13 +14,16 @@ import io.callboard.sdk.RetryAdvice;
 import java.util.Locale;
 import java.util.regex.Pattern;
 
-/** A node's rules for the named timers of one type. The host checks them too, so that the stack trace shows the call. */
+/**
+ * Validates the named timers of one actor type as a node does. Checking in the host gives the error a stack trace that
+ * shows the invalid call.
+ */
 public final class TimerRules {
   /** The metadata entry with the name of the timer that made a call. */
   public static final String TIMER_ENTRY = "callboard-timer";
 
   private static final int NAME_BYTES_MAX = 128;
-  /** UTF-8 has no lone surrogates, so two names that contain them could become one. */
+  /** Excludes lone surrogates. UTF-8 cannot encode them, so two different names could become equal. */
   private static final Pattern NAME = Pattern.compile("[^\\p{Cc}\\p{Cs}]+");
 
   private final ActorDefinition<?, ?> type;
@@ -34,7 +37,7 @@ public final class TimerRules {
   /** Throws CallException if the actor cannot have a timer of this name. */
   void checkName(String name) {
     if (name == null || name.getBytes(UTF_8).length > NAME_BYTES_MAX || !NAME.matcher(name).matches()) {
-      throw refusal(name, "a timer's name has 1 to " + NAME_BYTES_MAX + " bytes and no control characters");
+      throw refusal(name, "a timer name must have 1 to " + NAME_BYTES_MAX + " bytes and no control characters");
     }
     if (pooled || type.durability() != Durability.DURABLE) {
       String kind = pooled ? "pooled" : type.durability().name().toLowerCase(Locale.ROOT);
@@ -47,7 +50,7 @@ public final class TimerRules {
   void checkCall(String name, ActorId self, ActorCall<?, ?> call) {
     checkName(name);
     if (!isSelf(call.target(), self)) {
-      throw refusal(name, "a timer calls its own actor, " + self + ", not " + call.target() + ". Use tell with a delay");
+      throw refusal(name, "a timer can only call its own actor, " + self + ", not " + call.target() + ". Use tell with a delay");
     }
     String action = call.action().name();
     if (type.binding(action) == null) {

@@ -11,16 +11,16 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 
-/** Says with every RPC who calls. No error and no text of this class contains the token. */
+/** Adds the bearer token to every RPC. The token never appears in this class's errors or {@code toString()}. */
 public final class Token extends CallCredentials {
-  /** Most RPCs that wait for the program's function. */
+  /** The maximum number of RPCs that may wait for the token function. */
   private static final int WAITING_MAX = 65_536;
   private static final long THREAD_IDLE_S = 10;
   private static final Metadata.Key<String> HEADER =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
   private static final Pattern BEARER = Pattern.compile("(?i)bearer(\\s+|$)");
 
-  /** What the header says; null if the function is asked. */
+  /** The value of the authorization header; null if the token comes from a function. */
   private final String header;
   private final Callable<String> function;
   private final Executor asking;
@@ -32,21 +32,21 @@ public final class Token extends CallCredentials {
   }
 
   /**
-   * A token that stays.
+   * Creates a fixed token.
    *
-   * @param name where the text is from, for errors
-   * @param text the token as somebody pasted it
+   * @param name the option or variable that provided the token, for error messages
+   * @param text the token, optionally with whitespace or a "Bearer" prefix
    * @return the token
-   * @throws IllegalArgumentException if no header can hold it
+   * @throws IllegalArgumentException if the token is empty or not valid in a header
    */
   public static Token of(String name, String text) {
     return new Token(header(name, text), null, null);
   }
 
   /**
-   * A token that is renewed.
+   * Creates a token that a function provides.
    *
-   * @param function answers the present one; asked for each RPC, by one thread at a time
+   * @param function returns the current token; called for each RPC, by one thread at a time
    * @return the token
    */
   public static Token of(Callable<String> function) {
@@ -64,7 +64,7 @@ public final class Token extends CallCredentials {
               thread.setContextClassLoader(loader);
               return thread;
             });
-    // Nobody has to close it.
+    // The idle thread exits by itself, so the executor needs no shutdown.
     asking.allowCoreThreadTimeOut(true);
     return new Token(null, function, asking);
   }
@@ -76,11 +76,11 @@ public final class Token extends CallCredentials {
       return;
     }
     try {
-      // The call's own executor is the event loop, where no code of the program runs.
+      // The call's own executor is the event loop, which must not run user code.
       asking.execute(() -> ask(applier));
     } catch (RejectedExecutionException e) {
       applier.fail(
-          Status.RESOURCE_EXHAUSTED.withDescription(WAITING_MAX + " calls wait for the token function already"));
+          Status.RESOURCE_EXHAUSTED.withDescription(WAITING_MAX + " calls are already waiting for the token function"));
     }
   }
 
@@ -89,7 +89,7 @@ public final class Token extends CallCredentials {
     try {
       text = function.call();
     } catch (Exception | LinkageError | AssertionError e) {
-      // Whoever renews tokens may be away for a moment.
+      // UNAVAILABLE is retryable, because the token provider may be down only briefly.
       applier.fail(Status.UNAVAILABLE.withDescription("the token function failed: " + e));
       return;
     }
@@ -109,12 +109,12 @@ public final class Token extends CallCredentials {
   private static String header(String name, String text) {
     String token = BEARER.matcher(text.strip()).replaceFirst("");
     if (token.isEmpty()) {
-      throw new IllegalArgumentException(name + " gives no token: the text is empty");
+      throw new IllegalArgumentException(name + " provided an invalid token: the text is empty");
     }
     for (int i = 0; i < token.length(); i++) {
       if (token.charAt(i) < ' ' || token.charAt(i) > '~') {
         throw new IllegalArgumentException(
-            name + " gives no token: character " + (i + 1) + " of " + token.length()
+            name + " provided an invalid token: character " + (i + 1) + " of " + token.length()
                 + " is a control character or not ASCII");
       }
     }

@@ -28,10 +28,10 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** The context of one turn. Ends with it: later uses fail, because their effect would be lost. */
+/** The context of one turn. Using it after the turn has ended throws, because the changes would be lost. */
 public final class TurnContext<S> implements Context<S> {
   private final TurnInput input;
-  /** Watches the action if it only reads; null for others. */
+  /** Detects state changes in a read-only action; null for other actions. */
   private final ReadWatch reads;
   private final AtomicInteger callIndex = new AtomicInteger();
   private final Codec<S> codec;
@@ -41,10 +41,10 @@ public final class TurnContext<S> implements Context<S> {
   private boolean replaced;
   private Map<String, String> changedTags;
   private final TurnOutputs outputs;
-  /** How calls are named; null for by the turn alone. */
+  /** Generates request ids during a saga step; null otherwise. */
   private CallNames names;
   private Before<S> before;
-  /** What the state said before a watched action had it. */
+  /** The encoded state from before a read-only action accessed it; null if the turn is not checked. */
   private Payload shown;
   private volatile boolean ended;
 
@@ -57,12 +57,12 @@ public final class TurnContext<S> implements Context<S> {
     this.outputs = new TurnOutputs(input, span, timers);
   }
 
-  /** Whether the action has set the state. */
+  /** Returns whether the action has set the state. */
   boolean replaced() {
     return replaced;
   }
 
-  /** Whether the action has had a state in its hands that it could change in place. */
+  /** Returns whether the action has accessed a mutable state, and so may have modified it in place. */
   boolean exposed() {
     return handedOut && mutable;
   }
@@ -71,14 +71,14 @@ public final class TurnContext<S> implements Context<S> {
     return state;
   }
 
-  /** Ends the watch on an action that only reads. */
+  /** Warns if a read-only action modified the state. */
   void endWatch() {
     if (shown != null) {
       reads.after(input, codec, state, shown);
     }
   }
 
-  /** The tags after the turn; null if unchanged. */
+  /** Returns the tags after the turn, or null if they are unchanged. */
   Map<String, String> finalTags() {
     return changedTags == null || changedTags.equals(input.tags()) ? null : changedTags;
   }
@@ -91,27 +91,27 @@ public final class TurnContext<S> implements Context<S> {
     return outputs;
   }
 
-  // === the steps of sagas ===
+  // === saga steps ===
 
-  /** What the turn had done when a step began. */
+  /** A snapshot of the turn's changes at the start of a step. */
   private record Before<S>(
       S state, Payload bytes, boolean replaced, Map<String, String> tags, Workflow.Builder outputs) {}
 
   /**
-   * Begins a step of a saga.
+   * Starts a step of a saga.
    *
-   * @param names name the calls of the turn from now on
+   * @param names generates the request ids of the step's calls
    */
   public void beginStep(CallNames names) {
     checkWritable();
-    // A value that the step may change in place is kept as bytes.
+    // The step may modify a mutable state in place, so snapshot it as bytes.
     Payload bytes = mutable && state != null ? codec.encode(state) : null;
     Map<String, String> tags = changedTags == null ? null : new HashMap<>(changedTags);
     before = new Before<>(state, bytes, replaced, tags, outputs.copy());
     this.names = names;
   }
 
-  /** Ends a step that went well. Fails if the state that it left cannot be encoded. */
+  /** Ends a successful step. Throws if the new state cannot be encoded. */
   public void endStep() {
     if (state != null) {
       codec.encode(state);
@@ -120,7 +120,7 @@ public final class TurnContext<S> implements Context<S> {
     before = null;
   }
 
-  /** Ends a step that failed: undoes what it did to state and tags, and drops what it set going. */
+  /** Ends a failed step: reverts its changes to the state and tags, and discards its side effects. */
   public void undoStep() {
     state = before.bytes() == null ? before.state() : codec.decode(before.bytes());
     replaced = before.replaced();
@@ -139,7 +139,7 @@ public final class TurnContext<S> implements Context<S> {
   private void checkWritable() {
     checkOpen();
     if (reads != null) {
-      throw new IllegalStateException(input.turn().getAction() + " only reads and cannot change the actor");
+      throw new IllegalStateException(input.turn().getAction() + " is read-only and cannot change the actor");
     }
   }
 
@@ -334,15 +334,15 @@ public final class TurnContext<S> implements Context<S> {
     openInput().replies().attach(name, value);
   }
 
-  /** What the turn runs on, until it ends. */
+  /** Returns the turn's input. Throws if the turn has ended. */
   TurnInput openInput() {
     checkOpen();
     return input;
   }
 
-  /** A call under way, and how it was named. */
+  /** A call in flight, with the generator and index that produced its request id. */
   private record Sent(CompletableFuture<Payload> reply, CallNames names, int number) {
-    /** Remembers that the outcome is of no use to another try. */
+    /** Records the failure, so that a retry of the saga step uses a new request id if necessary. */
     void failed(Throwable cause) {
       if (names != null) {
         names.failed(number, cause instanceof CompletionException && cause.getCause() != null ? cause.getCause() : cause);
@@ -387,10 +387,10 @@ public final class TurnContext<S> implements Context<S> {
           "a call inside a turn gets its id from the turn; do not pass an idempotency key");
     }
     if (options.at().isPresent() || !options.delay().isZero()) {
-      throw new IllegalArgumentException("a call whose reply is waited for has no delay and no time; tell it");
+      throw new IllegalArgumentException("a call that waits for its reply cannot have a delay or a due time; use tell instead");
     }
     if (options.replyMetadataListener().isPresent()) {
-      throw new IllegalArgumentException("a call inside a turn gets no reply metadata; do not pass a listener");
+      throw new IllegalArgumentException("a call inside a turn cannot receive reply metadata; do not pass a listener");
     }
     input.token().throwIfCancelled();
     ActorId full =
@@ -415,7 +415,7 @@ public final class TurnContext<S> implements Context<S> {
   }
 
   private static RuntimeException unwrapped(Throwable cause) {
-    // A fresh exception would lose the type; the trace of the waiting thread is of more use than the loop's.
+    // Wrapping would lose the exception's type, so attach the waiting thread's stack trace as a suppressed exception.
     cause.addSuppressed(new IllegalStateException("while waiting for the reply inside a turn"));
     if (cause instanceof RuntimeException unchecked) {
       return unchecked;

@@ -21,19 +21,19 @@ import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
- * Runs turns of one actor type: finds the action, decodes, calls the user's code, encodes what it left. The host and
- * the test kit share it, so that a test sees exactly what a host does.
+ * Runs the turns of one actor type: looks up the action, decodes its input, calls the user's code, and encodes the
+ * result. The host and the test kit share this class, so tests behave exactly like a host.
  *
- * @param <A> the class of the objects that run the actions
+ * @param <A> the class of the actor objects
  * @param <S> the type of the state
  */
 public final class TurnEngine<A, S> {
-  /** Only reads the state, to see whether this version of the code can. */
+  /** A built-in action that only checks whether this version of the code can read the state. */
   private static final String CHECK = "$check";
-  /** What nodes give a turn whose type says nothing. */
+  /** The node's default turn timeout. */
   private static final Duration TURN_TIMEOUT_DEFAULT = Duration.ofSeconds(30);
 
-  /** The reason with which a host refuses an argument that it cannot read. */
+  /** The error reason for an argument that the host cannot decode. */
   static final String BAD_ARGUMENT = "INVALID_ARGUMENT_PAYLOAD";
 
   private final ActorDefinition<A, S> definition;
@@ -52,9 +52,9 @@ public final class TurnEngine<A, S> {
   }
 
   /**
-   * An engine for the actors that a supplier makes.
+   * Creates an engine for the actors that a supplier creates.
    *
-   * @param actors makes an actor for each turn
+   * @param actors creates the actor object for each turn
    * @param <S> the type of the state
    * @return the engine
    * @throws IllegalStateException if the type's settings name actions that it does not have
@@ -65,7 +65,7 @@ public final class TurnEngine<A, S> {
   }
 
   /**
-   * What the engine runs.
+   * Returns the definition of the actor type.
    *
    * @return the definition
    */
@@ -74,18 +74,18 @@ public final class TurnEngine<A, S> {
   }
 
   /**
-   * What the type asks for beyond the running of calls.
+   * Returns the settings of the actor type.
    *
-   * @return its settings
+   * @return the settings
    */
   public ActorSettings settings() {
     return settings;
   }
 
   /**
-   * How long a turn may take before the node gives it up.
+   * Returns the turn timeout of an action.
    *
-   * @param action the name of its action
+   * @param action the name of the action
    * @return the action's limit, or else the type's
    */
   public Duration turnTimeout(String action) {
@@ -97,9 +97,9 @@ public final class TurnEngine<A, S> {
   }
 
   /**
-   * A cell for an actor's state.
+   * Creates a cell for an actor's state.
    *
-   * @param bytes the state; without content type there is none yet
+   * @param bytes the stored state; an empty content type means that there is none
    * @return the cell
    */
   public StateCell<S> cell(Payload bytes) {
@@ -107,11 +107,11 @@ public final class TurnEngine<A, S> {
   }
 
   /**
-   * The decoded state in a cell.
+   * Decodes the state in a cell.
    *
    * @param cell the cell
-   * @return what {@code initial()} gives if there is none yet
-   * @throws IllegalArgumentException if it cannot be read
+   * @return the state, or the initial state if there is none
+   * @throws IllegalArgumentException if the state cannot be decoded
    */
   public S read(StateCell<S> cell) {
     if (!cell.exists()) {
@@ -120,22 +120,22 @@ public final class TurnEngine<A, S> {
     try {
       cell.load();
     } catch (Exception e) {
-      throw new IllegalArgumentException("the state cannot be read, " + e.getMessage(), e);
+      throw new IllegalArgumentException("the state cannot be read: " + e.getMessage(), e);
     }
     return cell.value();
   }
 
-  @SuppressWarnings("unchecked") // A definition is made by the class whose objects it runs.
+  @SuppressWarnings("unchecked") // The definition comes from an object of the same class.
   private A newActor() {
     return (A) actors.get();
   }
 
   /**
-   * Runs one turn. The cell then holds the state after it.
+   * Runs one turn, and updates the cell with the new state.
    *
    * @param input the turn
-   * @param cell the state before it
-   * @param done told how the turn ended, once, on this thread or on another
+   * @param cell the state before the turn
+   * @param done called once with the outcome, possibly on another thread
    */
   public void run(TurnInput input, StateCell<S> cell, Consumer<TurnOutcome> done) {
     if (input.turn().getAction().equals(CHECK)) {
@@ -165,7 +165,7 @@ public final class TurnEngine<A, S> {
     return unreadable != null ? unreadable : new TurnOutcome.Replied(Payload.getDefaultInstance(), null, null, null);
   }
 
-  /** Reads the state before any other code sees it. Answers why that cannot be done, else null. */
+  /** Loads the state before the action runs. Returns a failure if the state is unreadable, and null otherwise. */
   private TurnOutcome load(TurnInput input, StateCell<S> cell) {
     try {
       cell.load();
@@ -173,9 +173,9 @@ public final class TurnEngine<A, S> {
         cell.check();
       }
       return null;
-    } catch (Throwable e) { // Codecs, migrations and constructors are the user's code.
-      String message = name(input) + " was not run: this host cannot read the actor's state, " + detail(e)
-          + ". The state is kept as it is; a host that knows how to read it can go on.";
+    } catch (Throwable e) { // Codecs, migrations and constructors are user code and may throw anything.
+      String message = name(input) + " was not run: this host cannot read the actor's state: " + detail(e)
+          + ". The stored state is unchanged, and a compatible host can still use it.";
       return new TurnOutcome.Failed(Wire.refusal(ErrorCode.INTERNAL, "STATE_UNREADABLE", message), e);
     }
   }
@@ -192,9 +192,9 @@ public final class TurnEngine<A, S> {
       Codec<I> codec = binding.action().input();
       Payload payload = input.turn().getPayload();
       argument = codec instanceof JsonCodec<I> json ? json.decodeArgument(payload) : codec.decode(payload);
-    } catch (Throwable e) { // As above.
+    } catch (Throwable e) { // Codecs and constructors are user code and may throw anything.
       String why = DecodeFailures.unexpected(e) == null ? detail(e) : DecodeFailures.redacted(e);
-      String message = name(input) + " was not run: it cannot read its argument, " + why;
+      String message = name(input) + " was not run: its argument cannot be decoded: " + why;
       CallError error = Wire.refusal(ErrorCode.INVALID_ARGUMENT, BAD_ARGUMENT, message);
       done.accept(new TurnOutcome.Failed(error, e));
       return;
@@ -210,7 +210,7 @@ public final class TurnEngine<A, S> {
       S state = cell.exists() ? cell.value() : definition.initial(actor);
       context = new TurnContext<>(input, span, state, readOnly ? reads : null, definition.state(), timers);
       reply = binding.handler().handle(actor, context, argument);
-    } catch (Throwable e) { // The node waits for an answer whatever the user's code throws.
+    } catch (Throwable e) { // The node needs a result, regardless of what the user's code throws.
       done.accept(failed(input, context, cell, e, argument));
       return;
     }
@@ -240,24 +240,25 @@ public final class TurnEngine<A, S> {
         return new TurnOutcome.Replied(reply, null, null, null);
       }
       Payload state = null;
-      // The initial state is the actor's from its first turn on, whatever later versions begin with. Instances of a pool keep none.
+      // Store the initial state on the first turn, so that it does not change when a later version has another default.
+      // Pooled actors store no state.
       boolean begins = !cell.exists() && definition.kind() != Kind.POOLED && settings.pool() == null;
       if (context.replaced() || context.exposed() || begins) {
         state = cell.changed(context.finalState());
         cell.commit(context.finalState(), state);
       }
       return new TurnOutcome.Replied(reply, state, context.finalTags(), context.outputs().build());
-    } catch (Throwable e) { // Encoding calls the user's classes too.
+    } catch (Throwable e) { // Encoding also calls user code.
       return failed(input, context, cell, e, null);
     }
   }
 
-  /** What the caller gets, or the actor that answers in this one's place. */
+  /** Encodes the reply, or the argument for the next actor if the reply is delegated. */
   private static <O> Payload payload(
       Binding<?, ?, ?, O> binding, TurnInput input, TurnContext<?> context, Reply<O> answer) {
     if (answer != null && answer.next() != null) {
       if (binding.readOnly() || input.turn().getReadOnly()) {
-        throw new IllegalStateException(input.turn().getAction() + " only reads and cannot leave its answer to another");
+        throw new IllegalStateException(input.turn().getAction() + " is read-only and cannot pipe or forward");
       }
       return context.outputs().next(answer.next(), binding.action());
     }
@@ -285,8 +286,8 @@ public final class TurnEngine<A, S> {
       if (declared || !error.reason().equals(BAD_ARGUMENT)) {
         return new TurnOutcome.Failed(Wire.actionError(error), error);
       }
-      // This reason would tell the caller that nothing was run, and to correct its own argument.
-      why = "a call that was refused with " + BAD_ARGUMENT + ": " + error.getMessage();
+      // Passing this reason on would wrongly tell the caller that nothing ran and that its own argument is invalid.
+      why = "a call that was rejected with " + BAD_ARGUMENT + ": " + error.getMessage();
     }
     String missing = cause instanceof NullPointerException ? MissingMembers.in(argument) : "";
     CallError error =
@@ -303,14 +304,14 @@ public final class TurnEngine<A, S> {
 
   private TurnOutcome unknownAction(TurnInput input) {
     String message =
-        "actor type " + definition.name() + " has no action \"" + input.turn().getAction() + "\"; it has "
+        "actor type " + definition.name() + " has no action \"" + input.turn().getAction() + "\"; its actions are "
             + definition.bindings().stream().map(b -> b.action().name()).toList();
     return new TurnOutcome.Failed(
         Wire.refusal(ErrorCode.NOT_FOUND, "UNKNOWN_ACTION", name(input) + " was not run: " + message), null);
   }
 
   private static String detail(Throwable cause) {
-    // Codecs say what is wrong; of anything else the class says more.
+    // A codec's IllegalArgumentException explains itself. For other exceptions, the class name is needed too.
     return cause instanceof IllegalArgumentException ? cause.getMessage() : named(cause);
   }
 

@@ -9,23 +9,25 @@ public final class TurnExecutors {
   private TurnExecutors() {}
 
   /**
-   * An executor for turns: one virtual thread for each from Java 24 on, else a pool that adds threads for turns that are
-   * blocked, so that they never keep others from running.
+   * Creates the executor for turns. On Java 24 and later, each turn gets a virtual thread. On earlier versions, a pool
+   * adds threads for blocked turns, so that they do not starve other turns.
    *
-   * @param threads how many turns run at the same time in a pool
-   * @param blockedMax how many more may be blocked
-   * @return the executor; its owner shuts it down
+   * @param threads the number of turns that the pool runs at the same time
+   * @param blockedMax the maximum number of additional threads for blocked turns
+   * @return the executor, which the caller must shut down
    */
   public static ExecutorService create(int threads, int blockedMax) {
-    // The application's loader, which in an executable jar or a container is not the system's.
+    // Use the application's class loader, which differs from the system class loader in an executable jar or a
+    // container.
     ClassLoader loader = Thread.currentThread().getContextClassLoader();
     ExecutorService virtual = virtualThreads();
     return virtual != null ? new Loaded(virtual, loader) : new Loaded(new GrowingPool(threads, blockedMax), loader);
   }
 
   /**
-   * Virtual threads, which the SDK looks up because it is built for Java 17. Java 21 to 23 have some that hold a processor while
-   * they block in a synchronized method, as many a database driver does: a few such turns would keep all others from running.
+   * Returns a virtual thread executor, or null before Java 24. Uses reflection because the SDK is built for Java 17. On
+   * Java 21 to 23, a virtual thread pins its carrier while it blocks in a synchronized method, as many database drivers
+   * do. A few such turns would starve all others.
    */
   private static ExecutorService virtualThreads() {
     if (Runtime.version().feature() < 24) {
@@ -38,7 +40,7 @@ public final class TurnExecutors {
     }
   }
 
-  /** Runs everything with the same context class loader, whatever an earlier task left on the thread. */
+  /** Sets the context class loader before each task, in case an earlier task changed it. */
   private static final class Loaded extends java.util.concurrent.AbstractExecutorService {
     private final ExecutorService threads;
     private final ClassLoader loader;

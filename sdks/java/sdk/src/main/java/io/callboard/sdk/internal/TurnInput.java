@@ -9,20 +9,20 @@ import java.util.concurrent.Executor;
 import java.util.function.Supplier;
 
 /**
- * What one turn runs on, apart from the state.
+ * The inputs of one turn, apart from the state.
  *
  * @param self the actor
  * @param turn the turn as the node sent it
  * @param epoch the epoch of the actor's shard
  * @param tags the tags before the turn
- * @param deadline when the turn must be over
- * @param clock tells the time to the action
- * @param token cancels the turn
- * @param calls carries the turn's calls
+ * @param deadline returns the turn's current deadline
+ * @param clock the clock that the action sees
+ * @param token the turn's cancellation token
+ * @param calls sends the turn's calls
  * @param executor runs the action's continuations
- * @param alive says that the turn is at work, so that its time begins anew
- * @param payloadBytesMax largest argument of a call; 0 for no limit
- * @param replies takes messages and reply metadata
+ * @param alive sends a heartbeat, which restarts the turn's timeout
+ * @param payloadBytesMax the maximum size of a call's argument; 0 for no limit
+ * @param replies receives stream messages and reply metadata
  */
 public record TurnInput(
     ActorId self,

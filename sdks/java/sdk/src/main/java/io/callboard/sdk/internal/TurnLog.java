@@ -2,13 +2,16 @@ package io.callboard.sdk.internal;
 
 import io.callboard.sdk.CallException;
 
-/** What whoever runs a host must hear of its turns. Callers get one line; the stack is here. */
+/**
+ * Logs failed and overdue turns for the host's operator. Callers receive only a one-line error, so the stack trace is
+ * logged here.
+ */
 final class TurnLog {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
 
   private TurnLog() {}
 
-  /** A turn that crashed or could not be run. What actions answer on purpose is for their callers. */
+  /** Logs a turn that crashed or could not run. Errors that actions throw deliberately are not logged. */
   static void ended(RunningTurn turn, TurnOutcome outcome) {
     overdue(turn);
     if (!(outcome instanceof TurnOutcome.Failed failed) || !failed.unexpected()) {
@@ -22,19 +25,19 @@ final class TurnLog {
     // An invalid argument is the caller's mistake. The operator of the host has nothing to fix.
     boolean ofCaller = badArgument && cause == null;
     String message = failed.error().getReason() + ": " + failed.error().getMessage();
-    LOG.log(ofCaller ? System.Logger.Level.WARNING : System.Logger.Level.ERROR, named(turn) + " failed, " + message, cause);
+    LOG.log(ofCaller ? System.Logger.Level.WARNING : System.Logger.Level.ERROR, named(turn) + " failed: " + message, cause);
   }
 
-  /** A turn that runs for longer than it may, or than its caller waits. Says each once. */
+  /** Logs a turn that has exceeded its own timeout or its caller's. Each timeout is logged once. */
   static void overdue(RunningTurn turn) {
     RunningTurn.Overdue overdue = turn.overdue();
     if (overdue != null) {
       LOG.log(
           overdue.ofCaller() ? System.Logger.Level.WARNING : System.Logger.Level.ERROR,
-          named(turn) + " has run for " + overdue.ranMs() + " ms and may take " + overdue.limitMs()
+          named(turn) + " has run for " + overdue.ranMs() + " ms, over the timeout of " + overdue.limitMs()
               + (overdue.ofCaller()
-                  ? " ms for its caller, who waits no longer; what it does is applied all the same"
-                  : " ms: the node gives it up; raise the turn timeout of the action, or call context.heartbeat()"));
+                  ? " ms of its caller, which has stopped waiting; the turn's changes will still be applied"
+                  : " ms, so the node will abort it; raise the action's turn timeout, or call context.heartbeat()"));
     }
   }
 

@@ -2,7 +2,10 @@ package io.callboard.sdk.internal;
 
 import java.util.ResourceBundle;
 
-/** A logger whose lines begin with actor, action and request id. Cheap: one is made whenever an action asks. */
+/**
+ * A logger that prefixes each line with the actor, action and request id. It is cheap to create, so each call of
+ * {@code log()} on a context returns a new one.
+ */
 final class TurnLogger implements System.Logger {
   private static final System.Logger BASE = new EscapingLogger("io.callboard.actor");
 

@@ -8,25 +8,25 @@ import java.util.Map;
 /** How a turn ended. */
 public sealed interface TurnOutcome {
   /**
-   * It returned.
+   * The action returned normally.
    *
    * @param reply the encoded reply
    * @param state the encoded state after the turn; null if unchanged
    * @param tags the tags after the turn; null if unchanged
-   * @param workflow what the turn sets going if it commits; null if nothing
+   * @param workflow the turn's side effects; null if there are none
    */
   record Replied(Payload reply, Payload state, Map<String, String> tags, Workflow workflow)
       implements TurnOutcome {}
 
   /**
-   * It failed. State and tags are as before.
+   * The turn failed. The state and tags are unchanged.
    *
-   * @param error what the caller is told
-   * @param cause the exception behind it; null if there is none
+   * @param error the error for the caller
+   * @param cause the underlying exception; null if there is none
    */
   record Failed(CallError error, Throwable cause) implements TurnOutcome {
     /**
-     * Whether whoever runs the host must hear of it: the action crashed, or could not be run.
+     * Returns whether the action crashed or could not run, in which case the host logs the failure.
      *
      * @return false for errors that actions report on purpose
      */
@@ -35,6 +35,6 @@ public sealed interface TurnOutcome {
     }
   }
 
-  /** It ended because it was cancelled. State and tags are as before. */
+  /** The turn was cancelled. The state and tags are unchanged. */
   record Cancelled() implements TurnOutcome {}
 }

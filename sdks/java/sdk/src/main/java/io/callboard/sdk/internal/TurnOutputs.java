@@ -19,16 +19,16 @@ import java.time.Instant;
 import java.util.HashMap;
 import java.util.Map;
 
-/** What one turn sets going if it commits, in the order in which it asked for it. */
+/** Collects the side effects of one turn, in the order in which the action requested them. */
 final class TurnOutputs {
-  /** Most effects, broadcasts and timer changes of one turn. */
+  /** The maximum total number of tells, broadcasts and timer changes in one turn. */
   static final int OUTPUTS_MAX = 1_024;
 
   private final TurnInput input;
-  /** Null if the program traces nothing. */
+  /** Null if the program does not use tracing. */
   private final Telemetry.TurnSpan span;
   private final TimerRules timers;
-  /** Null until there is something: most turns set nothing going. */
+  /** Created lazily, because most turns have no side effects. */
   private Workflow.Builder workflow;
 
   TurnOutputs(TurnInput input, Telemetry.TurnSpan span, TimerRules timers) {
@@ -56,7 +56,7 @@ final class TurnOutputs {
 
   private <I> Effect.Builder effect(ActorCall<I, ?> call, Duration delay, Instant at) {
     if (delay.isNegative()) {
-      throw new IllegalArgumentException("a delay is not negative: " + delay);
+      throw new IllegalArgumentException("a delay must not be negative, got " + delay);
     }
     checkRoom();
     Effect.Builder effect =
@@ -93,7 +93,7 @@ final class TurnOutputs {
     some().setDelete(true);
   }
 
-  /** Says who answers in the actor's place, and gives back what it gets: nothing of its own with a forward. */
+  /** Records a pipe or forward. Returns the next actor's argument for a pipe, and an empty payload for a forward. */
   Payload next(Reply.Next<?> next, Action<?, ?> running) {
     NextCall.Builder call =
         NextCall.newBuilder()
@@ -115,8 +115,8 @@ final class TurnOutputs {
   private static void checkSameInput(Action<?, ?> next, Action<?, ?> running) {
     if (!next.input().typeName().equals(running.input().typeName())) {
       throw new IllegalArgumentException(
-          running.name() + " cannot forward to " + next.name() + ", which takes another argument ("
-              + named(running) + " and " + named(next) + "); pipe what it takes");
+          running.name() + " cannot forward to " + next.name() + ", which takes a different argument type ("
+              + named(running) + " and " + named(next) + "); use pipe with an argument of the right type");
     }
   }
 
@@ -124,17 +124,17 @@ final class TurnOutputs {
     return action.input().typeName().isEmpty() ? "JSON" : action.input().typeName();
   }
 
-  /** What there is so far, to go back to. */
+  /** Returns a snapshot of the side effects for {@link #reset}. */
   Workflow.Builder copy() {
     return workflow == null ? null : workflow.clone();
   }
 
-  /** Forgets what came after a copy. */
+  /** Restores a snapshot, discarding the side effects that were added after it. */
   void reset(Workflow.Builder copy) {
     workflow = copy;
   }
 
-  /** The whole; null if nothing was set going. */
+  /** Returns the side effects, or null if there are none. */
   Workflow build() {
     return workflow == null ? null : workflow.build();
   }
@@ -152,13 +152,13 @@ final class TurnOutputs {
       throw new CallException(
           ErrorCode.INVALID_ARGUMENT,
           "INVALID_ARGUMENT",
-          "a turn has at most " + OUTPUTS_MAX + " effects and broadcasts, including timer changes; a retry fails the same"
-              + " way, split the work",
+          "a turn may have at most " + OUTPUTS_MAX + " effects and broadcasts, including timer changes; a retry fails the same"
+              + " way, so split the work",
           RetryAdvice.NEVER);
     }
   }
 
-  /** Metadata with the turn's trace context, so that one trace follows a call from actor to actor. */
+  /** Adds the turn's trace context to the metadata, so that a trace follows a call from actor to actor. */
   Map<String, String> traced(Map<String, String> own) {
     Map<String, String> current = span == null ? Map.of() : span.entries();
     Map<String, String> turn = current.isEmpty() ? input.turn().getMetadataMap() : current;

@@ -10,11 +10,11 @@ import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.function.Consumer;
 
-/** What a turn gives its caller beside the result: reply metadata, and messages within a window. Safe for any thread. */
+/** Handles a turn's reply metadata and its flow-controlled stream messages. Thread-safe. */
 public final class TurnReplies {
-  /** What a message takes from the window beside its data. */
+  /** The fixed number of window bytes that each message uses in addition to its data. */
   private static final int MESSAGE_COST = 64;
-  /** Largest sum of the names and values of reply metadata. */
+  /** The maximum total size of the names and values in reply metadata. */
   private static final int METADATA_BYTES_MAX = 8 * 1024;
 
   private final Turn turn;
@@ -27,11 +27,11 @@ public final class TurnReplies {
   private volatile long movedAt;
 
   /**
-   * For one turn.
+   * Creates the instance for one turn.
    *
    * @param turn the turn
-   * @param token cancels it
-   * @param reader takes its messages
+   * @param token the turn's cancellation token
+   * @param reader receives the stream messages
    */
   public TurnReplies(Turn turn, TurnToken token, Consumer<TurnMessage> reader) {
     this.turn = turn;
@@ -41,18 +41,18 @@ public final class TurnReplies {
   }
 
   /**
-   * What was attached, and no message has taken along.
+   * Returns the reply metadata that was not yet sent with a message.
    *
-   * @return not modifiable
+   * @return an unmodifiable map
    */
   public Map<String, String> metadata() {
     return metadata;
   }
 
   /**
-   * The reader has read on. Also lets a turn that is held back see its cancellation.
+   * Extends the flow control window. Also wakes a blocked turn, so that it notices a cancellation.
    *
-   * @param bytes what is added to the window
+   * @param bytes the number of bytes to add
    */
   public synchronized void grant(long bytes) {
     window += bytes;
@@ -91,7 +91,7 @@ public final class TurnReplies {
       message.putAllReplyMetadata(metadata);
       metadata = Map.of();
     }
-    // The test kit's reader holds the turn back in here.
+    // In the test kit, the reader blocks inside accept().
     held = true;
     try {
       reader.accept(message.build());
@@ -102,16 +102,17 @@ public final class TurnReplies {
   }
 
   /**
-   * Whether a message has been sent.
+   * Returns whether a message has been sent.
    *
-   * @return false before the first one
+   * @return false before the first message
    */
   public boolean hasSent() {
     return begun;
   }
 
   /**
-   * When the turn's timeout started. It restarts with each message, and does not run while the reader holds the turn back.
+   * Returns when the turn's timeout started. The timeout restarts with each message, and does not run while the turn is
+   * blocked by its reader.
    *
    * @param since when it would have started without messages, by {@link System#nanoTime}
    * @return a time by the same clock

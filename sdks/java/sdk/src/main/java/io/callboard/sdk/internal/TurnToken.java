@@ -7,22 +7,22 @@ import java.util.List;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.Executor;
 
-/** The cancellation of one turn. Made with the turn, dropped with it. */
+/** The cancellation token of one turn. */
 public final class TurnToken implements CancellationToken {
   private final Executor callbackRunner;
   private volatile boolean cancelled;
   private List<Runnable> callbacks;
 
   /**
-   * Makes a token.
+   * Creates a token.
    *
-   * @param callbackRunner runs the callbacks of user code; never the event loop
+   * @param callbackRunner runs the user's callbacks; must not be the event loop
    */
   public TurnToken(Executor callbackRunner) {
     this.callbackRunner = callbackRunner;
   }
 
-  /** Cancels the turn. Again has no effect. */
+  /** Cancels the turn. Repeated calls have no effect. */
   public void cancel() {
     List<Runnable> due;
     synchronized (this) {
@@ -72,7 +72,7 @@ public final class TurnToken implements CancellationToken {
       long left = end - System.nanoTime();
       while (left > 0 && !cancelled) {
         try {
-          // Whole milliseconds, rounded up: waiting for 0 would be waiting for ever.
+          // Round up to whole milliseconds, because wait(0) would block forever.
           wait(left / 1_000_000 + 1);
         } catch (InterruptedException e) {
           Thread.currentThread().interrupt();

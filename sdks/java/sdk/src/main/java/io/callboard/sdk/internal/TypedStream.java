@@ -10,22 +10,22 @@ import java.util.NoSuchElementException;
 import java.util.concurrent.CancellationException;
 
 /**
- * The items of a streaming call as users read them, from a node or from a test kit.
+ * Decodes the items of a streaming call, from a node or a test kit, for user code.
  *
  * @param <O> the type of the messages
  */
 public final class TypedStream<O> implements ActionStream<O> {
-  /** Where the items come from. */
+  /** The source of the raw items. */
   public interface Source {
     /**
-     * Waits for an item, or throws what the call failed with.
+     * Waits for an item, or throws the call's error.
      *
-     * @return a message, or the end
+     * @return a message, or the end marker
      * @throws InterruptedException if the thread is interrupted
      */
     StreamActionResponse take() throws InterruptedException;
 
-    /** Cancels the call, unless it has ended. Whoever waits gets an exception. */
+    /** Cancels the call if it is still running. A waiting reader receives an exception. */
     void close();
   }
 
@@ -38,12 +38,12 @@ public final class TypedStream<O> implements ActionStream<O> {
   private volatile boolean closed;
 
   /**
-   * Reads a call.
+   * Creates the stream.
    *
-   * @param source its items
-   * @param target who was called
-   * @param action which action
-   * @param options who hears of reply metadata
+   * @param source the raw items
+   * @param target the actor that was called
+   * @param action the action that was called
+   * @param options the call options, with the reply metadata listener
    */
   public TypedStream(Source source, ActorId target, Action<?, O> action, CallOptions options) {
     this.source = source;

@@ -1,6 +1,6 @@
 package io.callboard.sdk.internal;
 
-/** Which SDK this is and what it speaks. */
+/** The versions of the SDK and its protocol. */
 public final class Version {
   /** The SDK's version. */
   public static final String SDK = "0.1.0";

@@ -22,18 +22,18 @@ import java.time.Instant;
 import java.util.Map;
 import java.util.Optional;
 
-/** Translates between the SDK's own types and the protocol's. The only place that does. */
+/** Converts between the SDK's types and protocol messages. */
 public final class Wire {
-  /** The system of calls and hosts that name none. */
+  /** The system that is used when none is specified. */
   public static final String DEFAULT_SYSTEM = "default";
 
   private Wire() {}
 
   /**
-   * An actor id as the protocol has it.
+   * Converts an actor id to its protocol message.
    *
    * @param id the id
-   * @param system the system if the id names none
+   * @param system the system to use if the id has none
    * @return the message
    */
   public static ActorId actorId(io.callboard.sdk.ActorId id, String system) {
@@ -45,7 +45,7 @@ public final class Wire {
   }
 
   /**
-   * An actor id as users see it.
+   * Converts a protocol message to an actor id.
    *
    * @param id the message
    * @return the id
@@ -55,20 +55,20 @@ public final class Wire {
   }
 
   /**
-   * A time that may be none.
+   * Converts an optional timestamp.
    *
    * @param unixMs milliseconds since 1970; 0 for none
-   * @return the time
+   * @return the time, or empty for 0
    */
   public static Optional<Instant> time(long unixMs) {
     return unixMs == 0 ? Optional.empty() : Optional.of(Instant.ofEpochMilli(unixMs));
   }
 
   /**
-   * An error as callers see it.
+   * Converts a protocol error to an exception.
    *
    * @param error the message
-   * @return the exception, not thrown
+   * @return the exception
    */
   public static CallException exception(CallError error) {
     return bare(error).initReplyMetadata(error.getReplyMetadataMap());
@@ -97,9 +97,9 @@ public final class Wire {
   }
 
   /**
-   * An exception that ends a turn, as the protocol has it. A failed call that the action lets pass keeps its code and
-   * reason, and becomes the action's own outcome: one that the action does not declare, unless it is an actor's own.
-   * An invalid request that the action made gets the code INTERNAL, because the action's caller is not to blame.
+   * Converts an exception that an action threw to a protocol error. An uncaught error from a nested call keeps its code
+   * and reason, and becomes the action's own outcome. It is marked as a crash unless an actor threw it deliberately. If
+   * the action made an invalid request, the code becomes INTERNAL, because the action's caller is not at fault.
    *
    * @param error the exception
    * @return the message
@@ -123,11 +123,11 @@ public final class Wire {
   }
 
   /**
-   * An error of the SDK itself.
+   * Creates a protocol error that originates in the SDK.
    *
-   * @param code the kind of failure
+   * @param code the category of the failure
    * @param reason the stable reason
-   * @param message for people
+   * @param message a human-readable description
    * @return the message
    */
   public static CallError refusal(ErrorCode code, String reason, String message) {
@@ -148,10 +148,10 @@ public final class Wire {
   }
 
   /**
-   * A type as a host offers it.
+   * Builds the protocol message that registers an actor type.
    *
    * @param type the definition
-   * @param settings what it asks for beyond the running of calls
+   * @param settings the type's settings
    * @return the message
    */
   public static ActorTypeDefinition definition(ActorDefinition<?, ?> type, ActorSettings settings) {

@@ -1,6 +1,7 @@
 /**
- * The machinery behind the public packages: host sessions, the client's transports, the execution of turns.
+ * The implementation behind the public packages: host sessions, client transports, and turn execution.
  *
- * <p>Public only because the packages of the SDK share it. Nothing here is an API; it changes without notice.
+ * <p>Classes here are public only because the SDK's packages share them. They are not a public API and may change
+ * without notice.
  */
 package io.callboard.sdk.internal;

@@ -4,7 +4,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.time.InstantSource;
 
-/** The time inside a test: it stands still until the test moves it. */
+/** The simulated clock of a test kit. It advances only when the test calls {@link #advance}. */
 public final class Clock implements InstantSource {
   private final World world;
   private Instant now = Instant.parse("2026-01-01T00:00:00Z");
@@ -13,7 +13,7 @@ public final class Clock implements InstantSource {
     this.world = world;
   }
 
-  /** The time that actions see. */
+  /** Returns the current simulated time, which is the time that actions see. */
   @Override
   public Instant instant() {
     return now;
@@ -24,14 +24,14 @@ public final class Clock implements InstantSource {
   }
 
   /**
-   * Moves the time, from one event to the next: effects are delivered and timers run when they are due, in order, and an
-   * actor that is idle for longer than its idle timeout is deactivated on the way.
+   * Advances the time. Along the way, delivers one-way calls and fires timers in the order in which they become due,
+   * and deactivates actors whose idle timeout expires.
    *
-   * @param duration how far, not back
+   * @param duration how far to advance; must not be negative
    */
   public void advance(Duration duration) {
     if (duration.isNegative()) {
-      throw new IllegalArgumentException("time does not go back: " + duration);
+      throw new IllegalArgumentException("the clock cannot move backwards: " + duration);
     }
     world.advance(now.plus(duration));
   }

@@ -20,10 +20,10 @@ final class DeliveryQueues {
   /**
    * The next attempt of a one-way call.
    *
-   * @param queue null for a channel's message, which blocks nothing
-   * @param timers null unless it is a named timer's call
+   * @param queue the call's queue; null for a channel message, which blocks nothing
+   * @param timers the actor's timers if this is the call of a named timer; null otherwise
    * @param failures how often the delivery has failed
-   * @param attempt the number that the action sees
+   * @param attempt the attempt number that the action sees
    */
   record Delivery(Effect effect, Key queue, NamedTimers timers, int failures, int attempt) {
     Delivery(Effect effect, Key queue, NamedTimers timers) {
@@ -44,7 +44,7 @@ final class DeliveryQueues {
   private final Map<Key, Blocked> blocked = new HashMap<>();
   private long lastNumber;
 
-  /** The earliest time at which {@link #poll} may return a call; null if there is none. */
+  /** Returns the earliest time at which {@link #poll} may return a call, or null if no call is scheduled. */
   Instant nextDue() {
     return scheduled.isEmpty() ? null : scheduled.peek().due();
   }

@@ -1,25 +1,28 @@
 package io.callboard.sdk.testkit;
 
 /**
- * Where a turn does something else than was recorded.
+ * A difference between a recorded turn and its replay.
  *
- * @param line its line, counted from 1
- * @param key its actor's key
- * @param action its action
- * @param what which part of it differs
- * @param path the first place in a JSON value that differs, {@code .items[2].price}; empty for the whole
- * @param recorded what was there: JSON, a protobuf message as text, {@code REASON: message} or {@code nothing}; at most 1,000
- *     characters
- * @param played what is there now
+ * @param line the turn's line in the recording, starting at 1
+ * @param key the actor's key
+ * @param action the name of the action
+ * @param what the part of the turn that differs
+ * @param path the path of the first difference in a JSON value, such as {@code .items[2].price}; empty for the whole
+ *     value
+ * @param recorded the recorded value: JSON, a protobuf message in text format, {@code REASON: message} or
+ *     {@code nothing}; at most 1,000 characters
+ * @param played the value from the replay, in the same format
  */
 public record Difference(int line, String key, String action, What what, String path, String recorded, String played) {
   /** The parts of a turn. */
   public enum What {
-    /** It fails for another reason, or only then or now. Reply and state are not compared. */
+    /**
+     * Only one of the two runs failed, or they failed for different reasons. The reply and state are then not compared.
+     */
     ERROR,
-    /** Its reply. */
+    /** The reply. */
     REPLY,
-    /** The state that it leaves. */
+    /** The state after the turn. */
     STATE
   }
 }

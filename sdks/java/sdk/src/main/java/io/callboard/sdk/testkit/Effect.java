@@ -7,15 +7,15 @@ import java.time.Instant;
 import java.util.Map;
 
 /**
- * A call that an actor made inside a turn, or told.
+ * A call that an actor made in a turn, either one-way or awaited.
  *
- * @param target whom it called
- * @param action which action
- * @param argument the argument as it went over the wire; see {@link #argument(Action)}
+ * @param target the actor that was called
+ * @param action the name of the action
+ * @param argument the encoded argument; see {@link #argument(Action)}
  * @param requestId the call's request id
- * @param due when it is made
- * @param metadata text that travels with it
- * @param source the actor that made it
+ * @param due the time at which the call is due
+ * @param metadata key-value pairs that are sent with the call
+ * @param source the actor that made the call
  */
 public record Effect(
     ActorId target,
@@ -26,7 +26,7 @@ public record Effect(
     Map<String, String> metadata,
     ActorId source) {
   /**
-   * The argument, decoded.
+   * Decodes the argument.
    *
    * @param action the action that was called
    * @param <I> the type of the argument
@@ -36,7 +36,7 @@ public record Effect(
     return action.input().decode(argument);
   }
 
-  /** Prints target and action. */
+  /** Returns the target and the action. */
   @Override
   public String toString() {
     return target.type() + "/" + target.key() + " " + action;

@@ -12,8 +12,8 @@ import java.util.concurrent.Semaphore;
 import java.util.function.Function;
 
 /**
- * The test as the reader of a streaming action. An endless action needs a thread of its own; that runs only while the test's
- * waits for it, so that the kit still sees one thread at a time.
+ * Lets a test read a streaming action. The action runs on its own thread, because it may never end. That thread runs
+ * only while the test's thread waits for it, so the kit is still used by one thread at a time.
  */
 final class KitStream implements TypedStream.Source, Recipient {
   private final Semaphore actionMayRun = new Semaphore(0);
@@ -26,7 +26,7 @@ final class KitStream implements TypedStream.Source, Recipient {
   private StreamActionResponse item;
   private Throwable failure;
 
-  /** Makes the call when its first message is asked for. */
+  /** Creates a stream that makes the call when the first message is requested. */
   KitStream(Function<Recipient, Payload> call) {
     thread = new Thread(() -> run(call), "callboard-test-stream");
     thread.setDaemon(true);
@@ -70,7 +70,7 @@ final class KitStream implements TypedStream.Source, Recipient {
             message -> {
               handOver(message.getPayload(), message.getReplyMetadataMap());
               token.throwIfCancelled();
-              // It is held back by the test, never by its window.
+              // The test controls the pace, so the flow control window must never block the action.
               replies.grant(Integer.MAX_VALUE);
             });
     return replies;

@@ -29,9 +29,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 
-/** One actor of a test: its committed state, its lives, and the turns that it runs. */
+/** Simulates one actor in a test: its committed state, its activations and its turns. */
 final class Life<S> {
-  /** How long outcomes are kept at least. */
+  /** The minimum retention time of outcomes. */
   private static final Duration OUTCOME_WINDOW = Duration.ofMinutes(10);
 
   private record Stored(String action, Payload argument, TurnOutcome outcome, NextCall next, Map<String, String> metadata, Instant at) {}
@@ -50,7 +50,7 @@ final class Life<S> {
   private boolean active;
   private Instant lastCall;
   private int activations;
-  /** Never goes down, as on a node; whether there is an actor says {@link #exists}. */
+  /** Never decreases, as on a node, not even after a deletion. {@link #exists} tracks whether the actor exists. */
   private long revision;
   private boolean exists;
   private long lastTurnId;
@@ -67,7 +67,7 @@ final class Life<S> {
     this.lastCall = clock.instant();
   }
 
-  /** Runs a turn by itself, on a state of its own and at the time of its call. Nothing of it is committed. */
+  /** Runs a turn in isolation, on the given state and with the clock set to the call's time. Commits nothing. */
   TurnOutcome alone(Turn turn, Payload before) {
     Instant now = clock.instant();
     clock.set(Instant.ofEpochMilli(turn.getCreatedAtMs()));
@@ -78,7 +78,7 @@ final class Life<S> {
     }
   }
 
-  /** Answers a call of another actor, or of this one. */
+  /** Handles a call from an actor or a channel, and returns the reply. */
   Payload answer(Effect effect, Fault fault, int attempt, Duration timeout) {
     boolean outside = effect.source() == null;
     String principal = Principals.of(effect.metadata()).orElse(null);
@@ -90,7 +90,7 @@ final class Life<S> {
   Payload answer(String action, Payload payload, String requestId, TestCall how, boolean counts, Recipient recipient, Duration timeout) {
     if (runner.isRunning()) {
       throw new CallException(
-          ErrorCode.FAILED_PRECONDITION, "CALL_CYCLE", self + " waits for itself, or for a stream of it that is not closed", RetryAdvice.NEVER);
+          ErrorCode.FAILED_PRECONDITION, "CALL_CYCLE", self + " is waiting for itself, or one of its streams is still open", RetryAdvice.NEVER);
     }
     if (counts) {
       lastCall = clock.instant();
@@ -131,15 +131,18 @@ final class Life<S> {
     return binding != null && binding.handler() instanceof Streaming;
   }
 
-  /** Refuses whoever waits for one reply of a streaming action. */
+  /** Throws if the action is a streaming action, for callers that expect a single reply. */
   void refuseStream(String action) {
     if (streams(action)) {
-      String message = action + " streams; read it with stream(...), or tell it. Nothing was run";
+      String message = action + " is a streaming action; read it with stream(...), or use tell. Nothing was run";
       throw new CallException(ErrorCode.INVALID_ARGUMENT, "INVALID_ARGUMENT", message, RetryAdvice.NEVER);
     }
   }
 
-  /** Whether a call with the same id gets this outcome again. One that says "try again", or was not run, is none. */
+  /**
+   * Returns whether the outcome is stored for retries with the same id. Retryable errors and calls that did not run are
+   * not stored.
+   */
   private static boolean isFinal(TurnOutcome outcome) {
     if (outcome instanceof TurnOutcome.Failed failed) {
       boolean lost = failed.error().getReason().equals(TurnRunner.CRASHED_HOST);
@@ -148,12 +151,12 @@ final class Life<S> {
     return outcome instanceof TurnOutcome.Replied;
   }
 
-  /** Lets a call that nobody waits for run again under its id. */
+  /** Removes a stored outcome, so that a one-way call can be retried with the same id. */
   void forget(String requestId) {
     outcomes.remove(requestId);
   }
 
-  /** How calls of an action that nobody waits for are tried again. */
+  /** Returns the retry policy for one-way calls of an action. */
   RetryPolicy retry(String action) {
     ActorSettings.ActionSettings own = engine.settings().actions().get(action);
     return own == null || own.retry() == null ? RetryPolicy.DEFAULT : own.retry();
@@ -281,7 +284,7 @@ final class Life<S> {
           new CallException(
               ErrorCode.UNAVAILABLE,
               "INIT_FAILED",
-              self + " could not begin its life: " + failed.error().getMessage(),
+              self + " failed to initialize: " + failed.error().getMessage(),
               RetryAdvice.SAFE);
       error.initCause(failed.cause());
       throw error;
@@ -298,7 +301,7 @@ final class Life<S> {
     activate();
   }
 
-  /** When the actor becomes idle; null if it stays in memory. */
+  /** Returns when the actor's idle timeout expires, or null if the actor is inactive or never deactivated. */
   private Instant idleAt() {
     boolean stays = engine.definition().kind() == Kind.NAMED && !engine.settings().timers().isEmpty();
     if (!active || stays) {
@@ -308,7 +311,7 @@ final class Life<S> {
     return lastCall.plus(set.isZero() ? World.IDLE_TIMEOUT_DEFAULT : set);
   }
 
-  /** When something happens to the actor by itself; null if nothing does. */
+  /** Returns the time of the next interval timer or idle timeout, or null if there is none. */
   Instant nextEvent() {
     Instant first = idleAt();
     for (Instant due : timers.values()) {
@@ -324,7 +327,7 @@ final class Life<S> {
     }
   }
 
-  /** Runs the timers that are due. They do not keep an actor in memory. */
+  /** Runs the interval timers that are due. They do not reset the idle timeout. */
   void fireTimers() {
     for (ActorSettings.Timer timer : engine.settings().timers()) {
       Instant due = timers.get(timer.action());
@@ -344,7 +347,7 @@ final class Life<S> {
     }
   }
 
-  /** The actions that get what is said on a channel now. */
+  /** Returns the actions that currently receive the messages of a channel. */
   List<String> hearing(String channel) {
     List<String> actions = new ArrayList<>();
     for (ActorSettings.Subscribed subscribed : engine.settings().subscriptions()) {
@@ -362,13 +365,13 @@ final class Life<S> {
     return self;
   }
 
-  // === looking ===
+  // === accessors ===
 
   TurnEngine<?, S> engine() {
     return engine;
   }
 
-  /** The committed state. */
+  /** Returns the committed state. */
   Payload state() {
     return state;
   }

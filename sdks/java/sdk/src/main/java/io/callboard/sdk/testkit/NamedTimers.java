@@ -18,7 +18,7 @@ final class NamedTimers {
 
   private final Map<String, Effect> byName = new LinkedHashMap<>();
 
-  /** The outcome, or a failure in its place if the turn would leave the actor with too many timers. */
+  /** Returns the outcome, or a failure if the turn would leave the actor with too many timers. */
   TurnOutcome withinLimit(TurnOutcome outcome) {
     if (!(outcome instanceof TurnOutcome.Replied replied) || replied.workflow() == null) {
       return outcome;
@@ -53,12 +53,12 @@ final class NamedTimers {
     byName.clear();
   }
 
-  /** True if the timer of this call was neither replaced nor cancelled. */
+  /** Returns true if the timer of this call was neither replaced nor cancelled. */
   boolean isCurrent(Effect call) {
     return byName.get(name(call)) == call;
   }
 
-  /** Forgets a timer whose call has ended, unless that call set the name again. */
+  /** Removes a timer whose call has completed, unless that call set the timer again. */
   void ended(Effect call) {
     byName.remove(name(call), call);
   }

@@ -5,18 +5,18 @@ import io.callboard.sdk.ActorId;
 import io.callboard.type.v1.Payload;
 
 /**
- * The actor to which a turn left its answer.
+ * The call to which a turn piped or forwarded its reply.
  *
- * @param target the actor
- * @param action its action
- * @param argument what it gets, as it goes over the wire
- * @param forwards true if that is the turn's own argument
+ * @param target the next actor
+ * @param action the name of the action
+ * @param argument the encoded argument
+ * @param forwards true for a forward, which passes on the turn's own argument
  */
 public record NextCall(ActorId target, String action, Payload argument, boolean forwards) {
   /**
-   * What it gets, decoded.
+   * Decodes the argument.
    *
-   * @param action its action
+   * @param action the action that was called
    * @param <I> the type of the argument
    * @return the argument
    */

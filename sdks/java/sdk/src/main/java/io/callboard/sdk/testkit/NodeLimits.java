@@ -73,20 +73,20 @@ final class NodeLimits {
         atMost("the number of retry reasons of " + action.getName(), retry.getReasonsCount(), 32);
       }
     } catch (CallException e) {
-      throw new IllegalArgumentException("a node would refuse actor type " + sent.getName() + ": " + e.getMessage(), e);
+      throw new IllegalArgumentException("a node would reject actor type " + sent.getName() + ": " + e.getMessage(), e);
     }
   }
 
   static void checkCall(ActorId target, Payload argument, Map<String, String> metadata, String requestId) {
     checkName("system", target.system().isEmpty() ? Wire.DEFAULT_SYSTEM : target.system());
     checkName("type", target.type());
-    ensure(fits(target.key(), KEY_BYTES_MAX), "INVALID_ACTOR_KEY", "an actor key has 1 to " + KEY_BYTES_MAX + " bytes and no NUL");
-    ensure(fits(requestId, REQUEST_ID_BYTES_MAX), "a request id has 1 to " + REQUEST_ID_BYTES_MAX + " bytes and no NUL");
+    ensure(fits(target.key(), KEY_BYTES_MAX), "INVALID_ACTOR_KEY", "an actor key must have 1 to " + KEY_BYTES_MAX + " bytes and no NUL");
+    ensure(fits(requestId, REQUEST_ID_BYTES_MAX), "a request id must have 1 to " + REQUEST_ID_BYTES_MAX + " bytes and no NUL");
     checkSize(argument, target.toString());
     checkMetadata(metadata);
   }
 
-  /** Checks that a caller from outside may call the action. */
+  /** Checks that a client may call the action. */
   static void checkPublic(TurnEngine<?, ?> engine, String action) {
     if (InternalActions.isInternal(engine.definition(), engine.settings(), action)) {
       String message =
@@ -109,7 +109,7 @@ final class NodeLimits {
     ensure(!name.startsWith("$"), "action names that begin with $ are reserved: " + name);
   }
 
-  /** The outcome, or the error with which its host or its node discards the turn. */
+  /** Returns the outcome, or the error with which a host or node would discard the turn. */
   static TurnOutcome checked(TurnOutcome outcome, Map<String, String> replyMetadata) {
     TurnOutcome fitting = ResultLimits.fitting(outcome, SIZES);
     try {
@@ -171,10 +171,10 @@ final class NodeLimits {
 
   private static void checkTime(io.callboard.host.v1.Effect effect) {
     boolean inRange = effect.getDelayMs() <= DELAY_MAX_MS && effect.getDueAtMs() >= 0 && effect.getDueAtMs() <= DUE_MAX_MS;
-    ensure(inRange, "a delay is at most 100 years, and a time between 1970 and 9999");
+    ensure(inRange, "a delay must be at most 100 years, and a due time must be between 1970 and 9999");
   }
 
-  /** A node counts tags as it stores them: their number and each length are varints. */
+  /** Checks the size of the tags in the node's storage format, in which the count and each length are varints. */
   private static void checkTags(Map<String, String> tags) {
     int size = varint(tags.size());
     for (Map.Entry<String, String> tag : tags.entrySet()) {
@@ -203,12 +203,12 @@ final class NodeLimits {
   }
 
   private static void checkName(String what, String name) {
-    String rule = "a " + what + " name has 1 to " + NAME_BYTES_MAX + " ASCII letters, digits, '.', '_' or '-', unlike \"" + name + "\"";
+    String rule = "a " + what + " name must have 1 to " + NAME_BYTES_MAX + " ASCII letters, digits, '.', '_' or '-', got \"" + name + "\"";
     ensure(NAME.matcher(name).matches(), "INVALID_ACTOR_KEY", rule);
   }
 
   private static void checkLabel(String what, String name) {
-    String rule = what + " names have 1 to " + NAME_BYTES_MAX + " bytes and no control characters, unlike \"" + name + "\"";
+    String rule = what + " names must have 1 to " + NAME_BYTES_MAX + " bytes and no control characters, got \"" + name + "\"";
     ensure(fits(name, NAME_BYTES_MAX) && LABEL.matcher(name).matches(), rule);
   }
 

@@ -5,16 +5,16 @@ import io.callboard.type.v1.Payload;
 import java.time.Instant;
 
 /**
- * A named timer that is set.
+ * A named timer that has not fired yet.
  *
  * @param name the timer's name
- * @param action the action that it calls
+ * @param action the name of the action that the timer calls
  * @param argument the encoded argument; see {@link #argument(Action)}
- * @param at when it is due
+ * @param at the due time
  */
 public record PendingTimer(String name, String action, Payload argument, Instant at) {
   /**
-   * The argument, decoded.
+   * Decodes the argument.
    *
    * @param action the action that the timer calls
    * @param <I> the type of the argument

@@ -4,11 +4,12 @@ import java.util.List;
 import java.util.OptionalInt;
 
 /**
- * What came of a recording.
+ * The result of replaying a recording.
  *
- * @param played how many turns were run
- * @param skipped how many were not: a value was cut, they never ended, or they are of another type
- * @param differences in the order of the lines
- * @param cutLine the number of the last line if that is not whole; it is left out
+ * @param played the number of replayed turns
+ * @param skipped the number of turns that were skipped because a value was too large to record, the turn was
+ *     interrupted, or it belongs to another actor type
+ * @param differences the differences, in line order
+ * @param cutLine the number of the last line if it is truncated; that line is ignored
  */
 public record Played(int played, int skipped, List<Difference> differences, OptionalInt cutLine) {}

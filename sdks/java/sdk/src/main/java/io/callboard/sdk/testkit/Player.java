@@ -23,12 +23,12 @@ import java.util.List;
 import java.util.OptionalInt;
 import java.util.Set;
 
-/** Plays a recording against the code of today, and tells where it does something else. */
+/** Replays a recording against the current code, and reports the differences. */
 final class Player {
   private static final String NOTHING = "nothing";
   private static final int SHOWN_CHARS_MAX = 1_000;
   private static final CallError CANCELLED = CallError.newBuilder().setReason("CANCELLED").build();
-  /** Reasons with which a turn ended that its action had no part in. */
+  /** The reasons for failures that the action did not cause. Such turns are skipped. */
   private static final Set<String> FROM_OUTSIDE = Set.of("HOST_LOST", "TURN_TIMED_OUT", "CANCELLED");
 
   private record Place(String path, String recorded, String played) {}
@@ -48,8 +48,8 @@ final class Player {
   Played play(Path file) {
     OptionalInt cutLine = Recording.read(file, this::play);
     if (!hasOwn) {
-      // A test that finds no differences there would show nothing.
-      String cut = cutLine.isEmpty() ? "" : "; line " + cutLine.getAsInt() + " is not whole";
+      // Otherwise the test would pass without having compared anything.
+      String cut = cutLine.isEmpty() ? "" : "; line " + cutLine.getAsInt() + " is truncated";
       throw new IllegalArgumentException(file + " has no turn of " + engine.definition().name() + cut);
     }
     return new Played(played, skipped, List.copyOf(differences), cutLine);
@@ -87,7 +87,10 @@ final class Player {
     }
   }
 
-  /** By value: the order of members, and of the entries of protobuf maps, is the writer's choice. Null if they are the same. */
+  /**
+   * Returns the first difference, or null if the values are equal. Compares decoded values, because the order of JSON
+   * fields and protobuf map entries may vary.
+   */
   private static Place place(Payload recorded, Payload played, Codec<?> codec) {
     if (recorded.equals(played)) {
       return null;
@@ -100,7 +103,7 @@ final class Player {
     return was.equals(is) ? null : new Place("", shown(was), shown(is));
   }
 
-  /** A JSON tree, a message, or the bytes as text. */
+  /** Decodes a payload to a JSON tree or a protobuf message, falling back to Base64 text. */
   private static Object value(Payload stored, Codec<?> codec) {
     if (stored.getContentType().isEmpty()) {
       return MissingNode.getInstance();

@@ -5,20 +5,20 @@ import io.callboard.sdk.internal.TurnReplies;
 import io.callboard.sdk.internal.TurnToken;
 import java.util.Map;
 
-/** The caller of a turn, as far as it takes more than the reply. */
+/** Receives a turn's reply metadata and stream messages on behalf of its caller. */
 interface Recipient {
-  /** Takes only the reply. */
+  /** Ignores metadata and messages. */
   Recipient NONE = entries -> {};
 
-  /** Told the reply metadata of a turn that went well. */
+  /** Receives the reply metadata of a successful turn. */
   void replyMetadata(Map<String, String> entries);
 
-  /** The turn's window; 0 if its messages are not read. */
+  /** Returns the turn's flow control window, or 0 if its messages are not read. */
   default int windowBytes() {
     return 0;
   }
 
-  /** Where the turn's messages go. */
+  /** Returns the sink for the turn's messages. */
   default TurnReplies replies(Turn turn, TurnToken token) {
     return new TurnReplies(turn, token, message -> {});
   }

@@ -23,21 +23,27 @@ import java.util.OptionalInt;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 
-/** Reads what {@code callboard trace --record} wrote: JSON Lines, a turn in each. */
+/** Reads the output of {@code callboard trace --record}, which is JSON Lines with one turn per line. */
 final class Recording {
   private static final String API_VERSION = "callboard.io/cli/v1";
   private static final ObjectReader JSON = ExactJson.MAPPER.reader(DeserializationFeature.FAIL_ON_TRAILING_TOKENS);
 
   private Recording() {}
 
-  /** A turn of a recording. {@code error} is null if there is none; {@code cut} if a value was too large to be recorded. */
+  /**
+   * A recorded turn. {@code error} is null if the turn succeeded, and {@code cut} is true if a value was too large to
+   * record.
+   */
   record Recorded(
       int line, ActorId actor, Turn turn, CallError error, boolean cut, Payload reply, Payload before, Payload after) {}
 
-  /** Hands out each turn. Answers the last line if that is not whole, as when the recorder was killed. */
+  /**
+   * Passes each turn to the consumer. Returns the number of the last line if it is truncated, as happens when the
+   * recorder is killed.
+   */
   static OptionalInt read(Path file, Consumer<Recorded> each) {
     OptionalInt broken = OptionalInt.empty();
-    // Not Files.newBufferedReader, which refuses a file that ends within a character.
+    // Files.newBufferedReader would throw on a file that ends in the middle of a character.
     try (BufferedReader lines = new BufferedReader(new InputStreamReader(Files.newInputStream(file), StandardCharsets.UTF_8))) {
       int line = 0;
       for (String whole = lines.readLine(); whole != null; whole = lines.readLine()) {
@@ -47,14 +53,14 @@ final class Recording {
           continue;
         }
         if (broken.isPresent()) {
-          throw refusal(file, broken.getAsInt(), "it is no JSON");
+          throw refusal(file, broken.getAsInt(), "it is not valid JSON");
         }
         Recorded turn;
         try {
           turn = turn(JSON.readTree(text), line);
         } catch (JsonProcessingException e) {
           if (!text.startsWith("{")) {
-            throw refusal(file, line, "it is no JSON");
+            throw refusal(file, line, "it is not valid JSON");
           }
           broken = OptionalInt.of(line);
           continue;
@@ -70,12 +76,12 @@ final class Recording {
   }
 
   private static IllegalArgumentException refusal(Path file, int line, String why) {
-    return new IllegalArgumentException("line " + line + " of " + file + " is no turn as callboard trace --record writes it: " + why);
+    return new IllegalArgumentException("line " + line + " of " + file + " is not a turn in the format of callboard trace --record: " + why);
   }
 
   private static Recorded turn(JsonNode json, int line) {
     if (!json.path("apiVersion").asText().equals(API_VERSION) || !json.path("kind").asText().equals("Turn")) {
-      throw new IllegalArgumentException("it is no \"Turn\" of \"" + API_VERSION + "\"");
+      throw new IllegalArgumentException("it is not a \"Turn\" of \"" + API_VERSION + "\"");
     }
     Turn.Builder turn =
         Turn.newBuilder()
@@ -106,7 +112,7 @@ final class Recording {
   private static Payload value(JsonNode turn, String name) {
     JsonNode value = turn.path(name);
     if (turn.hasNonNull(name) && !value.isObject()) {
-      throw new IllegalArgumentException(name + " is no object");
+      throw new IllegalArgumentException(name + " is not an object");
     }
     return Payload.newBuilder()
         .setContentType(value.path("contentType").asText(""))
@@ -117,7 +123,7 @@ final class Recording {
 
   private static String text(JsonNode members, String name) {
     if (!members.path(name).isTextual()) {
-      throw new IllegalArgumentException(name + " is no text");
+      throw new IllegalArgumentException(name + " is not a string");
     }
     return members.get(name).textValue();
   }

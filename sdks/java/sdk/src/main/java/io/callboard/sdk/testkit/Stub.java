@@ -1,7 +1,7 @@
 package io.callboard.sdk.testkit;
 
 /**
- * Stands for another actor.
+ * A test double for an action of another actor type.
  *
  * @param <I> the type of the argument
  * @param <O> the type of the reply
@@ -9,12 +9,12 @@ package io.callboard.sdk.testkit;
 @FunctionalInterface
 public interface Stub<I, O> {
   /**
-   * Answers a call.
+   * Handles a call.
    *
    * @param key the key of the actor that is called
    * @param argument the argument
    * @return the reply
-   * @throws Exception an ActorError to answer with it
+   * @throws Exception to fail the call; throw an ActorError to simulate an application error
    */
   O answer(String key, I argument) throws Exception;
 }

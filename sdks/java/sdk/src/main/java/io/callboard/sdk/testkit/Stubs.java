@@ -5,7 +5,7 @@ import io.callboard.type.v1.Payload;
 import java.util.HashMap;
 import java.util.Map;
 
-/** The other actors of a test. */
+/** The stubs that a test has registered. */
 final class Stubs {
   private interface Answer {
     Payload answer(String key, Payload argument) throws Exception;
@@ -29,14 +29,14 @@ final class Stubs {
     if (answer == null) {
       missing =
           new AssertionError(
-              "the actor called " + call.target() + " " + call.action() + ", which no stub answers: use stub("
+              "the actor called " + call.target() + " " + call.action() + ", which has no stub: use stub("
                   + call.target().type() + ", " + call.action() + ", ...)");
       throw missing;
     }
     return answer.answer(call.target().key(), call.argument());
   }
 
-  /** A forgotten stub fails the test, whatever the action makes of it. */
+  /** Fails the test if a stub was missing, even if the action caught the error. */
   void throwMissing() {
     if (missing != null) {
       AssertionError error = missing;

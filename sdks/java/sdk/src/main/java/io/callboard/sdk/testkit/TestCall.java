@@ -7,15 +7,15 @@ import java.util.Objects;
 import java.util.Optional;
 
 /**
- * How a test calls the actor. Immutable; each method answers a changed copy.
+ * The options of a call in a test. Immutable; each {@code with} method returns a modified copy.
  *
- * @param requestId the request id; null for a fresh one. The same id again answers the outcome of the first call
- * @param attempt how often the call has been handed to a host already, and once more
- * @param caller the calling actor; null for a call from outside
- * @param principal who outside made the call, such as {@code key:web}; null if nobody is known
- * @param metadata text that travels with the call
- * @param cancelled whether the turn is cancelled before it begins to work
- * @param fault what goes wrong
+ * @param requestId the request id; null to generate one. Repeating an id returns the outcome of the first call
+ * @param attempt the attempt number, starting at 1
+ * @param caller the calling actor; null for a call from a client
+ * @param principal the principal of the original caller, such as {@code key:web}; null if it is unknown
+ * @param metadata key-value pairs that are sent with the call
+ * @param cancelled whether the turn is cancelled before the action starts
+ * @param fault the failure to inject
  */
 public record TestCall(
     String requestId,
@@ -27,24 +27,24 @@ public record TestCall(
     Fault fault) {
   private static final TestCall PLAIN = new TestCall(null, 1, null, null, Map.of(), false, Fault.NONE);
 
-  /** Checks the parts. */
+  /** Validates the options and copies the metadata. */
   public TestCall {
     if (attempt < 1) {
-      throw new IllegalArgumentException("attempts count from 1, not " + attempt);
+      throw new IllegalArgumentException("the attempt number must be at least 1, got " + attempt);
     }
     metadata = Map.copyOf(metadata);
     Objects.requireNonNull(fault, "fault");
   }
 
   /**
-   * A call by nobody known.
+   * Creates options without a principal.
    *
-   * @param requestId the request id; null for a fresh one
-   * @param attempt how often the call has been handed to a host already, and once more
-   * @param caller the calling actor; null for a call from outside
-   * @param metadata text that travels with the call
-   * @param cancelled whether the turn is cancelled before it begins to work
-   * @param fault what goes wrong
+   * @param requestId the request id; null to generate one
+   * @param attempt the attempt number, starting at 1
+   * @param caller the calling actor; null for a call from a client
+   * @param metadata key-value pairs that are sent with the call
+   * @param cancelled whether the turn is cancelled before the action starts
+   * @param fault the failure to inject
    */
   public TestCall(
       String requestId, int attempt, ActorId caller, Map<String, String> metadata, boolean cancelled, Fault fault) {
@@ -52,9 +52,9 @@ public record TestCall(
   }
 
   /**
-   * A plain call: fresh request id, first attempt, from outside.
+   * Returns the default options: a generated request id, the first attempt, and no calling actor.
    *
-   * @return the call
+   * @return the options
    */
   public static TestCall plain() {
     return PLAIN;
@@ -64,17 +64,17 @@ public record TestCall(
    * Sets the request id.
    *
    * @param id the id
-   * @return the changed call
+   * @return the modified copy
    */
   public TestCall withRequestId(String id) {
     return new TestCall(id, attempt, caller, principal, metadata, cancelled, fault);
   }
 
   /**
-   * Sets the attempt.
+   * Sets the attempt number that the action sees.
    *
-   * @param number from 1
-   * @return the changed call
+   * @param number the attempt number, starting at 1
+   * @return the modified copy
    */
   public TestCall withAttempt(int number) {
     return new TestCall(requestId, number, caller, principal, metadata, cancelled, fault);
@@ -83,18 +83,19 @@ public record TestCall(
   /**
    * Sets the calling actor. Such a call may run an internal action.
    *
-   * @param actor who calls
-   * @return the changed call
+   * @param actor the calling actor
+   * @return the modified copy
    */
   public TestCall withCaller(ActorId actor) {
     return new TestCall(requestId, attempt, actor, principal, metadata, cancelled, fault);
   }
 
   /**
-   * Sets who outside made the call, for rules of the actor's own. Calls that the turn makes or tells serve the same one.
+   * Sets the principal of the original caller, to test an actor's own authorization rules. Calls that the turn makes
+   * inherit the principal.
    *
-   * @param name such as {@code key:web}, {@code cert:CN} or {@code jwt:alice}
-   * @return the changed call
+   * @param name the principal, such as {@code key:web}, {@code cert:CN} or {@code jwt:alice}
+   * @return the modified copy
    */
   public TestCall withPrincipal(String name) {
     return new TestCall(requestId, attempt, caller, name, metadata, cancelled, fault);
@@ -103,33 +104,33 @@ public record TestCall(
   /**
    * Sets the metadata.
    *
-   * @param text what travels with the call
-   * @return the changed call
+   * @param text key-value pairs that are sent with the call
+   * @return the modified copy
    */
   public TestCall withMetadata(Map<String, String> text) {
     return new TestCall(requestId, attempt, caller, principal, text, cancelled, fault);
   }
 
   /**
-   * Cancels the turn before it begins to work.
+   * Cancels the turn before the action starts.
    *
-   * @return the changed call
+   * @return the modified copy
    */
   public TestCall withCancellation() {
     return new TestCall(requestId, attempt, caller, principal, metadata, true, fault);
   }
 
   /**
-   * Makes something go wrong.
+   * Injects a failure.
    *
-   * @param what what
-   * @return the changed call
+   * @param what the failure
+   * @return the modified copy
    */
   public TestCall withFault(Fault what) {
     return new TestCall(requestId, attempt, caller, principal, metadata, cancelled, what);
   }
 
-  /** The metadata as a node hands it to the host. */
+  /** Returns the metadata as a node would send it to the host, including the principal. */
   Map<String, String> sent() {
     return Principals.with(metadata, Optional.ofNullable(principal));
   }

@@ -29,12 +29,12 @@ import java.util.function.Function;
 import java.util.function.Supplier;
 
 /**
- * Runs one actor in a unit test, by the rules of a node: a turn that throws leaves nothing behind, a repeated request id
- * answers the stored outcome, state goes through its bytes, {@code init} begins each life. What turns set going is
- * recorded, and delivered by {@link #deliver} and {@link Clock#advance}.
+ * Runs an actor in a unit test with the semantics of a node. A turn that throws is discarded, a repeated request id
+ * returns the stored outcome, the state is encoded and decoded between turns, and {@code init} runs on each activation.
+ * Side effects are recorded, and delivered by {@link #deliver} and {@link Clock#advance}.
  *
- * <p>The kit is a {@link Caller}, so generated clients call the actor through it:
- * {@code CounterClient.of(kit).ref("u1").add(...)}. One thread at a time.
+ * <p>The kit is a {@link Caller}, so generated clients can call the actor through it:
+ * {@code CounterClient.of(kit).ref("u1").add(...)}. The kit is not thread-safe.
  *
  * @param <S> the type of the actor's state
  */
@@ -54,9 +54,9 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * A kit for an actor that has never been called.
+   * Creates a kit for a new actor.
    *
-   * @param actors makes the actor, for example {@code Counter::new}
+   * @param actors creates the actor object, for example {@code Counter::new}
    * @param key the actor's key
    * @param <S> the type of the state
    * @return the kit
@@ -66,7 +66,7 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * A kit for an actor without protos.
+   * Creates a kit for a new actor of a type that is defined without protos.
    *
    * @param actor the actor type
    * @param key the actor's key
@@ -78,15 +78,15 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Adds a type whose actors are real ones beside the actor under test, in the same time: they are called, and get what
-   * is told and said.
+   * Adds another actor type to the test. Its actors run their real code, share the kit's clock, and receive calls,
+   * tells and channel messages.
    *
-   * @param actors makes the actor
-   * @param key which of them to look at
-   * @param <T> the type of its state
-   * @return a kit for that one
+   * @param actors creates the actor object
+   * @param key the key of the actor that the returned kit refers to
+   * @param <T> the type of the added actor's state
+   * @return a kit for that actor
    */
-  @SuppressWarnings("unchecked") // The world keeps one life for each id, of the type that it was made with.
+  @SuppressWarnings("unchecked") // The environment has one actor per id, created with this type's engine.
   public <T> TestKit<T> add(Supplier<? extends Actor<T>> actors, String key) {
     TurnEngine<?, T> other = TurnEngine.of(actors);
     world.add(other);
@@ -95,12 +95,12 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Adds a type without protos; see {@link #add(Supplier, String)}.
+   * Adds an actor type that is defined without protos; see {@link #add(Supplier, String)}.
    *
    * @param actor the actor type
-   * @param key which of its actors to look at
-   * @param <T> the type of its state
-   * @return a kit for that one
+   * @param key the key of the actor that the returned kit refers to
+   * @param <T> the type of the added actor's state
+   * @return a kit for that actor
    */
   public <T> TestKit<T> add(JsonActor<T> actor, String key) {
     return add(() -> actor, key);
@@ -109,10 +109,10 @@ public final class TestKit<S> implements Caller {
   // === calling ===
 
   /**
-   * Runs an action in a plain call.
+   * Calls an action with default options.
    *
    * @param action the action
-   * @param argument its argument
+   * @param argument the argument of the action
    * @param <I> the type of the argument
    * @param <O> the type of the reply
    * @return the reply
@@ -123,29 +123,29 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Runs an action.
+   * Calls an action.
    *
    * @param action the action
-   * @param argument its argument
-   * @param how request id, attempt, caller, fault
+   * @param argument the argument of the action
+   * @param how the call options, such as the request id, caller and injected failure
    * @param <I> the type of the argument
    * @param <O> the type of the reply
    * @return the reply
-   * @throws CallException if the action fails; an unexpected exception of the action is its cause
+   * @throws CallException if the action fails; if the action threw an unexpected exception, that is the cause
    */
   public <I, O> O call(Action<I, O> action, I argument, TestCall how) {
     return Replies.decode(life.self(), action, answer(action, argument, how, Recipient.NONE, CallOptions.DEFAULT));
   }
 
   /**
-   * Runs a streaming action, which goes on only while the test waits for its next message.
+   * Calls a streaming action. The action runs only while the test is waiting for its next message.
    *
    * @param action the action
-   * @param argument its argument
-   * @param how request id, attempt, caller, fault
+   * @param argument the argument of the action
+   * @param how the call options, such as the request id, caller and injected failure
    * @param <I> the type of the argument
    * @param <O> the type of the messages
-   * @return its messages, to be closed before the next call
+   * @return the stream of messages, which must be closed before the next call
    */
   public <I, O> ActionStream<O> stream(Action<I, O> action, I argument, TestCall how) {
     return read(action, argument, how, CallOptions.DEFAULT);
@@ -200,34 +200,34 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Runs each turn that {@code callboard trace --record} wrote by itself, on its recorded state. Stubs and added actors answer
-   * its calls; the kit's own actor stays as it is.
+   * Replays the turns that {@code callboard trace --record} recorded, each in isolation on its recorded state. Stubs
+   * and added actors handle their calls. The kit's own actor is not changed.
    *
    * @param file the recording
-   * @return where replies, errors or states differ
-   * @throws IllegalArgumentException if the file is no recording, or has no turn of the kit's type
+   * @return the differences in replies, errors and states
+   * @throws IllegalArgumentException if the file is not a recording, or has no turn of the kit's actor type
    */
   public Played play(Path file) {
     return new Player(world, life.engine()).play(file);
   }
 
-  // === life ===
+  // === lifecycle ===
 
-  /** Ends the life of the actor as an idle timeout does: the next call begins a new one from the committed bytes. */
+  /** Deactivates the actor, as an idle timeout does. The next call activates it from the committed state. */
   public void deactivate() {
     life.deactivate();
   }
 
-  /** Ends the life of the actor as a crash does, and begins a new one from the committed bytes. */
+  /** Simulates a crash: deactivates the actor and activates it again from the committed state. */
   public void restart() {
     life.restart();
   }
 
-  // === what is set going ===
+  // === side effects ===
 
   /**
-   * Delivers what is due of that which committed turns told and said: to the actor itself, to types that were added, and
-   * to stubs. {@link Clock#advance} does so too.
+   * Delivers the tells and channel messages that are due, to the actor itself, added actor types and stubs.
+   * {@link Clock#advance} also does this.
    */
   public void deliver() {
     world.deliver();
@@ -235,10 +235,10 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Says something on a channel, as somebody outside does, and delivers it.
+   * Publishes a message to a channel as a client would, and delivers it.
    *
    * @param channel the channel
-   * @param message what is said
+   * @param message the message
    * @param <T> the type of the message
    */
   public <T> void publish(Channel<T> channel, T message) {
@@ -249,29 +249,29 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Makes things go wrong with calls that actors make, and with effects when they are delivered.
+   * Injects failures into calls between actors and into the delivery of one-way calls.
    *
-   * @param faults asked before each attempt
-   * @return this
+   * @param faults called before each attempt; returns the failure to inject
+   * @return this kit
    */
   public TestKit<S> inject(Function<Effect, Fault> faults) {
     world.faults = Objects.requireNonNull(faults, "faults");
     return this;
   }
 
-  // === looking ===
+  // === inspection ===
 
   /**
-   * The committed state, decoded from its bytes.
+   * Returns the committed state, decoded from its bytes.
    *
-   * @return what {@code initial()} gives if there is none yet
+   * @return the state, or the initial state if none is committed
    */
   public S state() {
     return life.engine().read(life.engine().cell(life.state()));
   }
 
   /**
-   * Whether the actor has a committed state.
+   * Returns whether the actor has a committed state.
    *
    * @return false for an actor that no turn has changed
    */
@@ -280,10 +280,10 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Begins with this state, as if an earlier turn had committed it.
+   * Sets the actor's state, as if an earlier turn had committed it.
    *
    * @param state the state
-   * @return this
+   * @return this kit
    */
   public TestKit<S> withState(S state) {
     Payload written = definition().state().encode(Objects.requireNonNull(state, "state"));
@@ -293,11 +293,11 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Begins with a state as an earlier or later version of the code stored it.
+   * Sets the actor's state to JSON that another version of the code stored.
    *
-   * @param json the state
-   * @param version the version that it was stored with; 0 for none
-   * @return this
+   * @param json the state as JSON text
+   * @param version the schema version of that state; 0 for none
+   * @return this kit
    */
   public TestKit<S> withStored(String json, int version) {
     return withStored(
@@ -308,10 +308,10 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Begins with a state as it is stored.
+   * Sets the actor's state from its stored form.
    *
-   * @param state bytes and content type
-   * @return this
+   * @param state the bytes and their content type
+   * @return this kit
    */
   public TestKit<S> withStored(Payload state) {
     life.state(state);
@@ -319,25 +319,25 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * The committed state as it is stored.
+   * Returns the committed state in its stored form.
    *
-   * @return bytes and content type, which is empty if there is none yet
+   * @return the bytes and their content type; the content type is empty if there is no state
    */
   public Payload stored() {
     return life.state();
   }
 
   /**
-   * The committed tags.
+   * Returns the committed tags.
    *
-   * @return not modifiable
+   * @return an unmodifiable map
    */
   public Map<String, String> tags() {
     return life.tags();
   }
 
   /**
-   * How many lives the actor has begun.
+   * Returns how many times the actor has been activated.
    *
    * @return 0 before the first call
    */
@@ -346,7 +346,7 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Whether the actor is alive.
+   * Returns whether the actor is active.
    *
    * @return false before the first call and after a deactivation
    */
@@ -355,52 +355,52 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * The calls that actors have made in their turns and waited for, since the last {@link #clearRecorded}, in order. Calls
-   * of failed turns count: they went out.
+   * Returns the calls that actors made and awaited since the last {@link #clearRecorded}, in order. Calls from failed
+   * turns are included, because they were sent.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Effect> calls() {
     return List.copyOf(world.calls);
   }
 
   /**
-   * The calls that committed turns told since the last {@link #clearRecorded}, in order.
+   * Returns the one-way calls of committed turns since the last {@link #clearRecorded}, in order.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Effect> effects() {
     return List.copyOf(world.effects);
   }
 
   /**
-   * The named timers of this actor that are set, by due time. {@link Clock#advance} runs them.
+   * Returns this actor's pending named timers, sorted by due time. {@link Clock#advance} fires them.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<PendingTimer> pendingTimers() {
     return life.namedTimers.pending();
   }
 
   /**
-   * What committed turns said on channels since the last {@link #clearRecorded}, in order.
+   * Returns the messages that committed turns published since the last {@link #clearRecorded}, in order.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Said> broadcasts() {
     return List.copyOf(world.broadcasts);
   }
 
   /**
-   * Deliveries and timers whose turns failed since the last {@link #clearRecorded}, in order.
+   * Returns the deliveries and timers whose turns failed since the last {@link #clearRecorded}, in order.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Undelivered> undelivered() {
     return List.copyOf(world.undelivered);
   }
 
-  /** Forgets what was recorded so far. What is still to be delivered is. */
+  /** Clears the recorded calls, effects, broadcasts and failures. Pending deliveries are not affected. */
   public void clearRecorded() {
     world.calls.clear();
     world.effects.clear();
@@ -409,16 +409,16 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Where the newest turn of this actor left its answer to.
+   * Returns the call to which this actor's latest turn piped or forwarded its reply.
    *
-   * @return empty if it answered itself
+   * @return the call, or empty if the turn replied itself
    */
   public Optional<NextCall> next() {
     return Optional.ofNullable(life.next());
   }
 
   /**
-   * How often turns of this actor asked for a checkpoint.
+   * Returns how many turns of this actor requested a checkpoint.
    *
    * @return the number
    */
@@ -427,7 +427,7 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * The time.
+   * Returns the simulated clock.
    *
    * @return the kit's clock
    */
@@ -436,14 +436,14 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Answers the calls of the actor to another actor type.
+   * Registers a stub that handles calls to an action of another actor type.
    *
-   * @param type the type's name
+   * @param type the name of the actor type
    * @param action the action
-   * @param stub what it answers; what it throws reaches the actor as the error of the call
+   * @param stub handles the calls; an exception that it throws becomes the error of the call
    * @param <I> the type of the argument
    * @param <O> the type of the reply
-   * @return this
+   * @return this kit
    */
   public <I, O> TestKit<S> stub(String type, Action<I, O> action, Stub<I, O> stub) {
     world.stubs.put(type, action, stub);
@@ -451,9 +451,9 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * The definition of the actor under test.
+   * Returns the definition of the actor under test.
    *
-   * @return its definition
+   * @return the definition
    */
   public ActorDefinition<?, S> definition() {
     return life.engine().definition();

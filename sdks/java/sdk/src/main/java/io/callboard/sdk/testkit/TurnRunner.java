@@ -21,23 +21,23 @@ import java.util.concurrent.ExecutionException;
 
 /** Runs the turns of one actor with a node's timeouts, attempts and limits. */
 final class TurnRunner<S> {
-  /** The timeout of a call that names none. */
+  /** Marks a call without an explicit timeout. */
   static final Duration DEFAULT = Duration.ZERO;
-  /** The timeout of a call that nobody waits for. */
+  /** The effectively infinite timeout of a one-way call. */
   static final Duration ENDLESS = Duration.ofDays(365_000);
 
   static final String CRASHED_HOST = "TURN_CRASHED_HOST";
 
   private static final Duration CALL_TIMEOUT_DEFAULT = Duration.ofSeconds(30);
-  /** How often a turn that times out is run. */
+  /** The maximum number of attempts of a turn that times out. */
   private static final int TURN_ATTEMPTS_MAX = 3;
   /** A node waits this long before the last attempt. The kit only counts it against the caller's time. */
   private static final Duration LAST_ATTEMPT_PAUSE = Duration.ofSeconds(3);
 
-  /** What a turn runs on. */
+  /** The actor's state before a turn. */
   record Before(Payload state, Map<String, String> tags, int activation) {}
 
-  /** How a turn ended, and what it attached for its caller. */
+  /** The outcome of a turn and its reply metadata. */
   record Ended(TurnOutcome outcome, Map<String, String> replyMetadata) {}
 
   private final World world;
@@ -55,7 +55,7 @@ final class TurnRunner<S> {
     return running;
   }
 
-  /** Runs a turn, again if it times out. Throws CallException if its caller gets no outcome. */
+  /** Runs a turn, and retries it if it times out. Throws CallException if the call ends without an outcome. */
   Ended run(Turn turn, Before before, boolean cancelled, Recipient recipient, Duration timeout) {
     Duration limit = engine.turnTimeout(turn.getAction());
     Duration left = timeout.isZero() ? CALL_TIMEOUT_DEFAULT : timeout;
@@ -66,7 +66,8 @@ final class TurnRunner<S> {
         token.cancel();
       }
       TurnReplies replies = recipient.replies(next, token);
-      // The default timeout only limits the attempts: tests of long jobs and slow readers need not name one.
+      // The default timeout only limits the number of attempts, so tests of long jobs and slow readers need not set a
+      // timeout.
       Duration cutoff = timeout.isZero() ? ENDLESS : left;
       long began = System.nanoTime();
       TurnOutcome outcome = attempt(next, before, token, replies, cutoff);
@@ -80,7 +81,7 @@ final class TurnRunner<S> {
       }
       left = earlier == TURN_ATTEMPTS_MAX - 2 ? left.minus(LAST_ATTEMPT_PAUSE) : left;
       if (left.toMillis() <= 0) {
-        String message = self + " " + turn.getAction() + " took longer than its caller waits; raise the timeout of the call";
+        String message = self + " " + turn.getAction() + " took longer than its caller's timeout; raise the timeout of the call";
         throw new CallException(ErrorCode.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, RetryAdvice.SAME_ID);
       }
     }
@@ -88,11 +89,11 @@ final class TurnRunner<S> {
   }
 
   TurnOutcome crashedHost(String action) {
-    String message = "each attempt of " + self + " " + action + " timed out or lost its host; the turn was given up";
+    String message = "each attempt of " + self + " " + action + " timed out or lost its host; the turn was abandoned";
     return new TurnOutcome.Failed(Wire.refusal(ErrorCode.ABORTED, CRASHED_HOST, message), null);
   }
 
-  /** Null if the attempt timed out. */
+  /** Runs one attempt. Returns null if it timed out. */
   private TurnOutcome attempt(Turn turn, Before before, TurnToken token, TurnReplies replies, Duration cutoff) {
     Duration limit = shorter(engine.turnTimeout(turn.getAction()), cutoff);
     TurnWatch watch = new TurnWatch(token, replies, limit, cutoff);
@@ -129,7 +130,7 @@ final class TurnRunner<S> {
     }
     world.stubs.throwMissing();
     if (watch.stop()) {
-      // An action may have asked to be interrupted when it is cancelled, and this is the test's thread.
+      // Clear the interrupt flag: the action may interrupt itself on cancellation, and it runs on the test's thread.
       Thread.interrupted();
       return null;
     }

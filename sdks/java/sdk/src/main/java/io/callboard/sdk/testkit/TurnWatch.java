@@ -8,11 +8,14 @@ import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
-/** Cancels one attempt of a turn when its real time is over. The action has the test's thread, so another thread does it. */
+/**
+ * Cancels an attempt of a turn when its timeout expires in real time. It uses a timer thread, because the action
+ * occupies the test's thread.
+ */
 final class TurnWatch {
   private static final ScheduledThreadPoolExecutor TIMER = timer();
 
-  /** Completes when the time is over. */
+  /** Completes when the timeout expires. */
   final CompletableFuture<Void> expired = new CompletableFuture<>();
 
   private final TurnToken token;
@@ -44,7 +47,7 @@ final class TurnWatch {
     return timer;
   }
 
-  /** Begins to watch, or looks again. */
+  /** Cancels the turn if the timeout has expired, and otherwise schedules the next check. */
   synchronized void watch() {
     if (stopped) {
       return;
@@ -58,12 +61,12 @@ final class TurnWatch {
     }
   }
 
-  /** A heartbeat extends the turn's time, but not the caller's. */
+  /** Restarts the turn's timeout. The caller's timeout is not affected. */
   void heartbeat() {
     renewed = System.nanoTime();
   }
 
-  /** Stops watching. True if the attempt took too long. */
+  /** Stops the timer. Returns true if the attempt timed out. */
   synchronized boolean stop() {
     stopped = true;
     if (check != null) {

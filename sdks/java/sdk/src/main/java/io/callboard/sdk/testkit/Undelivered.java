@@ -3,9 +3,9 @@ package io.callboard.sdk.testkit;
 import io.callboard.sdk.CallException;
 
 /**
- * An effect, message or timer whose turn failed.
+ * A one-way call, channel message or timer whose turn failed.
  *
- * @param effect what was delivered
- * @param error how its turn ended
+ * @param effect the call
+ * @param error the error of the turn
  */
 public record Undelivered(Effect effect, CallException error) {}

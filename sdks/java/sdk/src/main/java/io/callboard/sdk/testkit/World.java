@@ -32,16 +32,16 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import java.util.stream.Stream;
 
-/** What the actors of one test share: the time, the actors, and what they have set going. */
+/** The environment that the actors of one test share: the clock, the actors and their pending side effects. */
 final class World {
-  /** How often a delivery is tried. */
+  /** The maximum number of immediate attempts of a delivery. */
   private static final int ATTEMPTS_MAX = 10;
   private static final Set<String> NOT_RUN = Set.of("UNKNOWN_ACTION", "INVALID_ARGUMENT_PAYLOAD");
   private static final int PAUSE_DOUBLED_MAX = 20;
-  /** More deliveries than this at one instant are actors that tell each other for ever. */
+  /** More deliveries than this at one instant indicate an infinite loop of tells. */
   private static final int DELIVERIES_MAX = 100_000;
 
-  /** When an actor leaves the memory that does not say. */
+  /** The idle timeout of an actor type that does not set one. */
   static final Duration IDLE_TIMEOUT_DEFAULT = Duration.ofSeconds(60);
 
   final Clock clock = new Clock(this);
@@ -56,9 +56,9 @@ final class World {
   private final Map<ActorId, Life<?>> lives = new LinkedHashMap<>();
   private final DeliveryQueues queues = new DeliveryQueues();
   private boolean delivering;
-  /** How many turns wait for a call of theirs. */
+  /** The number of turns that are waiting for a nested call. */
   private int waitingTurns;
-  /** The actors and actions that have piped or forwarded the call that runs. */
+  /** The actors and actions that have piped or forwarded the current call. */
   private List<String> hops = List.of();
 
   // === actors ===
@@ -73,7 +73,7 @@ final class World {
     return life;
   }
 
-  /** The actor with this id; null if its type is neither under test nor added. */
+  /** Returns the actor with this id, or null if its type is neither under test nor added. */
   Life<?> life(ActorId id) {
     ActorId full = resolved(id);
     Life<?> found = lives.get(full);
@@ -81,7 +81,7 @@ final class World {
     return found != null || engine == null ? found : put(new Life<>(this, engine, full));
   }
 
-  /** The id with the default system and the key of a named actor filled in. */
+  /** Returns the id with the default system and the key of a named actor filled in. */
   private ActorId resolved(ActorId id) {
     TurnEngine<?, ?> engine = types.get(id.type());
     boolean named = engine != null && engine.definition().kind() == Kind.NAMED && id.key().isEmpty();
@@ -95,7 +95,7 @@ final class World {
 
   // === calls ===
 
-  /** A call that a turn makes and waits for. */
+  /** Handles a call that a turn makes and awaits. */
   CompletableFuture<Payload> called(ActorId source, Turn turn, CallPort.TurnCallOut call) {
     String own = call.requestId().isEmpty() ? turn.getRequestId() + "/" + call.index() : call.requestId();
     Map<String, String> metadata = Principals.with(call.metadata(), Principals.of(turn.getMetadataMap()));
@@ -105,12 +105,12 @@ final class World {
     hops = List.of();
     waitingTurns++;
     try {
-      NodeLimits.ensure(call.index() < NodeLimits.TURN_CALLS_MAX, "a turn makes at most " + NodeLimits.TURN_CALLS_MAX + " calls; split the work");
+      NodeLimits.ensure(call.index() < NodeLimits.TURN_CALLS_MAX, "a turn may make at most " + NodeLimits.TURN_CALLS_MAX + " calls; split the work");
       NodeLimits.checkAction(call.action());
       NodeLimits.checkCall(call.target(), call.argument(), call.metadata(), call.requestId());
       calls.add(effect);
       if (waitingTurns > NodeLimits.CHAIN_MAX) {
-        String message = "a chain of calls has at most " + NodeLimits.CHAIN_MAX + " actors that wait; use tell";
+        String message = "a chain of calls may have at most " + NodeLimits.CHAIN_MAX + " waiting actors; use tell";
         throw new CallException(ErrorCode.FAILED_PRECONDITION, "CALL_CYCLE", message, RetryAdvice.NEVER);
       }
       if (!stubs.has(effect) && answers(effect)) {
@@ -146,7 +146,7 @@ final class World {
         RetryAdvice.SAME_ID);
   }
 
-  /** The outcome of a turn, or an error if it pipes or forwards in a circle or too far. */
+  /** Returns the outcome, or a failure if the turn's pipe or forward forms a cycle or exceeds the hop limit. */
   TurnOutcome unlessEndless(ActorId self, String action, TurnOutcome outcome) {
     Workflow workflow = outcome instanceof TurnOutcome.Replied replied ? replied.workflow() : null;
     if (workflow == null || !workflow.hasPipe() && !workflow.hasForward()) {
@@ -155,7 +155,7 @@ final class World {
     var next = workflow.hasPipe() ? workflow.getPipe() : workflow.getForward();
     String hop = Wire.actorId(next.getTarget()) + " " + next.getAction();
     if (hopsWith(self, action).contains(hop)) {
-      return discarded("CALL_CYCLE", hop + " was passed already");
+      return discarded("CALL_CYCLE", hop + " was already visited by this chain of pipes and forwards");
     }
     return hops.size() < NodeLimits.HOPS_MAX ? outcome : discarded("CHAIN_TOO_LONG", "more than " + hops.size() + " pipes and forwards");
   }
@@ -168,7 +168,10 @@ final class World {
     return Stream.concat(hops.stream(), Stream.of(actor + " " + action)).toList();
   }
 
-  /** What the actor at the end of a chain answers; nothing if the test has no such actor. */
+  /**
+   * Follows a pipe or forward and returns the final reply. Returns an empty payload if the test has no actor or stub
+   * for the target.
+   */
   Payload chained(ActorId source, String action, String requestId, Map<String, String> metadata, NextCall next) {
     Effect effect =
         new Effect(
@@ -189,7 +192,7 @@ final class World {
     }
   }
 
-  // === what turns set going ===
+  // === side effects ===
 
   void committed(ActorId source, Workflow workflow, Optional<String> principal, NamedTimers timers) {
     for (io.callboard.host.v1.Effect told : workflow.getEffectsList()) {
@@ -239,7 +242,7 @@ final class World {
     }
   }
 
-  /** Something is said on a channel, by an actor or by the test, which is no actor. */
+  /** Queues a channel message for its subscribers. The source is null if the test published it. */
   void say(ActorId source, String channel, Payload message, Map<String, String> metadata) {
     Map<String, String> all = new HashMap<>(metadata);
     all.put("callboard-channel", channel);
@@ -253,7 +256,7 @@ final class World {
 
   // === time ===
 
-  /** Delivers what is due. */
+  /** Delivers the calls that are due. */
   void deliver() {
     if (delivering) {
       return;
@@ -272,12 +275,12 @@ final class World {
     } finally {
       delivering = false;
     }
-    throw new AssertionError("more than " + DELIVERIES_MAX + " deliveries: do actors tell each other for ever?");
+    throw new AssertionError("more than " + DELIVERIES_MAX + " deliveries at one instant: are actors sending tells to each other in an infinite loop?");
   }
 
   /**
-   * Tries until there is an outcome, as a node does; an error that the target's action declares is one. Returns false if the
-   * call is retried later.
+   * Attempts a delivery until it has an outcome, as a node does. An application error counts as an outcome. Returns
+   * false if a later retry was scheduled.
    */
   private boolean deliver(Delivery one) {
     CallException last = null;
@@ -300,7 +303,10 @@ final class World {
     return !tryLater(one, last);
   }
 
-  /** After a crash, or where this version of the code could not run the call, it comes again. Returns true if so. */
+  /**
+   * Schedules a retry if the error is retryable, such as a crash or a call that this version of the code cannot run.
+   * Returns true if it did.
+   */
   private boolean tryLater(Delivery one, CallException error) {
     Life<?> life = stubs.has(one.effect()) ? null : life(one.effect().target());
     if (life == null) {
@@ -339,7 +345,7 @@ final class World {
     clock.set(to);
   }
 
-  /** When the next thing happens; null if that is later. */
+  /** Returns the time of the next event, or null if there is none until {@code to}. */
   private Instant step(Instant to) {
     Instant next = queues.nextDue();
     for (Life<?> life : lives.values()) {

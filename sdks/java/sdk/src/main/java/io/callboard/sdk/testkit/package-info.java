@@ -1,2 +1,2 @@
-/** Runs an actor inside a unit test: no server, no network, a clock that the test moves. */
+/** Runs actors in unit tests with a simulated clock, without a server or a network. */
 package io.callboard.sdk.testkit;

@@ -16,7 +16,7 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** What program and environment say about the way to the nodes. Nothing here connects. */
+/** Tests how options and environment variables produce the connection settings. No test here opens a connection. */
 class AccessTest {
   private static final String SECRET = "s3cr3t";
 
@@ -51,7 +51,7 @@ class AccessTest {
   void serversThatAreReachedInDifferentWaysAreRefused() {
     String mixture = refusal("https://a:1,b:1", null, Map.of());
     assertEquals(
-        "the servers are a mixture: TLS for https://a:1, but plain text for b:1; write https:// before each of them",
+        "the server addresses mix schemes: TLS for https://a:1, but plain text for b:1; write https:// before each of them",
         mixture);
     refusal("http://a:1,b:1", null, Map.of("CALLBOARD_CA", files.path("ca.pem")));
     access("https://a:1,b:1", null, Map.of("CALLBOARD_CA", files.path("ca.pem")));
@@ -64,7 +64,7 @@ class AccessTest {
     }
     access("a:1", SECRET, Map.of("CALLBOARD_CA", files.path("ca.pem")));
     for (String closed : List.of("a:1", "127.example.com:1", "127.0.0.1.example.com:1", "http://127.0.0.1:1,a:1")) {
-      assertTrue(refusal(closed, SECRET, Map.of()).contains("in the clear: say https://"), closed);
+      assertTrue(refusal(closed, SECRET, Map.of()).contains("without TLS: use https://"), closed);
     }
     assertTrue(refusal("a:1", null, Map.of("CALLBOARD_TOKEN", SECRET)).contains("set CALLBOARD_CA"));
   }
@@ -81,11 +81,11 @@ class AccessTest {
   @Test
   void aTokenThatNoHeaderHoldsIsRefusedWithoutBeingShown() {
     assertEquals(
-        "token gives no token: character 7 of 10 is a control character or not ASCII",
+        "token provided an invalid token: character 7 of 10 is a control character or not ASCII",
         refusal("", SECRET + "\nabc", Map.of()));
     refusal("", SECRET + "é", Map.of());
     refusal("", " Bearer \n", Map.of());
-    assertTrue(refusal("", null, Map.of("CALLBOARD_TOKEN", SECRET + "\0")).startsWith("CALLBOARD_TOKEN gives no"));
+    assertTrue(refusal("", null, Map.of("CALLBOARD_TOKEN", SECRET + "\0")).startsWith("CALLBOARD_TOKEN provided an invalid"));
     assertFalse(Token.of("token", SECRET).toString().contains(SECRET));
   }
 
@@ -96,7 +96,7 @@ class AccessTest {
             files.path("nowhere.pem"), "does not exist",
             files.path("."), "cannot be read",
             files.write("empty.pem", ""), "is empty",
-            files.path("ca.key"), "holds no certificate",
+            files.path("ca.key"), "contains no certificate",
             files.write("damaged.pem", files.read("ca.pem").replaceFirst("MII", "MIX")), "damaged");
     wrong.forEach(
         (path, what) -> {
@@ -113,11 +113,11 @@ class AccessTest {
   @Test
   void aCertificateWithoutItsKeyIsRefusedWithWhatToDo() throws IOException {
     assertTrue(refusal("", null, Map.of("CALLBOARD_CERT", files.path("server.pem"))).contains("set certKey"));
-    assertTrue(refusal("", null, Map.of("CALLBOARD_CERT_KEY", files.path("server.key"))).contains("set cert,"));
+    assertTrue(refusal("", null, Map.of("CALLBOARD_CERT_KEY", files.path("server.key"))).contains("set cert or"));
     assertTrue(keyRefusal("server.pem", "ca.key").contains("is not the key of the first certificate in"));
-    assertTrue(keyRefusal("server.pem", "server.pem").contains("holds no key"));
+    assertTrue(keyRefusal("server.pem", "server.pem").contains("contains no private key"));
     files.openssl("pkey", "-in", "server.key", "-aes256", "-passout", "pass:x", "-out", "locked.key");
-    assertTrue(keyRefusal("server.pem", "locked.key").contains("is encrypted; `openssl pkey -in"));
+    assertTrue(keyRefusal("server.pem", "locked.key").contains("is encrypted; decrypt it with `openssl pkey -in"));
   }
 
   @Test

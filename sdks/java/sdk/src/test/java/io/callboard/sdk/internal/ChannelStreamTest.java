@@ -23,16 +23,16 @@ import java.util.function.Consumer;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
-/** Subscriptions: how much they ask for, where they go on, and how they end. */
+/** Tests the flow control, resumption and termination of subscriptions. */
 class ChannelStreamTest {
   private static final long PATIENCE_NS = FakeNode.PATIENCE.toNanos();
 
-  /** One stream that was opened, in the hands of the test. */
+  /** An open stream that the test controls. */
   private static final class Stream implements ChannelStream.Opened {
     final SubscribeRequest request;
     final Consumer<SubscribeResponse> heard;
     final Consumer<CallException> ended;
-    /** On the event loop. */
+    /** Accessed only on the event loop. */
     int requested;
 
     boolean cancelled;
@@ -128,7 +128,7 @@ class ChannelStreamTest {
     requested(stream, ChannelStream.ITEMS_AHEAD + 2);
     onLoop(() -> stream.ended.accept(error(RetryAdvice.SAFE)));
     for (int i = 1; i < ChannelStream.ITEMS_AHEAD; i++) {
-      assertEquals("m" + i, subscription.take(PATIENCE_NS).getMessage().getId(), "what was heard is not lost");
+      assertEquals("m" + i, subscription.take(PATIENCE_NS).getMessage().getId(), "received items are not lost");
     }
     assertEquals("m" + (ChannelStream.ITEMS_AHEAD - 1), next().request.getResumeToken());
   }

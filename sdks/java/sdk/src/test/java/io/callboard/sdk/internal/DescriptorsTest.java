@@ -15,7 +15,7 @@ import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
 
-/** What the node needs to serve a type's own service. */
+/** Tests that the registration has the descriptors that a node needs to serve a type's proto service. */
 class DescriptorsTest {
   @Test
   void customOptionsAreRegistered() throws Exception {

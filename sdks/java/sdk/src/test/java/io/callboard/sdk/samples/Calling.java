@@ -17,7 +17,7 @@ import java.time.Duration;
 import java.time.ZoneId;
 import java.util.concurrent.CompletableFuture;
 
-/** The calls of the README. */
+/** The README's client samples. */
 final class Calling {
   private Calling() {}
 
@@ -31,7 +31,7 @@ final class Calling {
       client.tell(counter, Counter.ADD, new Add(1));
       System.out.println(total.total() + " then " + later.join().total());
     } catch (ActorError refusal) {
-      System.out.println("the actor said no: " + refusal.reason());
+      System.out.println("the actor returned an error: " + refusal.reason());
     }
   }
 

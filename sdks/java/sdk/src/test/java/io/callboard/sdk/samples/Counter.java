@@ -4,7 +4,7 @@ import io.callboard.sdk.Action;
 import io.callboard.sdk.Host;
 import io.callboard.sdk.JsonActor;
 
-/** The smallest actor of the README. */
+/** The README's first actor. */
 public final class Counter {
   record State(long total) {}
 

@@ -10,7 +10,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Optional;
 
-/** What the README says about nodes that ask who somebody is. */
+/** The README's authentication samples. */
 final class Letters {
   private Letters() {}
 

@@ -7,7 +7,7 @@ import io.callboard.sdk.Deliver;
 import io.callboard.sdk.JsonActor;
 import java.time.Duration;
 
-/** What actors say to each other, in the README. */
+/** The README's samples of side effects, channels and schedules. */
 final class Orders {
   record State(long paid, int prices) {}
 
@@ -49,7 +49,7 @@ final class Orders {
           .action(
               SHIP,
               (context, address) -> {
-                // The warehouse answers the caller in this actor's place.
+                // The caller receives the warehouse's reply.
                 Ship ship = new Ship(context.self().key(), address);
                 return context.pipe(ActorId.of("Warehouse", "w1").action(SEND_OUT).with(ship));
               })

@@ -16,7 +16,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Predicate;
 
-/** Work that takes long and may fail, on a state in its second shape. */
+/** The README's samples of long-running actions, retries and state migration. */
 final class Reports {
   record Line(LocalDate day, BigDecimal amount) {}
 
@@ -27,7 +27,7 @@ final class Reports {
   static final Action<Range, Integer> WRITE = Action.json("write", Range.class, Integer.class);
   static final Action<String, Void> MAIL = Action.json("mail", String.class, Void.class);
 
-  /** Stands for a mail server. */
+  /** Simulates a mail server. */
   static Predicate<String> mailbox = address -> true;
 
   private Reports() {}
@@ -43,7 +43,7 @@ final class Reports {
           .outcomes(Duration.ofDays(1))
           .build();
 
-  /** What is the owner today was a name in version 0. */
+  /** Version 1 renamed the field "name" to "owner". */
   static JsonNode migrate(JsonNode state, int version) {
     ObjectNode today = (ObjectNode) state;
     today.set("owner", today.remove("name"));

@@ -18,7 +18,7 @@ import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
 
-/** A streaming action in the test kit. The conformance suite has the wire. */
+/** Tests a streaming action in the test kit. The conformance suite covers the wire protocol. */
 class TicketsTest {
   static final Action<Integer, Integer> DRAW = Action.json("draw", Integer.class, Integer.class);
   static final JsonActor<Integer> TICKETS =

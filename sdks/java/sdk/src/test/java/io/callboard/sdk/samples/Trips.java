@@ -7,7 +7,7 @@ import io.callboard.sdk.JsonActor;
 import io.callboard.sdk.Saga;
 import io.callboard.sdk.SagaProgress;
 
-/** The saga of the README. */
+/** The README's saga sample. */
 final class Trips {
   record Trip(String hotel, String flight) {}
 

@@ -7,7 +7,7 @@ import io.callboard.sdk.Trace;
 import io.callboard.sdk.TraceQuery;
 import java.time.Duration;
 
-/** What is going on, in the README. */
+/** The README's inspection samples. */
 final class Watching {
   private Watching() {}
 

@@ -23,7 +23,7 @@ public final class Alarms {
 
   private Alarms() {}
 
-  /** The type, to which a test may add. */
+  /** Returns a builder for the actor type, which a test may extend. */
   public static JsonActor.Builder<Rung> define() {
     return JsonActor.define("Alarms", Rung.class)
         .initial(() -> new Rung(new ArrayList<>()))
@@ -43,7 +43,7 @@ public final class Alarms {
         .readOnly(RUNG, (context, none) -> Reply.of(context.state()));
   }
 
-  /** The action SET. */
+  /** Implements the action SET. */
   public static Reply<Void> set(Context<Rung> context, Alarm alarm) {
     context.setTimer(alarm.name(), context.self().action(RING).with(alarm.note()), Duration.ofMillis(alarm.delayMs()));
     return Reply.of(null);

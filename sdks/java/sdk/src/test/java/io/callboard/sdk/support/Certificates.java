@@ -11,11 +11,13 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 
-/** An authority for one test run, and what it signed. Made by the openssl command, as people make theirs. */
+/**
+ * A temporary CA and the certificates that it signs. They are created with the openssl command, as users create theirs.
+ */
 public final class Certificates {
   private final Path folder;
 
-  /** Makes ca.pem, and server.pem with server.key for this machine. */
+  /** Creates ca.pem, and server.pem with server.key for localhost. */
   public Certificates(Path folder) throws IOException {
     this.folder = folder;
     key("ca.key");
@@ -24,7 +26,7 @@ public final class Certificates {
     sign("server");
   }
 
-  /** The path of a file. */
+  /** Returns the path of a file. */
   public String path(String name) {
     return folder.resolve(name).toString();
   }
@@ -34,17 +36,17 @@ public final class Certificates {
     return Files.writeString(folder.resolve(name), text).toString();
   }
 
-  /** What a file says. */
+  /** Returns the content of a file. */
   public String read(String name) throws IOException {
     return Files.readString(folder.resolve(name));
   }
 
-  /** Makes an EC key. */
+  /** Generates an EC key. */
   public void key(String file) throws IOException {
     openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", file);
   }
 
-  /** Makes NAME.pem for the key in NAME.key. */
+  /** Creates the certificate NAME.pem for the key in NAME.key. */
   public void sign(String name) throws IOException {
     write("names.cnf", "subjectAltName=IP:127.0.0.1,DNS:localhost\n");
     openssl("req", "-new", "-key", name + ".key", "-subj", "/CN=" + name, "-out", name + ".csr");
@@ -53,7 +55,7 @@ public final class Certificates {
         "-extfile", "names.cnf", "-out", name + ".pem");
   }
 
-  /** What a node needs that has TLS, and asks for certificates or not. */
+  /** Returns TLS credentials for a node, with the given client certificate policy. */
   public ServerCredentials server(ClientAuth clients) throws IOException {
     return TlsServerCredentials.newBuilder()
         .keyManager(new File(path("server.pem")), new File(path("server.key")))
@@ -62,7 +64,7 @@ public final class Certificates {
         .build();
   }
 
-  /** Runs a command in the folder. */
+  /** Runs openssl in the certificate directory. */
   public void openssl(String... arguments) throws IOException {
     List<String> command = new ArrayList<>(List.of("openssl"));
     command.addAll(List.of(arguments));

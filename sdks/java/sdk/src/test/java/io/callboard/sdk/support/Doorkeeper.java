@@ -10,30 +10,30 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
 
-/** Asks everybody who comes to a node for a token, writes down what they say, and turns some away. */
+/** A fake authentication layer. It records the token of every request, and rejects configured tokens. */
 public final class Doorkeeper implements ServerInterceptor {
   private static final Metadata.Key<String> TOKEN = Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
   private final BlockingQueue<String> said = new LinkedBlockingQueue<>();
   private final Map<String, Status> refused = new ConcurrentHashMap<>();
 
-  /** Turns away who says this from now on. */
+  /** Rejects requests with this authorization header from now on. */
   public Doorkeeper refuse(String authorization, Status status) {
     refused.put(authorization, status);
     return this;
   }
 
-  /** Lets in who says this again. */
+  /** Accepts this authorization header again. */
   public void admit(String authorization) {
     refused.remove(authorization);
   }
 
-  /** What the next one said: method and token. */
+  /** Returns the method and token of the next request. */
   public String next() throws InterruptedException {
-    return FakeNode.patiently(said, "somebody at the door");
+    return FakeNode.patiently(said, "an authentication attempt");
   }
 
-  /** How many have come that {@link #next} has not told. */
+  /** Returns the number of recorded requests that {@link #next} has not returned yet. */
   public int waiting() {
     return said.size();
   }

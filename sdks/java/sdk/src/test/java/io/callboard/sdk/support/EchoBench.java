@@ -40,7 +40,7 @@ public final class EchoBench {
 
   private EchoBench() {}
 
-  /** Runs one side. */
+  /** Runs the node side or the host side. */
   public static void main(String[] arguments) throws Exception {
     if (arguments[0].equals("host")) {
       Host.builder().actor(Echo::new).start().awaitShutdown();
@@ -65,7 +65,7 @@ public final class EchoBench {
     server.shutdownNow().awaitTermination(5, TimeUnit.SECONDS);
   }
 
-  /** Answers its argument, and keeps it as its state. */
+  /** Returns its argument, and stores it as its state. */
   private static final class Echo implements Actor<Payload> {
     private static final Codec<Payload> RAW =
         new Codec<>() {

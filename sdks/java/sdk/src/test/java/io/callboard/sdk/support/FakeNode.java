@@ -31,7 +31,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
-/** A node that does what a test tells it: hands out host sessions and gateway calls as they come. */
+/** A node that a test controls. It passes host sessions and gateway calls to the test as they arrive. */
 public final class FakeNode implements AutoCloseable {
   /** How long a test waits for anything before it fails. */
   public static final long PATIENCE_S = 120;
@@ -52,7 +52,7 @@ public final class FakeNode implements AutoCloseable {
     this(port, InsecureServerCredentials.create(), new Doorkeeper());
   }
 
-  /** Starts on this port, with TLS say, and lets in whom the doorkeeper lets in. */
+  /** Starts on this port with the given transport credentials and authenticator. */
   public FakeNode(int port, ServerCredentials credentials, Doorkeeper doorkeeper) {
     ServerServiceDefinition hosts =
         ServerServiceDefinition.builder("callboard.host.v1.HostService")
@@ -88,32 +88,34 @@ public final class FakeNode implements AutoCloseable {
     return thread;
   }
 
-  /** Where hosts and clients connect. */
+  /** Returns the address that hosts and clients connect to. */
   public String address() {
     return "127.0.0.1:" + port();
   }
 
-  /** The port. */
+  /** Returns the port. */
   public int port() {
     return server.getPort();
   }
 
-  /** A client whose calls wait as long as tests do. */
+  /** Returns a client builder whose call timeout is the test timeout. */
   public static Client.Builder patientClient() {
     return Client.builder().timeout(PATIENCE);
   }
 
-  /** The next session that a host opens, played until turns may come. */
+  /** Accepts the next host session and its registration. */
   public FakeSession session() throws InterruptedException {
     return welcome(Welcome.newBuilder().setProtocolMajor(1).setSessionId(1)).accept();
   }
 
-  /** Answers the Hello of the next session. False if the host then gives the session up without registering. */
+  /**
+   * Responds to the Hello of the next session. Returns false if the host then closes the session without registering.
+   */
   public boolean registersAfter(Welcome.Builder welcome) throws InterruptedException {
     return patiently(sessions, "a host session").greet(welcome);
   }
 
-  /** The next session that a host opens, played until its Register. A host that waits long for Welcome opens another. */
+  /** Welcomes the next host session and waits for its Register. If Welcome is late, the host opens another session. */
   public FakeSession welcome(Welcome.Builder welcome) throws InterruptedException {
     while (true) {
       FakeSession session = patiently(sessions, "a host session");
@@ -123,17 +125,17 @@ public final class FakeNode implements AutoCloseable {
     }
   }
 
-  /** The next call that a client makes. */
+  /** Waits for the next call from a client. */
   public FakeCall call() throws InterruptedException {
     return patiently(calls, "a call");
   }
 
-  /** The next call if it comes soon, else null. */
+  /** Returns the next call, or null if none arrives in time. */
   public FakeCall callWithin(long milliseconds) throws InterruptedException {
     return calls.poll(milliseconds, TimeUnit.MILLISECONDS);
   }
 
-  /** Takes the next thing, or fails the test. */
+  /** Takes the next item from a queue, or fails the test on a timeout. */
   static <T> T patiently(BlockingQueue<T> queue, String what) throws InterruptedException {
     T thing = queue.poll(PATIENCE_S, TimeUnit.SECONDS);
     if (thing == null) {
@@ -213,9 +215,9 @@ public final class FakeNode implements AutoCloseable {
     };
   }
 
-  /** Something that a client sent. */
+  /** A request from a client. */
   public sealed interface FakeCall {
-    /** The call. */
+    /** Returns the invoke request. */
     default InvokeRequest request() {
       throw new AssertionError("not a call: " + this);
     }
@@ -230,18 +232,18 @@ public final class FakeNode implements AutoCloseable {
       return call.getCall();
     }
 
-    /** Answers it. */
+    /** Sends the reply. */
     public void answer(StreamReply.Builder reply) {
       stream.sendMessage(
           InvokeStreamResponse.newBuilder().addReplies(reply.setStreamId(call.getStreamId())).build());
     }
 
-    /** Breaks the stream that it came on. */
+    /** Breaks the call's stream. */
     public void breakStream() {
       breakStream(Status.UNAVAILABLE.withDescription("broken by the test"));
     }
 
-    /** Ends the stream that it came on. */
+    /** Closes the call's stream with a status. */
     public void breakStream(Status status) {
       stream.close(status, new Metadata());
     }
@@ -250,13 +252,13 @@ public final class FakeNode implements AutoCloseable {
   /** A unary call. */
   public record UnaryCall(ServerCall<InvokeRequest, InvokeResponse> call, InvokeRequest request)
       implements FakeCall {
-    /** Answers it. */
+    /** Sends the reply. */
     public void answer(InvokeResponse response) {
       call.sendMessage(response);
       call.close(Status.OK, new Metadata());
     }
 
-    /** Refuses it. */
+    /** Fails the call with a status. */
     public void refuse(Status status, Metadata trailers) {
       call.close(status, trailers);
     }
@@ -264,12 +266,12 @@ public final class FakeNode implements AutoCloseable {
 
   /** A subscription. */
   public record Listening(ServerCall<SubscribeRequest, SubscribeResponse> stream) implements FakeCall {
-    /** Ends it. */
+    /** Closes the subscription with a status. */
     public void end(Status status) {
       stream.close(status, new Metadata());
     }
   }
 
-  /** The end of a call that its caller no longer wants. */
+  /** A client's cancellation of a call. */
   public record Cancellation(long streamId) implements FakeCall {}
 }

@@ -31,7 +31,7 @@ import java.util.concurrent.TimeUnit;
 
 /** The node's side of one host session. */
 public final class FakeSession {
-  /** Stands behind the last frame of a session that the host has cancelled; told from frames by identity. */
+  /** A sentinel that follows the last frame of a session that the host cancelled. Compared by identity. */
   private static final HostFrame GIVEN_UP = HostFrame.newBuilder().build();
 
   private final ServerCall<ConnectRequest, ConnectResponse> call;
@@ -52,7 +52,7 @@ public final class FakeSession {
       public void onMessage(ConnectRequest message) {
         messages++;
         for (HostFrame frame : message.getFramesList()) {
-          // On a slow machine any turn may have to wait and say so.
+          // Keepalives are queued separately, because on a slow machine any turn may wait long enough to send one.
           if (frame.hasAlive()) {
             alive.add(frame.getAlive());
           } else {
@@ -74,7 +74,7 @@ public final class FakeSession {
     };
   }
 
-  /** Answers Hello, and waits for Register. False if the host gave the session up before. */
+  /** Responds to Hello and waits for Register. Returns false if the host closed the session first. */
   boolean greet(Welcome.Builder welcome) throws InterruptedException {
     HostFrame first = FakeNode.patiently(frames, "Hello");
     if (first == GIVEN_UP) {
@@ -89,47 +89,49 @@ public final class FakeSession {
     return second != GIVEN_UP;
   }
 
-  /** What the host began with. */
+  /** Returns the host's Hello. */
   public Hello hello() {
     return hello;
   }
 
-  /** What the host offers. */
+  /** Returns the host's registration. */
   public Register register() {
     return register;
   }
 
-  /** Takes the types. */
+  /** Accepts the registration. */
   public FakeSession accept() {
     send(NodeFrame.newBuilder().setRegistered(Registered.newBuilder().setRegisterId(register.getRegisterId())));
     return this;
   }
 
-  /** Refuses the types. */
+  /** Rejects the registration. */
   public void refuse(CallError.Builder error) {
     send(NodeFrame.newBuilder().setRegistered(Registered.newBuilder().setRegisterId(register.getRegisterId()).setError(error)));
   }
 
-  /** The next frame of the host. */
+  /** Waits for the host's next frame. */
   public HostFrame frame() throws InterruptedException {
     HostFrame frame = FakeNode.patiently(frames, "a frame of the host");
     assertNotSame(GIVEN_UP, frame, "the host gave the session up");
     return frame;
   }
 
-  /** Takes all signs of life that the host has given until now: it answers a ping behind them. */
+  /**
+   * Consumes and counts the keepalives that the host has sent so far. A ping round trip ensures that all have arrived.
+   */
   public int signsOfLife() throws InterruptedException {
     send(NodeFrame.newBuilder().setPing(Ping.getDefaultInstance()));
     assertTrue(frame().hasPong());
     return alive.drainTo(new ArrayList<>());
   }
 
-  /** The next sign of life of turns. */
+  /** Waits for the next turn keepalive. */
   public TurnsAlive alive() throws InterruptedException {
-    return FakeNode.patiently(alive, "a sign of life");
+    return FakeNode.patiently(alive, "a keepalive");
   }
 
-  /** The next frame, which must be a result. */
+  /** Waits for the next frame, which must be a result. */
   public TurnResult result() throws InterruptedException {
     HostFrame frame = frame();
     if (!frame.hasResult()) {
@@ -138,7 +140,7 @@ public final class FakeSession {
     return frame.getResult();
   }
 
-  /** True if no frame comes for a while. */
+  /** Returns true if no frame arrives within the given time. */
   public boolean quietFor(long milliseconds) throws InterruptedException {
     HostFrame frame = frames.poll(milliseconds, TimeUnit.MILLISECONDS);
     if (frame != null) {
@@ -147,7 +149,7 @@ public final class FakeSession {
     return frame == null;
   }
 
-  /** How many messages have come. */
+  /** Returns the number of messages received. */
   public int messages() {
     return messages;
   }
@@ -173,12 +175,12 @@ public final class FakeSession {
     call.close(status, new Metadata());
   }
 
-  /** A run of turns of one actor, each given as action and JSON argument. */
+  /** Builds a run for one actor from pairs of action name and JSON argument. */
   public static NodeFrame.Builder run(String type, String key, long firstTurn, String... actions) {
     return run(type, key, 1, firstTurn, actions);
   }
 
-  /** A run of turns of one activation. */
+  /** Builds a run for one activation. */
   public static NodeFrame.Builder run(
       String type, String key, long activation, long firstTurn, String... actions) {
     TurnRun.Builder run =
@@ -201,7 +203,7 @@ public final class FakeSession {
     return NodeFrame.newBuilder().setRun(run);
   }
 
-  /** A JSON payload. */
+  /** Builds a JSON payload. */
   public static Payload json(String text) {
     return Payload.newBuilder()
         .setContentType("application/json")
@@ -209,7 +211,7 @@ public final class FakeSession {
         .build();
   }
 
-  /** The text in a payload. */
+  /** Returns the data of a payload as text. */
   public static String text(Payload payload) {
     return payload.getData().toStringUtf8();
   }

@@ -7,25 +7,25 @@ import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 import java.util.logging.SimpleFormatter;
 
-/** What a host says to whoever runs it, from now until it is closed. */
+/** Captures the host's log until it is closed. */
 public final class HostLog extends Handler implements AutoCloseable {
   private final BlockingQueue<String> lines = new LinkedBlockingQueue<>();
-  // Held, because the log manager forgets loggers that nobody has.
+  // A strong reference, because the log manager holds loggers only weakly.
   private final Logger log = Logger.getLogger("io.callboard.host");
 
   private final SimpleFormatter text = new SimpleFormatter();
 
-  /** Begins to listen. */
+  /** Starts capturing. */
   public HostLog() {
     log.addHandler(this);
   }
 
-  /** The lines so far that nobody has taken. */
+  /** Returns the queue of unread lines. */
   public BlockingQueue<String> lines() {
     return lines;
   }
 
-  /** The next line, as somebody reads it. */
+  /** Waits for the next formatted line. */
   public String next() throws InterruptedException {
     return FakeNode.patiently(lines, "a line of the log");
   }

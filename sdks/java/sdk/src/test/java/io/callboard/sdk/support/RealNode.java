@@ -12,9 +12,9 @@ import java.util.List;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 
-/** A real node with a host and a client, and the command line. */
+/** A real node with a host and a client, and access to the CLI. */
 public final class RealNode implements AutoCloseable {
-  /** Many times what anything here takes on a busy machine, in seconds. */
+  /** The test timeout in seconds. It is many times what any operation takes on a busy machine. */
   public static final int PATIENCE = 120;
 
   private static final int POLL_MS = 20;
@@ -39,12 +39,12 @@ public final class RealNode implements AutoCloseable {
     client = Client.builder().server(server).timeout(Duration.ofSeconds(PATIENCE)).build();
   }
 
-  /** The command line, which is built if it is not there. */
+  /** Returns a process builder for the CLI. Builds the binary first if CALLBOARD is not set. */
   public static synchronized ProcessBuilder callboard(String... arguments) throws IOException, InterruptedException {
     if (binary == null) {
       var cargo = new ProcessBuilder("cargo", "build", "--quiet", "--locked", "--bin", "callboard");
       if (cargo.directory(ROOT.toFile()).redirectError(Redirect.INHERIT).start().waitFor() != 0) {
-        throw new IOException("callboard could not be built; CALLBOARD names one that is there");
+        throw new IOException("callboard could not be built; set CALLBOARD to the path of an existing binary");
       }
       binary = ROOT.resolve(System.getenv().getOrDefault("CARGO_TARGET_DIR", "target")).resolve("debug/callboard").toString();
     }
@@ -55,7 +55,7 @@ public final class RealNode implements AutoCloseable {
     return process;
   }
 
-  /** Asks until the answer is as wanted: a node counts a turn beside answering it, not before. */
+  /** Polls until the result matches. A node updates its statistics concurrently with the reply, so they may lag. */
   public static <T> T until(Supplier<T> ask, Predicate<T> wanted) throws InterruptedException {
     for (T answer = ask.get(); ; answer = ask.get()) {
       if (wanted.test(answer)) {

@@ -14,20 +14,23 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Puts members that this version of the code does not know back into what it writes. Works on three trees: the stored one,
- * what this version makes of it, and what a turn left.
+ * Preserves JSON fields that this version of the code does not know. It merges three trees: {@code stored} is the
+ * stored state, {@code known} is that state as this version re-encodes it, and {@code next} is the turn's new state.
  */
 final class CarriedMembers {
   private static final List<String> NAMES = List.of("id", "key", "name");
 
   private final Set<String> unknown;
 
-  /** Carries members with these names, which the code said that it does not know. */
+  /** Creates a merger for the field names that the deserializer reported as unknown. */
   CarriedMembers(Set<String> unknown) {
     this.unknown = unknown;
   }
 
-  /** Changes {@code next} in place. Whatever became of them, the outermost values are the state of one actor. */
+  /**
+   * Copies the unknown fields into {@code next}, in place. The roots are always merged, because they are states of the
+   * same actor.
+   */
   void carry(JsonNode stored, JsonNode known, JsonNode next) {
     if (stored instanceof ObjectNode from && known instanceof ObjectNode seen && next instanceof ObjectNode to) {
       from.properties().forEach(member -> carry(member.getKey(), member.getValue(), seen, to));
@@ -40,7 +43,8 @@ final class CarriedMembers {
     if (known.has(name)) {
       JsonNode before = known.get(name);
       JsonNode after = next.get(name);
-      // What belonged to one value must not become a part of another that took its place: it is dropped instead.
+      // If the value was replaced instead of modified, drop its unknown fields. They must not become part of the
+      // replacement.
       if (after instanceof ArrayNode || after instanceof ObjectNode && SameThing.isMember(before, after)) {
         carry(value, before, after);
       }
@@ -70,12 +74,16 @@ final class CarriedMembers {
     return false;
   }
 
-  /** For each element of {@code next} which one of {@code known} it was; -1 for a new one. */
+  /**
+   * Returns, for each element of {@code next}, the index of the matching element of {@code known}, or -1 for a new
+   * element.
+   */
   static int[] origins(ArrayNode known, ArrayNode next) {
     int[] origins = new int[next.size()];
     boolean[] taken = new boolean[known.size()];
     Map<JsonNode, Deque<Integer>> equal = places(known, null, taken);
-    // Of several that are alike nobody knows which one is gone.
+    // If the number of equal elements changed, it is unknown which one was added or removed, so match none of them
+    // here.
     places(next, null, new boolean[next.size()])
         .forEach((element, now) -> equal.computeIfPresent(element, (same, were) -> were.size() == now.size() ? were : null));
     for (int i = 0; i < origins.length; i++) {
@@ -87,7 +95,7 @@ final class CarriedMembers {
       if (origins[i] < 0 && name != null && next.get(i).has(name)) {
         origins[i] = take(named.get(next.get(i).get(name)), taken);
       } else if (origins[i] < 0 && name == null && known.size() == next.size() && !taken[i]) {
-        // Nothing names the elements, and none came or went: they kept their places.
+        // The elements have no identifying field and the length is unchanged, so match them by position.
         origins[i] = i;
         taken[i] = true;
       }
@@ -115,7 +123,10 @@ final class CarriedMembers {
     return place;
   }
 
-  /** The member by which elements can be told from each other: an id, else the first text that no two of them share. */
+  /**
+   * Returns a field that identifies the elements: an id field, or else the first string field with unique values.
+   * Returns null if there is none.
+   */
   private static String naming(ArrayNode known) {
     Set<String> candidates = new LinkedHashSet<>(NAMES);
     known.get(0).properties().forEach(

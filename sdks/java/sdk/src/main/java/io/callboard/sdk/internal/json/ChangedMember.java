@@ -7,17 +7,17 @@ import java.util.HashMap;
 import java.util.Iterator;
 import java.util.Map;
 
-/** Finds where one written value differs from an earlier one. */
+/** Finds the path at which two encoded values differ. */
 public final class ChangedMember {
   private ChangedMember() {}
 
   /**
    * Compares two values.
    *
-   * @param before a value as it was written
-   * @param after the value later
-   * @return a path such as {@code .items[2]}, empty for all of it; null if lists were only put in order, or maps got empty
-   *     members, as a look by {@code computeIfAbsent} leaves them
+   * @param before the earlier value
+   * @param after the later value
+   * @return a path such as {@code .items[2]}, or an empty string for the whole value. Null if lists were only
+   *     reordered, or maps only gained empty entries, as a lookup with {@code computeIfAbsent} creates them
    */
   public static String between(Payload before, Payload after) {
     if (!MediaType.bare(before.getContentType()).equals("application/json")) {
@@ -26,7 +26,7 @@ public final class ChangedMember {
     try {
       return between(ExactJson.MAPPER.readTree(before.getData().newInput()), ExactJson.MAPPER.readTree(after.getData().newInput()));
     } catch (IOException e) {
-      throw new IllegalStateException("this was written a moment ago", e);
+      throw new IllegalStateException("failed to parse JSON that was just written", e);
     }
   }
 
@@ -66,7 +66,7 @@ public final class ChangedMember {
     return null;
   }
 
-  /** The elements of a list, in whatever order. */
+  /** Counts the elements of a list, so that lists can be compared regardless of order. */
   private static Map<JsonNode, Integer> counted(JsonNode list) {
     Map<JsonNode, Integer> counts = new HashMap<>();
     list.forEach(element -> counts.merge(element, 1, Integer::sum));

@@ -19,7 +19,8 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.PriorityBlockingQueue;
 
 /**
- * Finds collections of a state that lose a property in JSON. {@code equals} ignores comparators, capacities and eviction.
+ * Detects collections in a state that would lose their comparator, capacity or eviction policy in JSON. {@code equals}
+ * ignores these properties.
  */
 final class ContainerProperties {
   private static final String CURE = "; restore it in the constructor of the type that holds it, or use a plain collection";
@@ -29,7 +30,7 @@ final class ContainerProperties {
   private ContainerProperties() {}
 
   /**
-   * Compares a value with what was read back from its bytes.
+   * Compares a value with the result of encoding and decoding it.
    *
    * @throws ValueRefusal if a collection in it would behave differently
    */
@@ -43,7 +44,7 @@ final class ContainerProperties {
     }
     String lost = lost(was, is);
     if (lost != null) {
-      throw new ValueRefusal(path, "the collection would come back without its " + lost + CURE, null);
+      throw new ValueRefusal(path, "the collection would be decoded without its " + lost + CURE, null);
     }
     if (was instanceof Map<?, ?> map && is instanceof Map<?, ?> other) {
       map.forEach(
@@ -93,7 +94,7 @@ final class ContainerProperties {
     return value == null || value instanceof String || value instanceof Number || value instanceof Boolean || value instanceof Enum<?>;
   }
 
-  /** The property that is lost; null if none is. */
+  /** Returns the name of the lost property, or null if none is lost. */
   private static String lost(Object was, Object is) {
     Comparator<?> order = comparator(was);
     if (order != null && order != Comparator.naturalOrder() && comparator(is) == null) {

@@ -19,14 +19,14 @@ import java.time.LocalDate;
 import java.util.LinkedHashSet;
 import java.util.Set;
 
-/** The mapper of users who bring none: the form that {@code sdks/JSON.md} says, for the usual types of Java. */
+/** The default {@code ObjectMapper}, which maps common Java types to the format in {@code sdks/JSON.md}. */
 public final class ExactJson {
-  /** Shared by all codecs; safe for any thread. */
+  /** The mapper that all default codecs share. Thread-safe. */
   public static final ObjectMapper MAPPER = mapper();
 
   /**
-   * The same for the arguments of actions. What a caller can send again is refused where a stored state has to be read as it is: a
-   * point in time for a date, a number for a date or an enum, and "" for nothing.
+   * A stricter mapper for arguments. It rejects a timestamp for a date, a number for a date or an enum, and "" for
+   * null. A caller can correct its argument, whereas stored states must remain readable.
    */
   static final ObjectMapper ARGUMENTS = arguments();
 
@@ -42,7 +42,7 @@ public final class ExactJson {
   private static ObjectMapper mapper() {
     SimpleModule exact =
         new SimpleModule("callboard")
-            // A set comes back in the order in which it was written, so that what nobody changed is written as before.
+            // Preserve the order of sets, so that an unchanged set is encoded to the same bytes.
             .addAbstractTypeMapping(Set.class, LinkedHashSet.class)
             .addDeserializer(Object.class, new PlainValues())
             .addDeserializer(Number.class, new PlainValues.Numbers())
@@ -52,21 +52,21 @@ public final class ExactJson {
       SqlDates.addTo(exact);
     }
     return JsonMapper.builder(JsonFactory.builder().addDecorator((factory, generator) -> new Finite(generator)).build())
-        // Before the modules, which put their own introspectors in front.
+        // Must come before the modules, which prepend their own introspectors.
         .annotationIntrospector(new SealedTypes())
         .addModule(new JavaTimeModule().disable(JavaTimeFeature.NORMALIZE_DESERIALIZED_ZONE_ID))
         .addModule(new Jdk8Module())
-        // Modules that the application has on its class path work without a word.
+        // Register the Jackson modules on the application's class path automatically.
         .findAndAddModules()
         .addModule(exact)
-        // State outlives the code that wrote it; what the code does not know is carried along.
+        // Another version of the code may have written the state. The codec preserves its unknown fields.
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
         .disable(SerializationFeature.FAIL_ON_EMPTY_BEANS)
         .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
         .disable(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
         .enable(SerializationFeature.WRITE_DATES_WITH_ZONE_ID)
         .disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
-        // Trees hold decimals with all their digits.
+        // Keep all digits of decimals in JSON trees.
         .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
         .disable(JsonNodeFeature.STRIP_TRAILING_BIGDECIMAL_ZEROES)
         .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
@@ -79,7 +79,7 @@ public final class ExactJson {
     config.setCoercion(CoercionInputShape.EmptyString, CoercionAction.Fail);
   }
 
-  /** Refuses the numbers that JSON does not have. */
+  /** Rejects NaN and infinity, which JSON cannot represent. */
   private static final class Finite extends com.fasterxml.jackson.core.util.JsonGeneratorDelegate {
     Finite(JsonGenerator generator) {
       super(generator, true);
@@ -108,7 +108,7 @@ public final class ExactJson {
     private void check(double number) throws java.io.IOException {
       if (!Double.isFinite(number)) {
         throw new com.fasterxml.jackson.core.JsonGenerationException(
-            number + " is no number in JSON; leave the member out, or write text", this);
+            number + " is not a valid JSON number; omit the field, or use a string", this);
       }
     }
   }

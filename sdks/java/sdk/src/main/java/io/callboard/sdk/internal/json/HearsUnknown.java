@@ -8,8 +8,8 @@ import com.fasterxml.jackson.databind.introspect.Annotated;
 import com.fasterxml.jackson.databind.introspect.AnnotationIntrospectorPair;
 
 /**
- * The annotations of a mapper that users bring, but for {@code @JsonIgnoreProperties(ignoreUnknown = true)}: unknown members fail
- * nothing here anyway, and the codec must hear of them to carry them.
+ * Wraps the annotation introspector of a user's mapper to disable {@code @JsonIgnoreProperties(ignoreUnknown = true)}.
+ * Unknown fields never cause an error here, and the codec must be notified of them to preserve them.
  */
 final class HearsUnknown extends AnnotationIntrospectorPair {
   private static final long serialVersionUID = 1L;
@@ -23,13 +23,13 @@ final class HearsUnknown extends AnnotationIntrospectorPair {
     return super.findPropertyIgnoralByName(config, annotated).withoutIgnoreUnknown();
   }
 
-  /** A mapper that reads like this one. */
+  /** Returns a copy of the mapper that reports unknown fields, or the mapper itself if it cannot be copied. */
   static ObjectMapper of(ObjectMapper mapper) {
     ObjectMapper copy;
     try {
       copy = mapper.copy();
     } catch (IllegalStateException e) {
-      // A class of the user's that does not say how it is copied.
+      // The mapper is a subclass that does not override copy().
       return mapper;
     }
     return copy.setAnnotationIntrospectors(

@@ -6,7 +6,7 @@ import java.math.BigInteger;
 import java.util.Set;
 import java.util.UUID;
 
-/** Types whose values nobody can change in place. */
+/** Recognizes types whose values cannot be modified in place. */
 final class Immutable {
   private static final Set<Class<?>> VALUES =
       Set.of(
@@ -15,7 +15,7 @@ final class Immutable {
 
   private Immutable() {}
 
-  /** False only if values of the type are immutable throughout. */
+  /** Returns false only if values of the type are deeply immutable. */
   static boolean isNot(Class<?> type) {
     if (isValue(type)) {
       return false;

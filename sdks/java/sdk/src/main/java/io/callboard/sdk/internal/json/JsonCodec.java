@@ -22,7 +22,7 @@ import java.util.Set;
 import java.util.TreeSet;
 
 /**
- * Values of one type as JSON. What it writes comes back as it was, or it refuses to write it.
+ * The JSON codec for one type. It refuses to encode a value that would not decode to an equal value.
  *
  * @param <T> the type
  */
@@ -38,9 +38,9 @@ public final class JsonCodec<T> implements Codec<T> {
   private final boolean mutable;
 
   /**
-   * A codec.
+   * Creates the codec.
    *
-   * @param mapper says how values are written
+   * @param mapper the mapper that defines the JSON format
    * @param type the type of the values
    */
   public JsonCodec(ObjectMapper mapper, JavaType type) {
@@ -54,7 +54,10 @@ public final class JsonCodec<T> implements Codec<T> {
     this.mutable = !nothing && Immutable.isNot(type.getRawClass());
   }
 
-  /** Whether a value's class alone does not say how to write it: the subtypes in a list, say. */
+  /**
+   * Returns whether Jackson needs the declared type, and not just the runtime class, to write a value. An example is a
+   * list of polymorphic elements.
+   */
   private static boolean isTold(ObjectMapper mapper, JavaType type) {
     if (type.isContainerType() || type.isReferenceType() || type.hasGenericTypes()) {
       return true;
@@ -67,7 +70,7 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Whether its only value is "no value".
+   * Returns whether the type is {@code Void}, whose only value is "no value".
    *
    * @return true for {@code Void.class}
    */
@@ -76,10 +79,10 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * The JSON Schema of its values. A mapper of the user's can change any form, so its values get none.
+   * Returns the JSON Schema of the type. There is none for a user's mapper, which could use any format.
    *
    * @param use what the schema describes
-   * @return empty if there is none
+   * @return the schema, or an empty string if there is none
    */
   public String schema(JsonSchemas.Use use) {
     return nothing || mapper != ExactJson.MAPPER ? "" : JsonSchemas.of(type, use);
@@ -101,15 +104,19 @@ public final class JsonCodec<T> implements Codec<T> {
     return written;
   }
 
-  /** Whether a type is one that cannot come back to Java by design, such as a reply without a constructor for Jackson. */
+  /**
+   * Returns whether the error shows a type that is write-only by design, such as a reply without a constructor that
+   * Jackson can use.
+   */
   private static boolean onlyLeaves(Throwable cause) {
-    // Keys that cannot be read are text that says nothing: toString() made it.
+    // A map key without a deserializer is still an error: it was written with toString(), which need not identify the
+    // key.
     return cause instanceof InvalidDefinitionException definition
         && !definition.getOriginalMessage().startsWith("Cannot find a (Map) Key deserializer");
   }
 
   /**
-   * Encodes a value without looking whether it comes back.
+   * Encodes a value without the round-trip check.
    *
    * @param value the value
    * @return the bytes
@@ -124,12 +131,12 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Reads a value that was just written.
+   * Decodes a value that was just encoded, and checks that it is equal to the original.
    *
-   * @param value the value
-   * @param written its bytes
+   * @param value the original value
+   * @param written the encoded value
    * @return an equal value
-   * @throws ValueRefusal if the bytes do not hold it as it is
+   * @throws ValueRefusal if the decoded value differs from the original
    */
   public T readBack(T value, Payload written) {
     T back = read(written, reader);
@@ -144,7 +151,8 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Reads the argument of an action, which its caller can mend: what would only nearly be the value is refused.
+   * Decodes the argument of an action. This is stricter than decoding a state, because the caller can correct the
+   * argument.
    *
    * @param payload the bytes
    * @return the value
@@ -164,7 +172,7 @@ public final class JsonCodec<T> implements Codec<T> {
       return read(payload, with);
     } catch (ValueRefusal refusal) {
       throw new IllegalArgumentException(
-          "the bytes are not JSON for " + type.getRawClass().getSimpleName() + ", " + refusal.getMessage(), refusal.getCause());
+          "the bytes are not valid JSON for " + type.getRawClass().getSimpleName() + ", " + refusal.getMessage(), refusal.getCause());
     }
   }
 
@@ -176,12 +184,15 @@ public final class JsonCodec<T> implements Codec<T> {
     } catch (JacksonException e) {
       throw ValueRefusal.of(e);
     } catch (IOException e) {
-      // From a setter or a deserializer, or for bytes in no encoding that Jackson knows.
+      // Thrown by a setter or a deserializer, or for a character encoding that Jackson does not support.
       throw new UncheckedIOException(e);
     }
   }
 
-  /** Some languages write the whole number 2 as 2.0, which loses nothing; 2.7 stays refused. */
+  /**
+   * Retries decoding with numbers such as 2.0 converted to 2, because some languages write integers that way. 2.7 is
+   * still rejected.
+   */
   private T readWhole(Payload payload, ObjectReader with, MismatchedInputException refusal) {
     try {
       JsonNode tree = ExactJson.MAPPER.readTree(payload.getData().newInput());
@@ -190,16 +201,16 @@ public final class JsonCodec<T> implements Codec<T> {
         return with.readValue(whole);
       }
     } catch (IOException e) {
-      // The first error is the one that says where it is.
+      // Report the original error, which has the path.
     }
     throw ValueRefusal.of(refusal);
   }
 
   /**
-   * The members that this version of the code does not know.
+   * Returns the fields that this version of the code does not know.
    *
-   * @param stored a value that it can read
-   * @return their names, from any depth
+   * @param stored a decodable value
+   * @return the field names, from any depth
    */
   public Set<String> unknown(Payload stored) {
     Unknown unknown = new Unknown();
@@ -208,12 +219,12 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * What a turn left, with the members that this version of the code does not know.
+   * Merges the unknown fields of the stored state into a turn's new state.
    *
-   * @param stored what the turn began with
-   * @param known what this version makes of that
-   * @param next what the turn left
-   * @return {@code next} if there are none
+   * @param stored the state before the turn
+   * @param known that state as this version re-encodes it
+   * @param next the state after the turn
+   * @return the merged state; {@code next} if there are no unknown fields
    */
   public Payload carry(Payload stored, Payload known, Payload next) {
     Set<String> unknown = unknown(stored);
@@ -229,11 +240,11 @@ public final class JsonCodec<T> implements Codec<T> {
               tree);
       return next.toBuilder().setData(ByteString.copyFrom(ExactJson.MAPPER.writeValueAsBytes(tree))).build();
     } catch (IOException e) {
-      throw new IllegalStateException("this was read a moment ago", e);
+      throw new IllegalStateException("failed to parse JSON that was just decoded", e);
     }
   }
 
-  /** Hears which members nobody wants. */
+  /** Collects the names of unknown fields during decoding. */
   private static final class Unknown extends DeserializationProblemHandler {
     private final Set<String> names = new TreeSet<>();
 

@@ -47,18 +47,18 @@ import java.util.stream.Stream;
 public final class JsonSchemas {
   /** What a schema describes. */
   public enum Use {
-    /** What the host reads. Any field may be missing. */
+    /** An argument that the host decodes. Any field may be missing. */
     ARGUMENT,
-    /** What the host writes. */
+    /** A reply that the host encodes. */
     REPLY,
-    /** What the host writes, or what earlier versions of the code wrote. Any field may be missing. */
+    /** A state that this or an earlier version of the code encoded. Any field may be missing. */
     STATE
   }
 
   private static final System.Logger LOG = System.getLogger("io.callboard.host");
   private static final ObjectMapper MAPPER = ExactJson.MAPPER;
   private static final String DEFS = "#/$defs/";
-  /** A generic type can refer to ever new types. */
+  /** Bounds the number of definitions, because a recursive generic type can expand to infinitely many types. */
   private static final int DEFINITIONS_MAX = 200;
   private static final List<Class<? extends Annotation>> CUSTOM_FORMS =
       List.of(
@@ -82,7 +82,10 @@ public final class JsonSchemas {
     this.use = use;
   }
 
-  /** The schema as a self-contained document; empty if nothing is known about the type. Never throws. */
+  /**
+   * Returns the schema as a self-contained document, or an empty string if nothing is known about the type. Never
+   * throws.
+   */
   static String of(JavaType type, Use use) {
     try {
       ObjectNode document = new JsonSchemas(use).document(type);
@@ -103,7 +106,7 @@ public final class JsonSchemas {
     return definitions.isEmpty() ? root : root.set("$defs", definitions);
   }
 
-  /** The schema of a field or an element, which is null at times unless it is primitive. */
+  /** Returns the schema of a field or an element, which allows null unless the type is primitive. */
   private ObjectNode nullable(JavaType type) throws JsonMappingException {
     ObjectNode schema = schema(type.hasRawClass(Optional.class) ? type.containedTypeOrUnknown(0) : type);
     if (type.isPrimitive() || schema.isEmpty()) {
@@ -155,7 +158,9 @@ public final class JsonSchemas {
     return use == Use.ARGUMENT ? deserializers.findRootValueDeserializer(type) : serializers.findValueSerializer(type);
   }
 
-  /** False for a serializer or deserializer from the application, such as one from a module on the class path. */
+  /**
+   * Returns false for a serializer or deserializer from the application, such as one from a module on the class path.
+   */
   private static boolean isStandard(Object handler) {
     String name = handler.getClass().getName();
     return name.startsWith("com.fasterxml.jackson.") && !name.contains("Delegating")
@@ -193,7 +198,7 @@ public final class JsonSchemas {
     return schema;
   }
 
-  /** A sealed interface whose subtypes are all records, in the form that {@link SealedTypes} gives it. */
+  /** Returns the schema of a sealed interface whose subtypes are all records, in the format of {@link SealedTypes}. */
   private ObjectNode union(JavaType type, TypeSerializer polymorphic) throws JsonMappingException {
     List<Class<?>> subtypes = leaves(type.getRawClass()).distinct().toList();
     if (!type.isInterface() || !subtypes.stream().allMatch(Class::isRecord)) {

@@ -2,14 +2,14 @@ package io.callboard.sdk.internal.json;
 
 import java.util.Locale;
 
-/** Content types: what stands before the parameters, and the version of a state among these. */
+/** Parses and builds content types, including the {@code version} parameter of a state. */
 public final class MediaType {
   private static final String VERSION = "version=";
 
   private MediaType() {}
 
   /**
-   * A content type without parameters.
+   * Removes the parameters from a content type.
    *
    * @param contentType for example {@code "application/json; version=2"}
    * @return for example {@code "application/json"}
@@ -20,11 +20,11 @@ public final class MediaType {
   }
 
   /**
-   * The version of a state's shape.
+   * Returns the schema version of a state.
    *
    * @param contentType the state's content type
-   * @return 0 if it has none
-   * @throws IllegalArgumentException if the version is no number
+   * @return the version, or 0 if there is none
+   * @throws IllegalArgumentException if the version is not a number
    */
   public static int version(String contentType) {
     if (contentType.indexOf(';') < 0) {
@@ -40,10 +40,10 @@ public final class MediaType {
   }
 
   /**
-   * A content type with a version.
+   * Adds the version parameter to a content type.
    *
-   * @param contentType a bare one
-   * @param version 0 for none
+   * @param contentType a content type without parameters
+   * @param version the version; 0 for none
    * @return the content type of a state
    */
   public static String versioned(String contentType, int version) {

@@ -14,8 +14,8 @@ import java.io.IOException;
 import java.util.EnumSet;
 
 /**
- * Reads an {@code EnumSet} also from states of earlier releases, which stored the name of the JDK's class where that is sealed:
- * {@code ["RegularEnumSet", ["MONDAY"]]}.
+ * Decodes an {@code EnumSet}, including the format of earlier releases. On JDKs where {@code EnumSet} is sealed, those
+ * stored the class name too: {@code ["RegularEnumSet", ["MONDAY"]]}.
  */
 final class NamedEnumSets extends DelegatingDeserializer {
   private static final long serialVersionUID = 1L;

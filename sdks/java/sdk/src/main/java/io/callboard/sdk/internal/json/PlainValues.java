@@ -9,7 +9,10 @@ import com.fasterxml.jackson.databind.deser.std.UntypedObjectDeserializer;
 import java.io.IOException;
 import java.math.BigDecimal;
 
-/** Values whose type says only Object: a fraction is a Double where that has the same value, else a BigDecimal. */
+/**
+ * Decodes values that are declared as {@code Object}. A decimal becomes a Double if that preserves its value, and a
+ * BigDecimal otherwise.
+ */
 final class PlainValues extends UntypedObjectDeserializer {
   private static final long serialVersionUID = 1L;
 
@@ -29,7 +32,7 @@ final class PlainValues extends UntypedObjectDeserializer {
     return same ? (Number) near : exact;
   }
 
-  /** Values whose type says only Number. */
+  /** Decodes values that are declared as {@code Number}. */
   static final class Numbers extends StdScalarDeserializer<Number> {
     private static final long serialVersionUID = 1L;
 

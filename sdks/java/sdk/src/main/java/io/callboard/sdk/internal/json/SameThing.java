@@ -6,7 +6,7 @@ import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.util.Map;
 import java.util.regex.Pattern;
 
-/** Tells an object that a turn changed from another one that it put in its place, by the members that the code knows. */
+/** Guesses from the known fields whether a turn modified a JSON object or replaced it with a different one. */
 final class SameThing {
   private static final String TYPE = "@type";
   private static final Pattern ID_LIKE = Pattern.compile("@type|id|key|uuid|.*([a-z0-9]I[dD]|[_-]id)");
@@ -14,10 +14,10 @@ final class SameThing {
   private SameThing() {}
 
   /**
-   * Whether a part of the value stayed that says something, and nothing that names it changed.
+   * Returns true if some non-default part of the value is unchanged and no id field has changed.
    *
-   * @param before what the turn began with
-   * @param after what it left there
+   * @param before the value before the turn
+   * @param after the value after the turn
    */
   static boolean is(JsonNode before, JsonNode after) {
     if (before.equals(after)) {
@@ -30,8 +30,8 @@ final class SameThing {
   }
 
   /**
-   * Whether the value of a member changed and was not replaced. Of an object with a single member that the code knows nothing
-   * else could stay equal, so that member may change.
+   * Returns whether a field's value was modified instead of replaced. An object with a single known field has nothing
+   * else that could stay equal, so that field may change unless it is an id.
    */
   static boolean isMember(JsonNode before, JsonNode after) {
     return is(before, after)
@@ -49,7 +49,7 @@ final class SameThing {
       if (ID_LIKE.matcher(member.getKey()).matches() && !was.equals(is)) {
         return false;
       }
-      // Many things are of one type: it tells them apart, and says nothing when it is equal.
+      // Many objects share a type, so an equal "@type" is no evidence that this is the same object.
       kept = kept || is != null && !isDefault(was) && !member.getKey().equals(TYPE) && is(was, is);
     }
     return kept;
@@ -68,7 +68,7 @@ final class SameThing {
     return false;
   }
 
-  /** Values that many things have, so that two of them say nothing when they are equal. */
+  /** Returns whether the value is so common that two equal occurrences are no evidence of identity. */
   private static boolean isDefault(JsonNode value) {
     return switch (value.getNodeType()) {
       case NULL, MISSING, BOOLEAN -> true;

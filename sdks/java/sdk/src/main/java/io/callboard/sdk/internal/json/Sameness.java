@@ -18,12 +18,12 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 
-/** Looks for the first part of a value that did not come back from its bytes as it was. */
+/** Compares a value with the result of encoding and decoding it, and reports the first difference. */
 final class Sameness {
-  /** Of a value, in a message. */
+  /** The maximum length of a value in an error message. */
   private static final int SHOWN_CHARS_MAX = 60;
 
-  /** The instance fields of classes that are no records; the entries go with their classes. */
+  /** Caches the instance fields of each class. A ClassValue does not prevent classes from being unloaded. */
   static final ClassValue<List<Field>> FIELDS =
       new ClassValue<>() {
         @Override
@@ -33,7 +33,7 @@ final class Sameness {
       };
 
   private final ObjectMapper mapper;
-  /** Whether another program reads the value, which has types of its own. */
+  /** Whether the value is sent to another program, which decodes it with its own types. */
   private final boolean leaving;
 
   private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
@@ -44,13 +44,14 @@ final class Sameness {
   }
 
   /**
-   * Compares a value with what its bytes hold.
+   * Compares a value with its decoded copy.
    *
-   * @param was the value
-   * @param is what came back
-   * @param mapper wrote it, and knows what its users want left out
-   * @param leaving whether the value goes to another program; in a place without a type, a record may then come back as a map
-   * @throws ValueRefusal if something would be lost or become something else
+   * @param was the original value
+   * @param is the decoded copy
+   * @param mapper the mapper that encoded the value, which determines the ignored fields
+   * @param leaving whether the value is sent to another program; if so, a record declared as Object may be decoded as a
+   *     map
+   * @throws ValueRefusal if part of the value would be lost or changed
    */
   static void check(Object was, Object is, ObjectMapper mapper, boolean leaving) {
     if (was != is && (was == null || !was.equals(is))) {
@@ -87,7 +88,8 @@ final class Sameness {
     } else if (was.getClass() != is.getClass()) {
       throw changed(was, is, path);
     } else if (was.getClass().getName().startsWith("java.")) {
-      // Classes without equals(), such as AtomicLong or Pattern. A plain Object has no value.
+      // Compare by toString(), for classes without equals() such as AtomicLong or Pattern. A plain Object has no value
+      // to compare.
       if (was.getClass() != Object.class && !was.toString().equals(is.toString())) {
         throw changed(was, is, path);
       }
@@ -96,7 +98,7 @@ final class Sameness {
     }
   }
 
-  /** Whether a value in a place without a type came back as the map that its JSON is. */
+  /** Returns whether a value declared as Object was decoded in its generic JSON form, such as a map. */
   private static boolean isUntyped(Object was, Object is) {
     return was instanceof JsonNode && !(is instanceof JsonNode) || is instanceof Map<?, ?> && !(was instanceof Map<?, ?>);
   }
@@ -112,8 +114,8 @@ final class Sameness {
         boolean otherType = other != null && key != null && other.getClass() != key.getClass();
         throw new ValueRefusal(
             path + "." + key,
-            "the key, " + named(key) + ", would come back " + (otherType ? "as " + named(other) : "as another")
-                + "; declare the type of the map's keys, or use text",
+            "the key, " + named(key) + ", would be decoded " + (otherType ? "as " + named(other) : "as a different key")
+                + "; declare the type of the map's keys, or use strings",
             null);
       }
       compare(entry.getValue(), is.get(key), path + "." + key);
@@ -124,7 +126,7 @@ final class Sameness {
     try {
       return map.containsKey(key);
     } catch (ClassCastException | NullPointerException e) {
-      // Maps that sort, or take no null, say so of a key that they cannot have.
+      // Sorted maps and maps that reject null throw for a key that they cannot contain.
       return false;
     }
   }
@@ -164,7 +166,7 @@ final class Sameness {
     }
   }
 
-  /** Whether the author of a type said that a field is not for JSON, on the field or on its getter. */
+  /** Returns whether an annotation on the field, its getter or its class excludes the field from JSON. */
   private boolean isLeftOut(Class<?> type, Field field) {
     if (type.isRecord()) {
       return field.isAnnotationPresent(JsonIgnore.class);
@@ -177,7 +179,10 @@ final class Sameness {
         || ignored != null && ignored.findIgnoredForSerialization().contains(field.getName());
   }
 
-  /** Whether the mapper knows a member and yet did not write it, as it does with empty ones if it is told to. */
+  /**
+   * Returns whether the mapper knows the field but did not write it, for example because it is configured to omit empty
+   * values.
+   */
   private boolean isOmitted(Object was, Field field) {
     for (var property : mapper.getSerializationConfig().introspect(mapper.constructType(was.getClass())).findProperties()) {
       if (property.getInternalName().equals(field.getName()) && property.couldSerialize()) {
@@ -189,8 +194,8 @@ final class Sameness {
 
   private static ValueRefusal omitted(String path, ValueRefusal refusal) {
     String why =
-        "the ObjectMapper leaves this value out, and it would not come back: let it write all values (JsonInclude.Include.ALWAYS), "
-            + "or let the type's constructor put it back";
+        "the ObjectMapper omits this value, so it would be lost: configure it to write all values (JsonInclude.Include.ALWAYS), "
+            + "or restore the value in the type's constructor";
     return new ValueRefusal(path, why, refusal);
   }
 
@@ -199,7 +204,7 @@ final class Sameness {
     for (Class<?> one = type; one != null && !one.getName().startsWith("java."); one = one.getSuperclass()) {
       for (Field field : one.getDeclaredFields()) {
         boolean data = !field.isSynthetic() && (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
-        // What cannot be looked at, in a closed module, is left to the mapper.
+        // Fields in a module that is not open are inaccessible, and are not checked.
         if (data && field.trySetAccessible()) {
           fields.add(field);
         }
@@ -216,11 +221,11 @@ final class Sameness {
   private static boolean sameNumber(Object was, Object is) {
     return was instanceof Number
         && is instanceof Number
-        // An int in a place for any value comes back as an int, whatever held it.
+        // Compare by value, because a number declared as Object may be decoded as another numeric class.
         && new BigDecimal(was.toString()).compareTo(new BigDecimal(is.toString())) == 0;
   }
 
-  /** For trees: numbers are equal if their values are. */
+  /** Compares JSON nodes, treating numbers as equal if their values are equal. */
   private static int order(JsonNode one, JsonNode other) {
     if (one.isNumber() && other.isNumber()) {
       return one.decimalValue().compareTo(other.decimalValue());
@@ -233,12 +238,12 @@ final class Sameness {
     if (is == null) {
       back = "would be lost: make it a record component or give it a getter and a setter, or mark it transient";
     } else if (was != null && was.getClass() != is.getClass()) {
-      back = "would come back as " + named(is) + ": declare its type, or write what JSON has";
+      back = "would be decoded as " + named(is) + ": declare its type, or use a plain JSON value";
     } else if (is instanceof Collection || is instanceof JsonNode || is.getClass().isArray()) {
-      back = "would come back with another value: let the type's constructor take what it gives";
+      back = "would be decoded with another value: make the type's constructor accept the value that its accessor returns";
     } else {
-      back = "would come back as " + shown(is) + " and not as " + shown(was)
-          + ": let its type, or its format, write all of it, and the constructor or setter take what is written";
+      back = "would be decoded as " + shown(is) + " instead of " + shown(was)
+          + ": make its type or format write the whole value, and its constructor or setter keep the value unchanged";
     }
     return new ValueRefusal(path, named(was) + " " + back, null);
   }

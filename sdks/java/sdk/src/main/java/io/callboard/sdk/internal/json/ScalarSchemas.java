@@ -30,7 +30,7 @@ final class ScalarSchemas {
     add("integer", Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
     add("number", float.class, double.class, Float.class, Double.class, BigDecimal.class, Number.class);
     add("string", String.class, char.class, Character.class, char[].class, ZoneId.class);
-    // It is written with the name of its zone, which no format allows.
+    // This type is written with its zone name, which no JSON Schema format allows.
     add("string", ZonedDateTime.class);
     add("string", Instant.class, OffsetDateTime.class, Date.class).put("format", "date-time");
     add("string", OffsetTime.class).put("format", "time");
@@ -46,7 +46,7 @@ final class ScalarSchemas {
 
   private ScalarSchemas() {}
 
-  /** A copy of the type's schema; null if the type is not such a scalar. */
+  /** Returns a copy of the type's schema, or null if the type is not such a scalar. */
   static ObjectNode of(Class<?> type) {
     ObjectNode schema = SCHEMAS.get(type);
     return schema == null ? null : schema.deepCopy();

@@ -14,12 +14,12 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * Jackson's annotations, and what sealed types say by themselves: which subtypes there are, and where the author says nothing
- * else, a member {@code "@type"} with the simple name of the one that a value has.
+ * Extends Jackson's annotation handling to sealed types. Their permitted subclasses become subtypes. Unless annotations
+ * specify otherwise, a field {@code "@type"} holds the simple name of the value's class.
  */
 final class SealedTypes extends JacksonAnnotationIntrospector {
   private static final long serialVersionUID = 1L;
-  /** From an annotation, because Jackson's versions differ in the other ways to make one. */
+  /** Read from an annotation, because the other ways to create this value differ between Jackson versions. */
   private static final JsonTypeInfo.Value NAMED = JsonTypeInfo.Value.from(Named.class.getAnnotation(JsonTypeInfo.class));
 
   @JsonTypeInfo(use = JsonTypeInfo.Id.SIMPLE_NAME, property = "@type")
@@ -28,7 +28,7 @@ final class SealedTypes extends JacksonAnnotationIntrospector {
   @Override
   public JsonTypeInfo.Value findPolymorphicTypeInfo(MapperConfig<?> config, Annotated annotated) {
     JsonTypeInfo.Value said = super.findPolymorphicTypeInfo(config, annotated);
-    // Only where the declared type is the sealed one: a value declared as one of its subtypes needs no name.
+    // Add a type name only if the declared type is the sealed one. A value that is declared as a subtype needs none.
     if (said != null || !isSealed(annotated)) {
       return said;
     }
@@ -53,11 +53,14 @@ final class SealedTypes extends JacksonAnnotationIntrospector {
 
   @Override
   public JsonIgnoreProperties.Value findPropertyIgnoralByName(MapperConfig<?> config, Annotated annotated) {
-    // Nothing fails on unknown members; the codec must hear of them all the same, to carry them.
+    // Unknown fields never cause an error here, but the codec must be notified of them to preserve them.
     return super.findPropertyIgnoralByName(config, annotated).withoutIgnoreUnknown();
   }
 
-  /** An enum whose constants have bodies is sealed too, but no union; which classes of the JDK are differs between its versions. */
+  /**
+   * Returns whether the type is a sealed union. Excludes enums, which are sealed if their constants have bodies, and
+   * JDK classes, which are sealed only in some JDK versions.
+   */
   private static boolean isSealed(Annotated annotated) {
     return annotated instanceof AnnotatedClass
         && annotated.getRawType().isSealed()

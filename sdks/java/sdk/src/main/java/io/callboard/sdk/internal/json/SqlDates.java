@@ -11,8 +11,8 @@ import java.time.LocalDate;
 import java.time.format.DateTimeParseException;
 
 /**
- * The dates of JDBC, which are written as a day: read at midnight where the host is, because at midnight of UTC another day may be
- * there. A class of its own, for programs whose Java has no module java.sql.
+ * Decodes a {@code java.sql.Date} from a date string as midnight in the host's time zone, because midnight UTC may fall
+ * on another local day. This is a separate class so that programs without the java.sql module never load it.
  */
 final class SqlDates extends DateDeserializers.SqlDateDeserializer {
   private static final long serialVersionUID = 1L;
@@ -29,7 +29,7 @@ final class SqlDates extends DateDeserializers.SqlDateDeserializer {
       try {
         return Date.valueOf(LocalDate.parse(parser.getText()));
       } catch (DateTimeParseException e) {
-        // Another form, such as a point in time.
+        // Let Jackson parse other formats, such as a timestamp.
       }
     }
     return super.deserialize(parser, context);

@@ -18,8 +18,8 @@ import java.util.SortedMap;
 import java.util.TreeMap;
 
 /**
- * Writes maps that have an order in it, and the others sorted: equal states have equal bytes, and the order in which a user
- * put things into a LinkedHashMap is kept.
+ * Serializes maps deterministically. Ordered maps, such as a LinkedHashMap, keep their order, and all others are sorted
+ * by key, so that equal states have equal bytes.
  */
 final class SteadyMaps extends JsonSerializer<Object> implements ContextualSerializer {
   private final JsonSerializer<Object> maps;
@@ -32,7 +32,7 @@ final class SteadyMaps extends JsonSerializer<Object> implements ContextualSeria
     private static final long serialVersionUID = 1L;
 
     @Override
-    @SuppressWarnings("unchecked") // A serializer is only given what it was made for.
+    @SuppressWarnings("unchecked") // A serializer only receives values of the type that it was created for.
     public JsonSerializer<?> modifyMapSerializer(
         SerializationConfig config, MapType type, BeanDescription description, JsonSerializer<?> serializer) {
       return new SteadyMaps((JsonSerializer<Object>) serializer);
@@ -40,7 +40,7 @@ final class SteadyMaps extends JsonSerializer<Object> implements ContextualSeria
   }
 
   @Override
-  @SuppressWarnings("unchecked") // As above.
+  @SuppressWarnings("unchecked") // A serializer only receives values of the type that it was created for.
   public JsonSerializer<?> createContextual(SerializerProvider provider, BeanProperty property)
       throws JsonMappingException {
     return new SteadyMaps((JsonSerializer<Object>) provider.handleSecondaryContextualization(maps, property));
@@ -69,7 +69,7 @@ final class SteadyMaps extends JsonSerializer<Object> implements ContextualSeria
     try {
       return new TreeMap<>(map);
     } catch (ClassCastException | NullPointerException e) {
-      // Keys without an order among them, or a null, which the serializer refuses with its path.
+      // The keys are not comparable, or one is null. The serializer reports a null key with its path.
       return map;
     }
   }

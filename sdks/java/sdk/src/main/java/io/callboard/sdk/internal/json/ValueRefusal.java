@@ -9,7 +9,7 @@ import io.callboard.type.v1.Payload;
 import java.time.LocalDate;
 import java.util.Arrays;
 
-/** Says which part of a value cannot be kept as it is, why, and what to write instead. */
+/** Reports a value that cannot be encoded or decoded faithfully. The message has the path, the reason and a remedy. */
 public final class ValueRefusal extends IllegalArgumentException {
   private static final long serialVersionUID = 1L;
 
@@ -26,7 +26,7 @@ public final class ValueRefusal extends IllegalArgumentException {
     this.why = why;
   }
 
-  /** What Jackson could not write or read, with the path that it tells. */
+  /** Converts a Jackson exception, keeping its path. */
   static ValueRefusal of(JacksonException thrown) {
     String path = thrown instanceof JsonMappingException mapping ? path(mapping) : "";
     String message = thrown instanceof MismatchedInputException mismatch ? mended(mismatch) : null;
@@ -38,9 +38,9 @@ public final class ValueRefusal extends IllegalArgumentException {
   }
 
   /**
-   * Where in a value Jackson failed.
+   * Returns the path at which Jackson failed.
    *
-   * @param thrown its exception
+   * @param thrown Jackson's exception
    * @return for example {@code ".items[2]"}; empty for the whole value
    */
   public static String path(JsonMappingException thrown) {
@@ -51,30 +51,33 @@ public final class ValueRefusal extends IllegalArgumentException {
     return path.toString();
   }
 
-  /** What to write instead, where Jackson only says how its own settings allow it; else null. */
+  /**
+   * Returns a message that explains how to correct the value, for cases in which Jackson only suggests changing its
+   * settings. Returns null for other cases.
+   */
   private static String mended(MismatchedInputException mismatch) {
     Class<?> type = mismatch.getTargetType();
     Object value = mismatch instanceof InvalidFormatException format ? format.getValue() : null;
     if (type != null && "".equals(value)) {
-      return "\"\" is no " + type.getSimpleName() + ": leave the member out, or write null";
+      return "\"\" is not a valid " + type.getSimpleName() + ": omit the field, or use null";
     }
     if (type == LocalDate.class) {
       return (value == null ? "this" : "\"" + value + "\"")
-          + " is no date, such as \"2026-12-24\": write one, or let the action take an Instant";
+          + " is not a date: use a date such as \"2026-12-24\", or make the action take an Instant";
     }
     if (type != null && type.isEnum() && value instanceof Number) {
-      return value + " is no " + type.getSimpleName() + ": write the name of one of " + Arrays.toString(type.getEnumConstants());
+      return value + " is not a valid " + type.getSimpleName() + ": use one of the names " + Arrays.toString(type.getEnumConstants());
     }
     return null;
   }
 
   /**
-   * Encodes a value, and says of a refused one which value of the turn or call it is.
+   * Encodes a value. If that fails, the path in the error starts with the given name.
    *
-   * @param codec how
+   * @param codec the codec
    * @param value the value
-   * @param name what it is, for example {@code "argument"}
-   * @param <T> its type
+   * @param name the name of the value, for example {@code "argument"}
+   * @param <T> the type of the value
    * @return the bytes
    */
   public static <T> Payload encode(Codec<T> codec, T value, String name) {
@@ -86,7 +89,7 @@ public final class ValueRefusal extends IllegalArgumentException {
   }
 
   /**
-   * The same refusal with the name of the whole value.
+   * Returns a copy whose path starts with the given name.
    *
    * @param root for example {@code "state"}
    * @return a new exception

@@ -6,15 +6,15 @@ import com.fasterxml.jackson.databind.node.JsonNodeFactory;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.math.BigDecimal;
 
-/** Whole numbers that are written with a fraction of zero. */
+/** Normalizes whole numbers that are written with a zero fraction, such as 2.0. */
 final class WholeNumbers {
   private WholeNumbers() {}
 
-  /** The tree with them written without, changed in place; null if it has none. */
+  /** Converts such numbers to integers, in place. Returns the tree, or null if it contains none. */
   static JsonNode in(JsonNode tree) {
     if (tree.isBigDecimal()) {
       BigDecimal number = tree.decimalValue().stripTrailingZeros();
-      // A short text such as 1e999999999 is a number that would fill the memory.
+      // Limit the exponent, because expanding a short input such as 1e999999999 would exhaust memory.
       return number.scale() > 0 || number.scale() < -1_000
           ? null
           : JsonNodeFactory.instance.numberNode(number.toBigInteger());

@@ -1,2 +1,2 @@
-/** Values as JSON: exactly as they were, or refused. Not an API. */
+/** Lossless JSON encoding of values. Not a public API. */
 package io.callboard.sdk.internal.json;
