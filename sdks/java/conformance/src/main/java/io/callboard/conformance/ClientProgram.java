@@ -94,11 +94,11 @@ final class ClientProgram {
 
   /** Returns the argument of a command, with the shorthand fields {@code pad} and {@code whole} expanded. */
   private static JsonNode argument(JsonNode command) {
-    JsonNode said = command.get("argument");
+    JsonNode given = command.get("argument");
     if (!command.has("pad") && !command.has("whole")) {
-      return said;
+      return given;
     }
-    ObjectNode argument = said == null ? MAPPER.createObjectNode() : (ObjectNode) said;
+    ObjectNode argument = given == null ? MAPPER.createObjectNode() : (ObjectNode) given;
     if (command.has("pad")) {
       argument.put("pad", "x".repeat(command.get("pad").asInt()));
     }
@@ -154,7 +154,7 @@ final class ClientProgram {
     Channel<JsonNode> channel = Channel.json(command.get("channel").asText(), JsonNode.class);
     return client(command)
         .publishAsync(channel, command.get("message"), options(command))
-        .thenApply(said -> Map.of("request_id", said.requestId(), "types", said.types()));
+        .thenApply(given -> Map.of("request_id", given.requestId(), "types", given.types()));
   }
 
   private static ActorId target(JsonNode command) {

@@ -51,7 +51,7 @@ final class HostProgram {
 
   record Tag(String name, String value) {}
 
-  record Told(
+  record Tell(
       String type,
       String key,
       String action,
@@ -60,11 +60,11 @@ final class HostProgram {
       @JsonProperty("at_ms") Long atMs,
       Map<String, String> metadata) {}
 
-  record Said(String channel, JsonNode message, Map<String, String> metadata) {}
+  record Broadcast(String channel, JsonNode message, Map<String, String> metadata) {}
 
   record Workflow(
-      List<Told> tell,
-      List<Said> broadcast,
+      List<Tell> tell,
+      List<Broadcast> broadcast,
       Call pipe,
       Call forward,
       boolean checkpoint,
@@ -126,8 +126,8 @@ final class HostProgram {
         .action(Action.json("workflow", Workflow.class, JsonNode.class), HostProgram::workflow)
         .readOnly(Action.json("tell_read", None.class, Total.class), HostProgram::tellRead)
         .action(TICK, HostProgram::tick)
-        .action(NEWS, HostProgram::hear)
-        .action(Action.json("receive", JsonNode.class, Map.class), HostProgram::hear)
+        .action(NEWS, HostProgram::receive)
+        .action(Action.json("receive", JsonNode.class, Map.class), HostProgram::receive)
         .timer(TICK, Duration.ofSeconds(5))
         .channel(NEWS_CHANNEL, NEWS, Deliver.EVERY)
         .channel(ALERTS_CHANNEL)
@@ -214,12 +214,12 @@ final class HostProgram {
 
   private static Reply<JsonNode> workflow(Context<State> context, Workflow workflow) {
     State next = context.update(state -> new State(state.total() + 1));
-    for (Told told : listed(workflow.tell())) {
-      tell(context, told);
+    for (Tell oneWay : listed(workflow.tell())) {
+      tell(context, oneWay);
     }
-    for (Said said : listed(workflow.broadcast())) {
-      Map<String, String> metadata = said.metadata() == null ? Map.of() : said.metadata();
-      context.broadcast(Channel.json(said.channel(), JsonNode.class), said.message(), metadata);
+    for (Broadcast published : listed(workflow.broadcast())) {
+      Map<String, String> metadata = published.metadata() == null ? Map.of() : published.metadata();
+      context.broadcast(Channel.json(published.channel(), JsonNode.class), published.message(), metadata);
     }
     if (workflow.checkpoint()) {
       context.checkpoint();
@@ -239,20 +239,20 @@ final class HostProgram {
     return context.reply(JsonNodeFactory.instance.objectNode().put("total", next.total()));
   }
 
-  private static void tell(Context<State> context, Told told) {
-    Map<String, String> metadata = told.metadata() == null ? Map.of() : told.metadata();
-    ActorId target = ActorId.of(told.type(), told.key());
+  private static void tell(Context<State> context, Tell oneWay) {
+    Map<String, String> metadata = oneWay.metadata() == null ? Map.of() : oneWay.metadata();
+    ActorId target = ActorId.of(oneWay.type(), oneWay.key());
     ActorCall<?, ?> call =
-        told.argument() == null
-            ? target.action(Action.json(told.action(), Void.class, Void.class)).with(null).withMetadata(metadata)
+        oneWay.argument() == null
+            ? target.action(Action.json(oneWay.action(), Void.class, Void.class)).with(null).withMetadata(metadata)
             : target
-                .action(Action.json(told.action(), JsonNode.class, Void.class))
-                .with(told.argument())
+                .action(Action.json(oneWay.action(), JsonNode.class, Void.class))
+                .with(oneWay.argument())
                 .withMetadata(metadata);
-    if (told.delayMs() != null) {
-      context.tell(call, Duration.ofMillis(told.delayMs()));
-    } else if (told.atMs() != null) {
-      context.tell(call, Instant.ofEpochMilli(told.atMs()));
+    if (oneWay.delayMs() != null) {
+      context.tell(call, Duration.ofMillis(oneWay.delayMs()));
+    } else if (oneWay.atMs() != null) {
+      context.tell(call, Instant.ofEpochMilli(oneWay.atMs()));
     } else {
       context.tell(call);
     }
@@ -285,7 +285,7 @@ final class HostProgram {
     return context.reply(facts);
   }
 
-  private static Reply<Map> hear(Context<State> context, JsonNode message) {
+  private static Reply<Map> receive(Context<State> context, JsonNode message) {
     context.update(state -> new State(state.total() + 1));
     Map<String, Object> facts = new HashMap<>();
     facts.put("channel", context.metadata().get("callboard-channel"));

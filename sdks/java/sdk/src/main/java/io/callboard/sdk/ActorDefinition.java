@@ -1,7 +1,7 @@
 package io.callboard.sdk;
 
 import com.google.protobuf.Descriptors.FileDescriptor;
-import io.callboard.sdk.internal.Streaming;
+import io.callboard.sdk.internal.StreamingAdapter;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -346,7 +346,7 @@ public final class ActorDefinition<A, S> {
      * @return this builder
      */
     public <I, O> Builder<A, S> streaming(Action<I, O> action, StreamingHandler.Of<A, Context<S>, I, O> handler) {
-      return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), false, false));
+      return add(new Binding<>(action, new StreamingAdapter<A, S, I, O>(action.output(), handler), false, false));
     }
 
     /**
@@ -359,7 +359,7 @@ public final class ActorDefinition<A, S> {
      * @return this builder
      */
     public <I, O> Builder<A, S> readOnlyStreaming(Action<I, O> action, StreamingHandler.Of<A, ReadContext<S>, I, O> handler) {
-      return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), true, false));
+      return add(new Binding<>(action, new StreamingAdapter<A, S, I, O>(action.output(), handler), true, false));
     }
 
     /**
@@ -372,7 +372,7 @@ public final class ActorDefinition<A, S> {
      * @return this builder
      */
     public <I, O> Builder<A, S> committedStreaming(Action<I, O> action, StreamingHandler.Of<A, Context<S>, I, O> handler) {
-      return add(new Binding<>(action, new Streaming<A, S, I, O>(action.output(), handler), false, true));
+      return add(new Binding<>(action, new StreamingAdapter<A, S, I, O>(action.output(), handler), false, true));
     }
 
     private Builder<A, S> add(Binding<A, S, ?, ?> binding) {

@@ -15,11 +15,11 @@ public final class ActorQuery {
   private static final int PAGE_MAX = 1_000;
 
   private final ListActorsRequest request;
-  private final Consumer<List<Long>> silent;
+  private final Consumer<List<Long>> unresponsiveListener;
 
-  private ActorQuery(ListActorsRequest request, Consumer<List<Long>> silent) {
+  private ActorQuery(ListActorsRequest request, Consumer<List<Long>> unresponsiveListener) {
     this.request = request;
-    this.silent = silent;
+    this.unresponsiveListener = unresponsiveListener;
   }
 
   /**
@@ -115,12 +115,12 @@ public final class ActorQuery {
     return request;
   }
 
-  Consumer<List<Long>> silent() {
-    return silent;
+  Consumer<List<Long>> unresponsiveListener() {
+    return unresponsiveListener;
   }
 
   private ActorQuery with(ListActorsRequest.Builder changed) {
-    return new ActorQuery(changed.build(), silent);
+    return new ActorQuery(changed.build(), unresponsiveListener);
   }
 
   private static int checked(int count) {

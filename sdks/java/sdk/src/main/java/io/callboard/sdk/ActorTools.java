@@ -14,7 +14,7 @@ import io.callboard.control.v1.ListActorsResponse;
 import io.callboard.control.v1.ListRevisionsRequest;
 import io.callboard.control.v1.RestoreActorRequest;
 import io.callboard.control.v1.RestoreActorResponse;
-import io.callboard.sdk.internal.Insights;
+import io.callboard.sdk.internal.InsightClient;
 import io.callboard.sdk.internal.Pages;
 import io.callboard.sdk.internal.Queries;
 import io.callboard.sdk.internal.Wire;
@@ -63,9 +63,9 @@ public final class ActorTools {
     ListActorsRequest request = query.request().toBuilder().setSystem(system).setPageToken(token).build();
     ListActorsResponse page = queries.ask(ActorsServiceMethods.LIST_ACTORS, request);
     if (page.getSilentNodesCount() > 0) {
-      query.silent().accept(page.getSilentNodesList());
+      query.unresponsiveListener().accept(page.getSilentNodesList());
     }
-    return new Pages.Page<>(page.getActorsList().stream().map(Insights::actor).toList(), Pages.more(page.getNextPageToken()));
+    return new Pages.Page<>(page.getActorsList().stream().map(InsightClient::actor).toList(), Pages.more(page.getNextPageToken()));
   }
 
   /**
@@ -76,7 +76,7 @@ public final class ActorTools {
    */
   public ActorInfo get(ActorId actor) {
     GetActorRequest request = GetActorRequest.newBuilder().setActor(wire(actor)).build();
-    return Insights.actor(queries.ask(ActorsServiceMethods.GET_ACTOR, request).getActor());
+    return InsightClient.actor(queries.ask(ActorsServiceMethods.GET_ACTOR, request).getActor());
   }
 
   /**

@@ -215,7 +215,7 @@ public final class CallOptions {
   }
 
   /** Throws if a delay or due time is set. Neither is allowed for a call that waits for its reply. */
-  void checkNow() {
+  void checkNotDelayed() {
     if (at != null || !delay.isZero()) {
       throw new IllegalArgumentException("a call that waits for its reply cannot have a delay or a due time; use tell instead");
     }

@@ -12,10 +12,10 @@ import io.callboard.gateway.v1.PublishResponse;
 import io.callboard.gateway.v1.SpawnRequest;
 import io.callboard.gateway.v1.SpawnResult;
 import io.callboard.gateway.v1.SubscribeRequest;
-import io.callboard.sdk.internal.Access;
 import io.callboard.sdk.internal.CallFuture;
 import io.callboard.sdk.internal.ClientCore;
-import io.callboard.sdk.internal.Insights;
+import io.callboard.sdk.internal.ConnectionSettings;
+import io.callboard.sdk.internal.InsightClient;
 import io.callboard.sdk.internal.Replies;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.ResultLimits;
@@ -24,7 +24,7 @@ import io.callboard.sdk.internal.Telemetry;
 import io.callboard.sdk.internal.Token;
 import io.callboard.sdk.internal.TypedStream;
 import io.callboard.sdk.internal.Wire;
-import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import io.grpc.MethodDescriptor;
 import java.time.Duration;
@@ -50,7 +50,7 @@ public final class Client implements Caller, AutoCloseable {
   private final Schedules schedules;
   private final ActorTools actors;
   private final DeadLetters deadLetters;
-  private final Insights insights;
+  private final InsightClient insights;
 
   private Client(Builder from) {
     this.core = new ClientCore(from.access(), from.transport == Transport.STREAM);
@@ -59,7 +59,7 @@ public final class Client implements Caller, AutoCloseable {
     this.schedules = new Schedules(this::ask, system);
     this.actors = new ActorTools(this::ask, system);
     this.deadLetters = new DeadLetters(this::ask, system);
-    this.insights = new Insights(this::ask, system);
+    this.insights = new InsightClient(this::ask, system);
   }
 
   private <Q, P> P ask(MethodDescriptor<Q, P> method, Q request) {
@@ -87,7 +87,7 @@ public final class Client implements Caller, AutoCloseable {
   @Override
   public <I, O> CompletableFuture<O> callAsync(
       ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    options.checkNow();
+    options.checkNotDelayed();
     CompletableFuture<InvokeResponse> reply =
         invoke(target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC);
     return new CallFuture<>(reply, response -> reply(target, action, options, response));
@@ -95,7 +95,7 @@ public final class Client implements Caller, AutoCloseable {
 
   @Override
   public <I, O> O call(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    options.checkNow();
+    options.checkNotDelayed();
     InvokeResponse response =
         ClientCore.await(
             invoke(target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC),
@@ -104,13 +104,13 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   private static <O> O reply(ActorId target, Action<?, O> action, CallOptions options, InvokeResponse response) {
-    Replies.tell(options, response.getMetadataMap());
+    Replies.notifyListener(options, response.getMetadataMap());
     return Replies.decode(target, action, response.getPayload());
   }
 
   @Override
   public <I, O> ActionStream<O> stream(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    options.checkNow();
+    options.checkNotDelayed();
     InvokeRequest request = request(target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC);
     TypedStream.Source items = core.stream(request, target + " " + action.name(), timeoutMs(options), options.retry());
     return new TypedStream<>(items, target, action, options);
@@ -128,10 +128,10 @@ public final class Client implements Caller, AutoCloseable {
    */
   public <I> CompletableFuture<Accepted> tellAsync(
       ActorId target, Action<I, ?> action, I argument, CallOptions options) {
-    CallOptions named = named(options);
+    CallOptions withId = withRequestId(options);
     CompletableFuture<InvokeResponse> reply =
-        invoke(target, action, argument, named, InvokeMode.INVOKE_MODE_ASYNC);
-    return new CallFuture<>(reply, response -> accepted(named, response));
+        invoke(target, action, argument, withId, InvokeMode.INVOKE_MODE_ASYNC);
+    return new CallFuture<>(reply, response -> accepted(withId, response));
   }
 
   /**
@@ -146,11 +146,11 @@ public final class Client implements Caller, AutoCloseable {
    * @throws CallException if the call was not accepted
    */
   public <I> Accepted tell(ActorId target, Action<I, ?> action, I argument, CallOptions options) {
-    CallOptions named = named(options);
+    CallOptions withId = withRequestId(options);
     return accepted(
-        named,
+        withId,
         ClientCore.await(
-            invoke(target, action, argument, named, InvokeMode.INVOKE_MODE_ASYNC),
+            invoke(target, action, argument, withId, InvokeMode.INVOKE_MODE_ASYNC),
             target + " " + action.name()));
   }
 
@@ -172,16 +172,16 @@ public final class Client implements Caller, AutoCloseable {
    * Returns the options with a request id, generating one if needed. {@link Accepted} needs the id, and replies on the
    * invoke stream do not contain it.
    */
-  private static CallOptions named(CallOptions options) {
+  private static CallOptions withRequestId(CallOptions options) {
     return options.idempotencyKey().isPresent()
         ? options
         : options.withIdempotencyKey(RequestIds.next(System.currentTimeMillis()));
   }
 
-  private static Accepted accepted(CallOptions named, InvokeResponse response) {
+  private static Accepted accepted(CallOptions withId, InvokeResponse response) {
     String schedule = response.getSchedule();
     return new Accepted(
-        named.idempotencyKey().orElseThrow(),
+        withId.idempotencyKey().orElseThrow(),
         response.getDurable(),
         schedule.isEmpty() ? Optional.empty() : Optional.of(schedule));
   }
@@ -227,9 +227,9 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   private <T> CompletableFuture<PublishResponse> publication(Channel<T> channel, T message, CallOptions options) {
-    options.checkNow();
+    options.checkNotDelayed();
     long createdAtMs = createdAtMs(options);
-    Payload payload = ValueRefusal.encode(channel.codec(), message, "message");
+    Payload payload = InvalidValueException.encode(channel.codec(), message, "message");
     CallException tooLarge =
         ResultLimits.ofArgument(payload, ResultLimits.PAYLOAD_BYTES_MAX, "the channel " + channel.name());
     if (tooLarge != null) {
@@ -420,7 +420,7 @@ public final class Client implements Caller, AutoCloseable {
             .setDelayMs(options.delay().toMillis())
             .setDueAtMs(options.at().map(Instant::toEpochMilli).orElse(0L))
             .setMode(mode);
-    Payload payload = ValueRefusal.encode(action.input(), argument, "argument");
+    Payload payload = InvalidValueException.encode(action.input(), argument, "argument");
     CallException tooLarge =
         ResultLimits.ofArgument(payload, ResultLimits.PAYLOAD_BYTES_MAX, target + " " + action.name());
     if (tooLarge != null) {
@@ -584,9 +584,9 @@ public final class Client implements Caller, AutoCloseable {
       return new ServiceClient(access(), system, timeout);
     }
 
-    private Access access() {
+    private ConnectionSettings access() {
       Signals.clientCreated();
-      return Access.of(new Access.Options(servers, ca, cert, certKey, token), System::getenv);
+      return ConnectionSettings.of(new ConnectionSettings.Options(servers, ca, cert, certKey, token), System::getenv);
     }
   }
 }

@@ -86,7 +86,7 @@ public final class DeadLetters {
                       .setFilter(filter.conditions())
                       .setPageToken(token)
                       .build());
-          List<DeadLetter> items = page.getLettersList().stream().map(DeadLetters::letter).toList();
+          List<DeadLetter> items = page.getLettersList().stream().map(DeadLetters::deadLetter).toList();
           return new Pages.Page<>(items, Pages.more(page.getNextPageToken()));
         });
   }
@@ -157,7 +157,7 @@ public final class DeadLetters {
     return new Result(count, List.copyOf(failures));
   }
 
-  private static DeadLetter letter(io.callboard.control.v1.DeadLetter from) {
+  private static DeadLetter deadLetter(io.callboard.control.v1.DeadLetter from) {
     return new DeadLetter(
         from.getId(),
         Wire.actorId(from.getSource()),

@@ -1,6 +1,6 @@
 package io.callboard.sdk;
 
-import io.callboard.sdk.internal.Access;
+import io.callboard.sdk.internal.ConnectionSettings;
 import io.callboard.sdk.internal.Environment;
 import io.callboard.sdk.internal.HostRunner;
 import io.callboard.sdk.internal.HostSettings;
@@ -88,13 +88,13 @@ public final class Host implements AutoCloseable {
    * @throws CallException if the node rejected the host
    */
   public void awaitShutdown() {
-    Signals.waits();
+    Signals.beginAwait();
     try {
       runner.done().join();
     } catch (CompletionException e) {
       throw refusal(e.getCause());
     } finally {
-      Signals.waited();
+      Signals.endAwait();
     }
   }
 
@@ -347,7 +347,7 @@ public final class Host implements AutoCloseable {
       if (engines.isEmpty()) {
         throw new IllegalStateException("a host needs at least one actor type: call actor(...)");
       }
-      Access access = Access.of(new Access.Options(servers, ca, cert, certKey, token), System::getenv);
+      ConnectionSettings access = ConnectionSettings.of(new ConnectionSettings.Options(servers, ca, cert, certKey, token), System::getenv);
       List<String> addresses = access.addresses();
       if (mode == HostMode.SIDECAR && addresses.size() > 1) {
         throw new IllegalStateException("a sidecar host needs exactly one server address, got " + String.join(", ", addresses));

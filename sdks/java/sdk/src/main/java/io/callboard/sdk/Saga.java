@@ -1,8 +1,8 @@
 package io.callboard.sdk;
 
 import com.fasterxml.jackson.databind.JsonNode;
-import io.callboard.sdk.internal.CallNames;
 import io.callboard.sdk.internal.RequestIds;
+import io.callboard.sdk.internal.SagaCallIds;
 import io.callboard.sdk.internal.TurnContext;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -50,7 +50,7 @@ public final class Saga<S, D> {
    * Reasons for which Callboard rejects a call before it can run. After any other Callboard error, it is unknown
    * whether the call took effect.
    */
-  private static final Set<String> REFUSALS =
+  private static final Set<String> REJECTED_BEFORE_RUN =
       Set.of(
           "INVALID_ARGUMENT",
           "INVALID_ACTOR_KEY",
@@ -141,7 +141,7 @@ public final class Saga<S, D> {
    */
   public String start(Context<S> context, D data) {
     SagaProgress old = load.apply(context.state());
-    if (old != null && old.status().goesOn()) {
+    if (old != null && old.status().isInProgress()) {
       throw new ActorError(
               ErrorCode.FAILED_PRECONDITION,
               "SAGA_RUNNING",
@@ -153,7 +153,7 @@ public final class Saga<S, D> {
         new SagaProgress(id, SagaStatus.RUNNING, steps.get(0).name(), 1, 0, 0, json(data), null);
     save(context, progress);
     tell(context, progress, 0);
-    tellWatch(context, progress);
+    scheduleWatchdog(context, progress);
     return id;
   }
 
@@ -186,7 +186,7 @@ public final class Saga<S, D> {
             failed.data(), failed.error());
     save(context, progress);
     tell(context, progress, 0);
-    tellWatch(context, progress);
+    scheduleWatchdog(context, progress);
   }
 
   /**
@@ -198,17 +198,17 @@ public final class Saga<S, D> {
    */
   public Reply<Void> turn(Context<S> context, SagaTurn argument) {
     SagaProgress progress = load.apply(context.state());
-    if (progress == null || !progress.id().equals(argument.saga()) || !progress.status().goesOn()) {
+    if (progress == null || !progress.id().equals(argument.saga()) || !progress.status().isInProgress()) {
       return Reply.of(null);
     }
-    String foreign = foreign(progress);
-    if (foreign != null) {
-      context.log().log(System.Logger.Level.ERROR, "saga " + progress.id() + " is waiting for a compatible host: " + foreign);
+    String incompatibility = incompatibility(progress);
+    if (incompatibility != null) {
+      context.log().log(System.Logger.Level.ERROR, "saga " + progress.id() + " is waiting for a compatible host: " + incompatibility);
       if (argument.watch() != 0) {
-        tellWatch(context, progress);
+        scheduleWatchdog(context, progress);
       }
     } else if (argument.watch() != 0) {
-      watched(context, progress, argument.watch());
+      runWatchdog(context, progress, argument.watch());
     } else if (argument.turn() == progress.turn()) {
       run(context, progress);
     }
@@ -216,7 +216,7 @@ public final class Saga<S, D> {
   }
 
   /** Returns why this version of the code cannot continue a saga that another version stored, or null if it can. */
-  private String foreign(SagaProgress progress) {
+  private String incompatibility(SagaProgress progress) {
     if (index(progress) < 0) {
       return "it is at step \"" + progress.step() + "\", which this host does not have; list the name in formerly(...) if the step was"
           + " renamed";
@@ -240,7 +240,7 @@ public final class Saga<S, D> {
       key += "/undo" + (progress.refused() == 0 ? "" : progress.refused());
     }
     Do<S, D> body = undo ? step.compensate() : step.action();
-    CallNames names = new CallNames(key, progress.again(), undo);
+    SagaCallIds names = new SagaCallIds(key, progress.again(), undo);
     JsonNode changed;
     turn.beginStep(names);
     try {
@@ -254,12 +254,12 @@ public final class Saga<S, D> {
       log(context, progress, cause);
       SagaProgress next = failed(progress, names.again(), cause);
       save(context, next);
-      if (next.status().goesOn()) {
+      if (next.status().isInProgress()) {
         tell(context, next, next.attempt() == 0 ? 0 : pauseMs(next.attempt(), cause));
       }
       return;
     }
-    wentWell(context, progress.with(changed));
+    advance(context, progress.with(changed));
   }
 
   /**
@@ -282,7 +282,7 @@ public final class Saga<S, D> {
     }
   }
 
-  private void wentWell(Context<S> context, SagaProgress progress) {
+  private void advance(Context<S> context, SagaProgress progress) {
     boolean running = progress.status() == SagaStatus.RUNNING;
     int at = index(progress);
     String following;
@@ -304,16 +304,16 @@ public final class Saga<S, D> {
 
   /** Returns the progress after the current step has failed. A null cause means that the step's turn was lost. */
   private SagaProgress failed(SagaProgress progress, Map<String, Integer> again, Throwable cause) {
-    boolean givenUp = progress.attempt() + 1 >= attempts;
+    boolean exhausted = progress.attempt() + 1 >= attempts;
     SagaProgress.Failure error = failure(progress.step(), cause);
     if (progress.status() == SagaStatus.COMPENSATING) {
       // Keep the error that caused the compensation, unless the compensation itself has run out of attempts.
-      return givenUp
+      return exhausted
           ? progress.failed(SagaStatus.FAILED, again, error)
           : progress.failed(SagaStatus.COMPENSATING, again, progress.error());
     }
-    boolean nothingDone = refuses(cause);
-    if (!nothingDone && !givenUp) {
+    boolean nothingDone = hadNoEffect(cause);
+    if (!nothingDone && !exhausted) {
       return progress.failed(SagaStatus.RUNNING, again, error);
     }
     // A rejected step had no effect. A step that ran out of attempts may have had one, so it is compensated too.
@@ -324,17 +324,17 @@ public final class Saga<S, D> {
         : progress.at(SagaStatus.COMPENSATING, back, progress.turn() + 1, error);
   }
 
-  private void watched(Context<S> context, SagaProgress progress, int watchedTurn) {
+  private void runWatchdog(Context<S> context, SagaProgress progress, int watchedTurn) {
     SagaProgress now = progress;
     if (progress.turn() == watchedTurn) {
       now = failed(progress, progress.again(), null);
       save(context, now);
-      if (!now.status().goesOn()) {
+      if (!now.status().isInProgress()) {
         return;
       }
       tell(context, now, 0);
     }
-    tellWatch(context, now);
+    scheduleWatchdog(context, now);
   }
 
   /** Returns the index of the current step, or -1 if this version of the code has no step with that name. */
@@ -371,7 +371,7 @@ public final class Saga<S, D> {
         Duration.ofMillis(delayMs));
   }
 
-  private void tellWatch(Context<S> context, SagaProgress progress) {
+  private void scheduleWatchdog(Context<S> context, SagaProgress progress) {
     context.tell(call.apply(new SagaTurn(progress.id(), 0, progress.turn())).apply(context.self()), watch);
   }
 
@@ -385,11 +385,11 @@ public final class Saga<S, D> {
   }
 
   /** Returns whether the error guarantees that the step had no effect. */
-  private static boolean refuses(Throwable cause) {
-    if (!(cause instanceof CallException error) || CallNames.isCrash(error)) {
+  private static boolean hadNoEffect(Throwable cause) {
+    if (!(cause instanceof CallException error) || SagaCallIds.isCrash(error)) {
       return false;
     }
-    return error.fromActor() ? error.retry() == RetryAdvice.NEVER : REFUSALS.contains(error.reason());
+    return error.fromActor() ? error.retry() == RetryAdvice.NEVER : REJECTED_BEFORE_RUN.contains(error.reason());
   }
 
   private static SagaProgress.Failure failure(String step, Throwable cause) {

@@ -21,7 +21,7 @@ public enum SagaStatus {
   FAILED;
 
   /** Returns whether the saga is running or compensating. */
-  boolean goesOn() {
+  boolean isInProgress() {
     return this == RUNNING || this == COMPENSATING;
   }
 }

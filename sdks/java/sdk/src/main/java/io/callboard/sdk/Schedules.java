@@ -17,7 +17,7 @@ import io.callboard.sdk.internal.Pages;
 import io.callboard.sdk.internal.Queries;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.Wire;
-import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import java.time.Instant;
 import java.util.List;
@@ -258,7 +258,7 @@ public final class Schedules {
             .setTarget(Wire.actorId(call.target(), system))
             .setAction(call.action().name())
             .putAllMetadata(call.metadata());
-    Payload payload = ValueRefusal.encode(call.action().input(), call.argument(), "argument");
+    Payload payload = InvalidValueException.encode(call.action().input(), call.argument(), "argument");
     if (!payload.getContentType().isEmpty()) {
       spec.setPayload(payload);
     }

@@ -1,6 +1,6 @@
 package io.callboard.sdk;
 
-import io.callboard.sdk.internal.Access;
+import io.callboard.sdk.internal.ConnectionSettings;
 import io.callboard.sdk.internal.ServiceCalls;
 import io.callboard.sdk.internal.Telemetry;
 import io.grpc.Metadata;
@@ -23,7 +23,7 @@ public final class ServiceClient implements AutoCloseable {
   /** The actor key to send as a header, or null if the requests contain the key. */
   private final String key;
 
-  ServiceClient(Access access, String system, Duration timeout) {
+  ServiceClient(ConnectionSettings access, String system, Duration timeout) {
     this(new ServiceCalls(access), system, timeout, null);
   }
 
@@ -116,7 +116,7 @@ public final class ServiceClient implements AutoCloseable {
   }
 
   private Metadata headers(CallOptions options) {
-    options.checkNow();
+    options.checkNotDelayed();
     Metadata headers = new Metadata();
     set(headers, "callboard-system", percentEncoded(system));
     Telemetry.withCurrent(options.metadata()).forEach((name, value) -> set(headers, name, value));

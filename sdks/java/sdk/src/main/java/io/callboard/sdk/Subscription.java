@@ -45,7 +45,7 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
    * @throws InterruptedException if the thread is interrupted
    */
   public Subscription awaitReady(Duration timeout) throws TimeoutException, InterruptedException {
-    if (!stream.awaitHeld(timeout.toNanos())) {
+    if (!stream.awaitConfirmed(timeout.toNanos())) {
       throw new TimeoutException("the subscription was not established within " + timeout + "; it keeps trying");
     }
     return this;

@@ -1,7 +1,7 @@
 package io.callboard.sdk;
 
 import io.callboard.control.v1.TraceTurnsResponse;
-import io.callboard.sdk.internal.Insights;
+import io.callboard.sdk.internal.InsightClient;
 import io.callboard.sdk.internal.StreamingCall;
 import java.util.Collections;
 import java.util.Iterator;
@@ -22,7 +22,7 @@ import java.util.concurrent.ConcurrentSkipListSet;
  */
 public final class Trace implements Iterator<EndedTurn>, Iterable<EndedTurn>, AutoCloseable {
   private final StreamingCall<TraceTurnsResponse> call;
-  private final Set<Long> silent = new ConcurrentSkipListSet<>();
+  private final Set<Long> unresponsive = new ConcurrentSkipListSet<>();
   private Iterator<io.callboard.control.v1.EndedTurn> ahead = Collections.emptyIterator();
   private volatile long dropped;
   private volatile boolean closed;
@@ -53,7 +53,7 @@ public final class Trace implements Iterator<EndedTurn>, Iterable<EndedTurn>, Au
     if (!ahead.hasNext() && !hasNext()) {
       throw new NoSuchElementException("the trace has ended");
     }
-    return Insights.turn(ahead.next());
+    return InsightClient.turn(ahead.next());
   }
 
   @Override
@@ -76,7 +76,7 @@ public final class Trace implements Iterator<EndedTurn>, Iterable<EndedTurn>, Au
    * @return the node ids
    */
   public List<Long> silentNodes() {
-    return List.copyOf(silent);
+    return List.copyOf(unresponsive);
   }
 
   /** Stops the trace. May be called from any thread. */
@@ -96,7 +96,7 @@ public final class Trace implements Iterator<EndedTurn>, Iterable<EndedTurn>, Au
         return;
       }
       dropped += message.getDropped();
-      silent.addAll(message.getSilentNodesList());
+      unresponsive.addAll(message.getSilentNodesList());
       ahead = message.getTurnsList().iterator();
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();

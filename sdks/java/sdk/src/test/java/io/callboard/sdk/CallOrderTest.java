@@ -20,7 +20,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 
 /** Tests the order of one client's calls to an actor with a small mailbox, mostly against a real node. */
-@Timeout(RealNode.PATIENCE)
+@Timeout(RealNode.TIMEOUT_S)
 class CallOrderTest {
   record Seen(List<Integer> numbers) {}
 
@@ -77,7 +77,7 @@ class CallOrderTest {
   }
 
   private static Client client(Transport transport) {
-    return Client.builder().server(node.server).transport(transport).timeout(Duration.ofSeconds(RealNode.PATIENCE)).build();
+    return Client.builder().server(node.server).transport(transport).timeout(Duration.ofSeconds(RealNode.TIMEOUT_S)).build();
   }
 
   @ParameterizedTest
@@ -119,7 +119,7 @@ class CallOrderTest {
   @Test
   void callsAreSentAgainInOrderAfterTheConnectionBreaks() throws InterruptedException {
     try (FakeNode fake = new FakeNode();
-        Client client = FakeNode.patientClient().server(fake.address()).build()) {
+        Client client = FakeNode.clientBuilder().server(fake.address()).build()) {
       List<String> ids = IntStream.range(0, 20).mapToObj(number -> "n" + number).toList();
       ids.forEach(id -> client.tellAsync(ActorId.of("Feed", "f"), APPEND, 1, CallOptions.DEFAULT.withIdempotencyKey(id)));
       StreamedCall last = null;

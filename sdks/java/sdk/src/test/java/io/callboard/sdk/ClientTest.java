@@ -14,8 +14,8 @@ import io.callboard.gateway.v1.InvokeMode;
 import io.callboard.gateway.v1.InvokeRequest;
 import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.StreamReply;
-import io.callboard.sdk.internal.Access;
 import io.callboard.sdk.internal.ClientCore;
+import io.callboard.sdk.internal.ConnectionSettings;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeNode.Cancellation;
 import io.callboard.sdk.support.FakeNode.StreamedCall;
@@ -54,7 +54,7 @@ class ClientTest {
   private static final ActorId U1 = ActorId.of("T", "u1");
 
   private final FakeNode node = new FakeNode();
-  private final Client client = FakeNode.patientClient().server(node.address()).build();
+  private final Client client = FakeNode.clientBuilder().server(node.address()).build();
 
   @AfterEach
   void close() {
@@ -146,10 +146,10 @@ class ClientTest {
   }
 
   @Test
-  void callsOfOneMomentShareAMessage() throws Exception {
-    ClientCore core = new ClientCore(Access.of(new Access.Options(List.of(node.address()), null, null, null, null), name -> null), true);
+  void callsOfOneTickShareAMessage() throws Exception {
+    ClientCore core = new ClientCore(ConnectionSettings.of(new ConnectionSettings.Options(List.of(node.address()), null, null, null, null), name -> null), true);
     InvokeRequest request = InvokeRequest.newBuilder().setCreatedAtMs(System.currentTimeMillis()).build();
-    Supplier<CompletableFuture<InvokeResponse>> call = () -> core.invoke(request, "a call", FakeNode.PATIENCE.toMillis(), true);
+    Supplier<CompletableFuture<InvokeResponse>> call = () -> core.invoke(request, "a call", FakeNode.TIMEOUT.toMillis(), true);
     try {
       // This runs on the event loop, so all calls start in one tick regardless of thread scheduling.
       call.get().thenRun(() -> IntStream.range(0, 1000).forEach(i -> call.get()));
@@ -174,7 +174,7 @@ class ClientTest {
   }
 
   @Test
-  void aCallForLaterSaysWhenAndOnlyWhereNobodyWaitsForItsReply() throws Exception {
+  void onlyOneWayCallsMayBeDelayed() throws Exception {
     Instant noon = Instant.parse("2030-01-01T12:00:00Z");
     CallOptions later = CallOptions.DEFAULT.withDelay(Duration.ofSeconds(2));
     var accepted = client.tellAsync(U1, ADD, new Add(1), later.withAt(noon));
@@ -195,7 +195,7 @@ class ClientTest {
     StreamReply.Builder error = error(9, "INSUFFICIENT_FUNDS", Retry.RETRY_NEVER, 0);
     error.getErrorBuilder().setFromActor(true).putMetadata("balance", "3");
     streamed().answer(error);
-    ActorError caught = (ActorError) thrown.get(FakeNode.PATIENCE_S, TimeUnit.SECONDS);
+    ActorError caught = (ActorError) thrown.get(FakeNode.TIMEOUT_S, TimeUnit.SECONDS);
     assertEquals("3", caught.metadata().get("balance"));
   }
 
@@ -204,7 +204,7 @@ class ClientTest {
     // A bound socket that does not listen refuses connections.
     try (Socket taken = new Socket()) {
       taken.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0));
-      try (Client lost = FakeNode.patientClient().server("127.0.0.1:" + taken.getLocalPort()).build()) {
+      try (Client lost = FakeNode.clientBuilder().server("127.0.0.1:" + taken.getLocalPort()).build()) {
         CallOptions options = CallOptions.DEFAULT.withTimeout(Duration.ofMillis(300));
         CallException error;
         // Repeat, because a call may time out before its connection is refused.
@@ -236,7 +236,7 @@ class ClientTest {
 
   @Test
   void unaryCallsReadTheDetailsOfTheStatus() throws Exception {
-    try (Client unary = FakeNode.patientClient().server(node.address()).transport(Transport.UNARY).build()) {
+    try (Client unary = FakeNode.clientBuilder().server(node.address()).transport(Transport.UNARY).build()) {
       CompletableFuture<Total> reply = unary.callAsync(U1, ADD, new Add(1));
       UnaryCall first = (UnaryCall) node.call();
       refuse(first, "RETRY_SAFE", "MAILBOX_FULL");
@@ -270,7 +270,7 @@ class ClientTest {
   }
 
   @Test
-  void whatTheNodeKnowsComesBeforeTheEndOfPatience() throws Exception {
+  void theNodesErrorIsPreferredToATimeout() throws Exception {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     ((StreamedCall) node.call()).answer(error(14, "NO_HOST", Retry.RETRY_SAFE, 150_000));
     CallException last = assertInstanceOf(CallException.class, assertThrows(CompletionException.class, reply::join).getCause());
@@ -296,7 +296,7 @@ class ClientTest {
     Map<String, String> proxy =
         Map.of("https.proxyHost", "127.0.0.1", "https.proxyPort", "" + deaf.getLocalPort(), "http.nonProxyHosts", "none");
     proxy.forEach(System::setProperty);
-    try (deaf; Client behind = FakeNode.patientClient().server(node.address()).build()) {
+    try (deaf; Client behind = FakeNode.clientBuilder().server(node.address()).build()) {
       CompletableFuture<Total> reply = behind.callAsync(U1, ADD, new Add(1));
       ((StreamedCall) node.call()).answer(total(1));
       assertEquals(1, reply.get().total());

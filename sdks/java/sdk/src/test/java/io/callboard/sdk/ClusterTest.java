@@ -14,7 +14,7 @@ import io.callboard.host.v1.Drained;
 import io.callboard.host.v1.NodeFrame;
 import io.callboard.host.v1.Topology;
 import io.callboard.host.v1.Welcome;
-import io.callboard.sdk.internal.Nodes;
+import io.callboard.sdk.internal.NodeSelector;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeNode.StreamedCall;
 import io.callboard.sdk.support.FakeSession;
@@ -101,7 +101,7 @@ class ClusterTest {
   void aNodeThatRefusesTheTypesDoesNotEndAHostThatOthersServe() throws Exception {
     Host host = host(90);
     FakeSession first = one.welcome(welcome(1)).accept();
-    host.awaitReady(FakeNode.PATIENCE);
+    host.awaitReady(FakeNode.TIMEOUT);
     for (int i = 0; i < 2; i++) {
       two.welcome(welcome(2)).refuse(CallError.newBuilder().setCode(9).setReason("INCOMPATIBLE_TYPE").setRetry(Retry.RETRY_NEVER));
     }
@@ -122,8 +122,8 @@ class ClusterTest {
   }
 
   @Test
-  void aClientOfTwoNodesMovesFromTheOneThatStopsAndStillHearsFromIt() throws Exception {
-    Client client = FakeNode.patientClient().server(one.address(), two.address()).build();
+  void aClientFailsOverFromAStoppingNodeAndStillReceivesItsReplies() throws Exception {
+    Client client = FakeNode.clientBuilder().server(one.address(), two.address()).build();
     open.add(client);
     CompletableFuture<State> held = client.callAsync(ActorId.of("T", "k"), ADD, new Add(1));
     FakeNode stopping = one;
@@ -157,8 +157,8 @@ class ClusterTest {
   @Test
   void aClientStaysWithANodeUntilThatOneCannotAnswer() {
     List<String> opened = new ArrayList<>();
-    Nodes<String> nodes =
-        new Nodes<>(
+    NodeSelector<String> nodes =
+        new NodeSelector<>(
             List.of("a:1", "b:1", "c:1"),
             address -> {
               opened.add(address);

@@ -48,7 +48,7 @@ class HostTest {
   private final CompletableFuture<Void> mayPrint = new CompletableFuture<>();
   private final FakeNode node = new FakeNode();
   private final Host host =
-      Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(FakeNode.PATIENCE).actor(actor()).start();
+      Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(FakeNode.TIMEOUT).actor(actor()).start();
 
   /** Blocks its turn just before the result is sent, while the stack trace is being formatted for the node. */
   private final class SlowToPrint extends Exception {
@@ -242,7 +242,7 @@ class HostTest {
   }
 
   @Test
-  void resultsOfOneMomentShareAMessage() throws Exception {
+  void resultsOfOneTickShareAMessage() throws Exception {
     FakeSession session = node.session();
     int before = session.messages();
     // Turns of an unknown type fail on the event loop, so their results are in one tick regardless of thread
@@ -291,7 +291,7 @@ class HostTest {
   @Test
   void closingDrains() throws Exception {
     FakeSession session = node.session();
-    host.awaitReady(FakeNode.PATIENCE);
+    host.awaitReady(FakeNode.TIMEOUT);
     session.send(run("T", "a", 1, "block", "{}"));
     var closing = Executors.newSingleThreadExecutor();
     var closed = closing.submit(host::close);
@@ -301,7 +301,7 @@ class HostTest {
     release.countDown();
     assertEquals(1, session.result().getTurnId());
     assertTrue(session.awaitEnd());
-    closed.get(FakeNode.PATIENCE_S, TimeUnit.SECONDS);
+    closed.get(FakeNode.TIMEOUT_S, TimeUnit.SECONDS);
     closing.shutdown();
   }
 

@@ -38,7 +38,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Tests the inspection API against a real node. Pagination and broken streams are tested against a scripted server. */
-@Timeout(RealNode.PATIENCE)
+@Timeout(RealNode.TIMEOUT_S)
 class InsightTest {
   private static final Action<String, Integer> PUT = Action.json("put", String.class, Integer.class);
   private static final Action<Void, Void> HOLD = Action.json("hold", Void.class, Void.class);
@@ -199,7 +199,7 @@ class InsightTest {
   }
 
   @Test
-  void aTraceIsAskedForAgainUntilItHasBegunAndTellsWhatIsMissingAndThatItBroke() throws IOException {
+  void aTraceIsRetriedUntilItStartsAndReportsGapsAndErrors() throws IOException {
     AtomicInteger attempts = new AtomicInteger();
     var message = TraceTurnsResponse.newBuilder().setDropped(7).addSilentNodes(4);
     message.addTurnsBuilder().setAction("put");
@@ -232,7 +232,7 @@ class InsightTest {
         };
     var service = ServerServiceDefinition.builder(method.getServiceName()).addMethod(method, handler).build();
     Server server = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0)).addService(service).build().start();
-    try (Client client = Client.builder().server("127.0.0.1:" + server.getPort()).timeout(Duration.ofSeconds(RealNode.PATIENCE)).build()) {
+    try (Client client = Client.builder().server("127.0.0.1:" + server.getPort()).timeout(Duration.ofSeconds(RealNode.TIMEOUT_S)).build()) {
       test.accept(client);
     } finally {
       server.shutdownNow();

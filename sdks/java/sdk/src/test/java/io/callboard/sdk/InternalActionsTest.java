@@ -71,7 +71,7 @@ class InternalActionsTest {
     try (FakeNode node = new FakeNode();
         Host host = Host.builder().server(node.address()).drainOnSignal(false).actor(Wallet::new).start()) {
       assertFalse(node.registersAfter(Welcome.newBuilder().setProtocolMajor(1)));
-      CallException refused = assertThrows(CallException.class, () -> host.awaitReady(FakeNode.PATIENCE));
+      CallException refused = assertThrows(CallException.class, () -> host.awaitReady(FakeNode.TIMEOUT));
       assertEquals("PROTOCOL_VERSION", refused.reason());
       assertTrue(refused.getMessage().contains("Wallet.Refund"), refused.getMessage());
     }

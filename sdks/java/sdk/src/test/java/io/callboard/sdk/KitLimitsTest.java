@@ -95,7 +95,7 @@ class KitLimitsTest {
   }
 
   @Test
-  void aToldCallThatSendsAnOversizedArgumentIsNotRetried() {
+  void aOneWayCallThatSendsAnOversizedArgumentIsNotRetried() {
     List<String> keys = new ArrayList<>();
     Step step =
         context -> {

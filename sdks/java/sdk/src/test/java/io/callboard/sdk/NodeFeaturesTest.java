@@ -24,7 +24,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Named timers, internal actions, JSON schemas and bulk operations on dead letters, against a real node. */
-@Timeout(RealNode.PATIENCE)
+@Timeout(RealNode.TIMEOUT_S)
 class NodeFeaturesTest {
   private static final long HOUR_MS = 3_600_000;
   private static final Action<Integer, Void> FLOOD = Action.json("flood", Integer.class, Void.class);

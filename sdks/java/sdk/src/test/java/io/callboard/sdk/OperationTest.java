@@ -7,7 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.callboard.sdk.internal.Environment;
-import io.callboard.sdk.internal.Loop;
+import io.callboard.sdk.internal.IoLoop;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeSession;
 import io.grpc.Status;
@@ -48,7 +48,7 @@ class OperationTest {
       Host host = host(node);
       assertFalse(host.health().connected());
       FakeSession session = node.session();
-      assertEquals(new HostHealth(true, List.of(node.address()), Optional.empty()), host.awaitReady(FakeNode.PATIENCE).health());
+      assertEquals(new HostHealth(true, List.of(node.address()), Optional.empty()), host.awaitReady(FakeNode.TIMEOUT).health());
       session.close(Status.UNAVAILABLE.withDescription("gone fishing"));
       // The fake node does not respond to the next session until the test accepts it.
       while (host.health().connected()) {
@@ -58,7 +58,7 @@ class OperationTest {
       assertTrue(reason.startsWith("no session with " + node.address()) && reason.contains("gone fishing"), reason);
       assertThrows(TimeoutException.class, () -> host.awaitReady(Duration.ofMillis(1)));
       node.session();
-      assertTrue(host.awaitReady(FakeNode.PATIENCE).health().connected());
+      assertTrue(host.awaitReady(FakeNode.TIMEOUT).health().connected());
       host.close();
       assertEquals(Optional.of("the host is shutting down"), host.health().reason());
     }
@@ -66,8 +66,8 @@ class OperationTest {
 
   @Test
   void onlyANodeThatRefusesGetsLongPauses() {
-    assertTrue(IntStream.range(1, 200).allMatch(failures -> Loop.backoffMs(failures, false) < 500));
-    assertTrue(IntStream.range(1, 200).anyMatch(failures -> Loop.backoffMs(failures, true) > 500));
+    assertTrue(IntStream.range(1, 200).allMatch(failures -> IoLoop.backoffMs(failures, false) < 500));
+    assertTrue(IntStream.range(1, 200).anyMatch(failures -> IoLoop.backoffMs(failures, true) > 500));
   }
 
   @Test

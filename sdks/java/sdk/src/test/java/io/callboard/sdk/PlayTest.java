@@ -8,8 +8,8 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import com.google.protobuf.Int64Value;
 import io.callboard.sdk.support.RealNode;
-import io.callboard.sdk.testkit.Difference.What;
 import io.callboard.sdk.testkit.Difference;
+import io.callboard.sdk.testkit.Difference.What;
 import io.callboard.sdk.testkit.Played;
 import io.callboard.sdk.testkit.TestKit;
 import java.io.IOException;
@@ -29,7 +29,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Tests that the test kit replays turns that the CLI recorded from a real node. */
-@Timeout(RealNode.PATIENCE)
+@Timeout(RealNode.TIMEOUT_S)
 class PlayTest {
   record Line(int price) {}
 
@@ -111,7 +111,7 @@ class PlayTest {
   }
 
   @Test
-  void changedCodeIsToldByLineAndPlace() {
+  void differencesAreReportedByLineAndPath() {
     List<Difference> expected =
         Arrays.asList(
             new Difference(lineOf("sell"), "t/1", "sell", What.STATE, ".lines[0].price", "5", "6"),
@@ -122,7 +122,7 @@ class PlayTest {
   }
 
   @Test
-  void whatEditorsDoChangesNothingAndALastLineThatIsCutIsNamed() throws IOException {
+  void editorArtifactsAreIgnoredAndATruncatedLastLineIsReported() throws IOException {
     byte[] text = ("\uFEFF" + String.join("\r\n\r\n", lines) + "\r\n{\"key\":\"é").getBytes(StandardCharsets.UTF_8);
     assertEquals(new Played(4, 1, List.of(), OptionalInt.of(10)), play(Arrays.copyOf(text, text.length - 1)));
   }

@@ -85,7 +85,7 @@ class ReplacedValueTest {
   }
 
   @Test
-  void ofPaymentsThatLookAlikeNoneGetsWhatAnotherHad() {
+  void equalPaymentsDoNotInheritUnknownFields() {
     String twin = json(null, "visa", 5, ",\"order\":1");
     String other = json(null, "visa", 5, ",\"order\":2");
     Payment seen = new Payment(null, "visa", 5, false);

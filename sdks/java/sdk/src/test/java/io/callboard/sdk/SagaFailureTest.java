@@ -91,7 +91,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void aStepThatIsGivenUpAfterCrashesIsTakenBackItself() {
+  void aStepThatRunsOutOfAttemptsIsCompensatedToo() {
     Saga<State, Order> saga = saga().attempts(2).step("pay", SagaFailureTest::charge, SagaFailureTest::refund).build();
     TestKit<State> kit = TestKit.of(coordinator(saga), "s");
     assertEquals(List.of("ID/pay/0", "ID/pay/0/1", "ID/pay/undo/0"), play(kit, 9, SagaFailureTest::crash));
@@ -218,7 +218,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void anActorThatIsCalledAnewAfterACrashSeesOneKeyAndNamesItsOwnCallsByIt() {
+  void aRetryAfterACrashKeepsTheIdempotencyKeyAndNestedCallIds() {
     Action<Void, String> pay = Action.json("pay", Void.class, String.class);
     JsonActor<State> payment =
         JsonActor.define("Payment", State.class)

@@ -135,29 +135,29 @@ class SagaTest {
   }
 
   /** A scenario: the injected failures, the expected status, and the expected number of compensated steps. */
-  record Story(String name, Map<String, Integer> wrong, SagaStatus status, int undone) {
+  record Scenario(String name, Map<String, Integer> wrong, SagaStatus status, int undone) {
     @Override
     public String toString() {
       return name;
     }
   }
 
-  static Stream<Story> stories() {
+  static Stream<Scenario> scenarios() {
     return Stream.of(
-        new Story("all goes well", Map.of(), SagaStatus.DONE, 0),
-        new Story("a refusal at the first step", Map.of("one", REFUSE), SagaStatus.COMPENSATED, 0),
-        new Story("a refusal at the second step", Map.of("two", REFUSE), SagaStatus.COMPENSATED, 1),
-        new Story("a refusal at the third step", Map.of("three", REFUSE), SagaStatus.COMPENSATED, 2),
-        new Story("a bug at the first step", Map.of("one", 1), SagaStatus.DONE, 0),
-        new Story("two bugs at the second step", Map.of("two", 2), SagaStatus.DONE, 0),
-        new Story("a bug at the third step", Map.of("three", 1), SagaStatus.DONE, 0),
-        new Story("a second step that is given up", Map.of("two", 9), SagaStatus.COMPENSATED, 2),
-        new Story(
+        new Scenario("all goes well", Map.of(), SagaStatus.DONE, 0),
+        new Scenario("a refusal at the first step", Map.of("one", REFUSE), SagaStatus.COMPENSATED, 0),
+        new Scenario("a refusal at the second step", Map.of("two", REFUSE), SagaStatus.COMPENSATED, 1),
+        new Scenario("a refusal at the third step", Map.of("three", REFUSE), SagaStatus.COMPENSATED, 2),
+        new Scenario("a bug at the first step", Map.of("one", 1), SagaStatus.DONE, 0),
+        new Scenario("two bugs at the second step", Map.of("two", 2), SagaStatus.DONE, 0),
+        new Scenario("a bug at the third step", Map.of("three", 1), SagaStatus.DONE, 0),
+        new Scenario("a second step that is given up", Map.of("two", 9), SagaStatus.COMPENSATED, 2),
+        new Scenario(
             "a compensation that fails twice",
             Map.of("three", REFUSE, "two/undo", 2),
             SagaStatus.COMPENSATED,
             2),
-        new Story(
+        new Scenario(
             "a compensation that fails until it is resumed",
             Map.of("three", REFUSE, "one/undo", 3),
             SagaStatus.COMPENSATED,
@@ -165,11 +165,11 @@ class SagaTest {
   }
 
   @ParameterizedTest
-  @MethodSource("stories")
-  void aSagaEndsAsItsStorySays(Story story) {
-    play(story.wrong());
-    assertEquals(story.status(), saga.status(kit.state()).orElseThrow());
-    boolean done = story.status() == SagaStatus.DONE;
+  @MethodSource("scenarios")
+  void eachScenarioEndsInItsExpectedStatus(Scenario scenario) {
+    play(scenario.wrong());
+    assertEquals(scenario.status(), saga.status(kit.state()).orElseThrow());
+    boolean done = scenario.status() == SagaStatus.DONE;
     assertEquals(done ? List.of(2L, 2L, 2L) : List.of(0L, 0L, 0L), totals());
     List<List<String>> expected = new ArrayList<>();
     for (int i = 0; i < STEPS.size(); i++) {
@@ -177,7 +177,7 @@ class SagaTest {
       if (done) {
         expected.add(List.of(name + "/0"));
       } else {
-        expected.add(i < story.undone() ? List.of(name + "/0", name + "/undo/0") : List.of());
+        expected.add(i < scenario.undone() ? List.of(name + "/0", name + "/undo/0") : List.of());
       }
     }
     assertEquals(expected, changes());
@@ -185,17 +185,17 @@ class SagaTest {
   }
 
   @ParameterizedTest
-  @MethodSource("stories")
-  void aCrashAtAnyTurnChangesNoTargetTwice(Story story) {
-    play(story.wrong());
+  @MethodSource("scenarios")
+  void aCrashAtAnyTurnChangesNoTargetTwice(Scenario scenario) {
+    play(scenario.wrong());
     List<List<String>> undisturbed = changes();
     int turns = progress().turn();
     for (Fault fault : List.of(Fault.BEFORE_COMMIT, Fault.AFTER_COMMIT)) {
       for (int crash = 1; crash <= turns; crash++) {
         fresh().inject(atTurn(crash, fault));
-        play(story.wrong());
+        play(scenario.wrong());
         String at = fault + " of turn " + crash;
-        assertEquals(story.status(), progress().status(), at);
+        assertEquals(scenario.status(), progress().status(), at);
         assertEquals(undisturbed, changes(), at);
       }
     }
@@ -317,7 +317,7 @@ class SagaTest {
   }
 
   @Test
-  void theProgressTravelsAsTextInTheWordsOfEveryLanguage() {
+  void theProgressHasTheSameJsonInEverySdk() {
     kit.call(START, new Work(2, Map.of(), new ArrayList<>()));
     String text = progress().toJson();
     assertTrue(text.contains("\"status\":\"running\",\"step\":\"one\",\"turn\":1,\"attempt\":0"), text);

@@ -38,7 +38,7 @@ import org.junit.jupiter.api.function.Executable;
 @Timeout(120)
 class ServiceClientTest {
   private final CountDownLatch cancelled = new CountDownLatch(1);
-  private volatile Metadata heard;
+  private volatile Metadata received;
   private Server server;
   private ServiceClient client;
 
@@ -50,7 +50,7 @@ class ServiceClientTest {
             .addService(service(PlainMethods.DOWN, ServiceClientTest::item))
             .build()
             .start();
-    client = FakeNode.patientClient().server("127.0.0.1:" + server.getPort()).system("shop").token("t").buildServiceClient();
+    client = FakeNode.clientBuilder().server("127.0.0.1:" + server.getPort()).system("shop").token("t").buildServiceClient();
   }
 
   @AfterEach
@@ -79,7 +79,7 @@ class ServiceClientTest {
   }
 
   private List<String> headers(String... names) {
-    return Stream.of(names).map(name -> heard.get(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER))).toList();
+    return Stream.of(names).map(name -> received.get(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER))).toList();
   }
 
   @Test
@@ -119,7 +119,7 @@ class ServiceClientTest {
         .addMethod(
             method,
             (call, headers) -> {
-              heard = headers;
+              received = headers;
               call.request(1);
               return new ServerCall.Listener<PutRequest>() {
                 @Override

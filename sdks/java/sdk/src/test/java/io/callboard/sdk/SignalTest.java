@@ -78,7 +78,7 @@ class SignalTest {
   }
 
   @Test
-  void aMainThatDoesNotWaitForItsHostIsToldTo() throws IOException, InterruptedException {
+  void aMainThatDoesNotAwaitItsHostGetsAWarning() throws IOException, InterruptedException {
     Process program = program("forgets").redirectErrorStream(true).start();
     String output = new String(program.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
     assertTrue(output.contains("call awaitShutdown() at the end of main"), output);
@@ -91,7 +91,7 @@ class SignalTest {
     try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
       assertTrue(output.lines().anyMatch("going on"::equals));
       program.toHandle().destroy();
-      assertEquals(List.of(), output.lines().filter(said -> said.contains("is still running")).toList());
+      assertEquals(List.of(), output.lines().filter(line -> line.contains("is still running")).toList());
       assertEquals(0, program.waitFor());
     } finally {
       program.destroyForcibly();

@@ -176,7 +176,7 @@ class StateTest {
   }
 
   @Test
-  void aStateThatATestBeginsWithIsOfTheVersionOfToday() {
+  void withStateUsesTheCurrentVersion() {
     JsonActor<Cart> second =
         cart()
             .version(
@@ -191,7 +191,7 @@ class StateTest {
   }
 
   @Test
-  void whatAReadingActionDoesToItsStateIsDroppedAndTheLogSaysSoOnce() {
+  void aReadOnlyActionsChangeIsDiscardedAndLoggedOnce() {
     Action<Void, List<Integer>> sorted = new Action<>("sorted", Codecs.json(Void.class), Codecs.json(new TypeReference<>() {}));
     Action<Void, Integer> more = Action.json("more", Void.class, Integer.class);
     JsonActor<Map<String, List<Integer>>> scores =

@@ -39,7 +39,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Tests hosts and clients in a program that uses OpenTelemetry, against a real node. */
-@Timeout(RealNode.PATIENCE)
+@Timeout(RealNode.TIMEOUT_S)
 class TelemetryTest {
   private static final String TRACEPARENT = "00-" + "1".repeat(32) + "-" + "2".repeat(16) + "-01";
   private static final Action<Void, String> ASK = Action.json("ask", Void.class, String.class);

@@ -121,7 +121,7 @@ class TestKitTest {
   }
 
   @Test
-  void anIdleActorBeginsANewLifeWithInit() {
+  void anIdleActorIsReactivatedWithInit() {
     kit.call(COUNT, null);
     kit.clock().advance(Duration.ofMinutes(4));
     assertTrue(kit.isActive());
@@ -179,7 +179,7 @@ class TestKitTest {
   }
 
   @Test
-  void aCallerHearsWhichMemberOfItsArgumentAnActionMissed() {
+  void aNullPointerErrorListsTheNullFieldsOfTheArgument() {
     record Money(BigDecimal amount, String currency) {}
     record Deposit(Money money, String note) {}
     Action<Deposit, Void> deposit = Action.json("deposit", Deposit.class, Void.class);
@@ -201,7 +201,7 @@ class TestKitTest {
   }
 
   @Test
-  void whoMadeACallIsKnownToAllThatItSetsGoingAndNobodyCanPretend() {
+  void thePrincipalPropagatesToSideEffectsAndCannotBeForged() {
     Action<String, String> who = Action.json("who", String.class, String.class);
     Action<Void, String> ask = Action.json("ask", Void.class, String.class);
     List<String> told = new ArrayList<>();

@@ -12,10 +12,10 @@ import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.StreamReply;
 import io.callboard.host.v1.Welcome;
 import io.callboard.sdk.support.Certificates;
-import io.callboard.sdk.support.Doorkeeper;
+import io.callboard.sdk.support.FakeAuthenticator;
 import io.callboard.sdk.support.FakeNode;
-import io.callboard.sdk.support.FakeNode.Listening;
 import io.callboard.sdk.support.FakeNode.StreamedCall;
+import io.callboard.sdk.support.FakeNode.SubscribeCall;
 import io.callboard.sdk.support.FakeNode.UnaryCall;
 import io.callboard.sdk.support.FakeSession;
 import io.callboard.sdk.support.HostLog;
@@ -61,7 +61,7 @@ class TlsTest {
   @TempDir static Path folder;
   private static Certificates files;
 
-  private final Doorkeeper door = new Doorkeeper();
+  private final FakeAuthenticator auth = new FakeAuthenticator();
   /** Nodes are closed first, because a closing host waits for the nodes that are still running. */
   private final List<AutoCloseable> open = new ArrayList<>();
 
@@ -85,7 +85,7 @@ class TlsTest {
   }
 
   private FakeNode node(ServerCredentials credentials) {
-    return opened(new FakeNode(0, credentials, door));
+    return opened(new FakeNode(0, credentials, auth));
   }
 
   private FakeNode tlsNode() throws IOException {
@@ -116,38 +116,38 @@ class TlsTest {
   }
 
   @Test
-  void everyCallAndSessionIsEncryptedAndSaysWhoCalls() throws Exception {
+  void everyCallAndSessionIsEncryptedAndSendsTheToken() throws Exception {
     FakeNode node = tlsNode();
     String server = "https://" + node.address();
-    Client.Builder builder = FakeNode.patientClient().server(server).ca(files.path("ca.pem")).token(" Bearer k1\r\n");
+    Client.Builder builder = FakeNode.clientBuilder().server(server).ca(files.path("ca.pem")).token(" Bearer k1\r\n");
     works(opened(builder.build()), node);
-    assertEquals("InvokeStream Bearer k1", door.next());
+    assertEquals("InvokeStream Bearer k1", auth.next());
     Client unary = opened(builder.transport(Transport.UNARY).build());
     CompletableFuture<State> reply = unary.callAsync(U1, ADD, new Add(1));
     ((UnaryCall) node.call()).answer(total(1).getResponse());
     reply.get();
-    assertEquals("Invoke Bearer k1", door.next());
+    assertEquals("Invoke Bearer k1", auth.next());
     unary.subscribe("news");
-    assertEquals("Subscribe Bearer k1", door.next());
+    assertEquals("Subscribe Bearer k1", auth.next());
     host(Host.builder().server(server).ca(files.path("ca.pem")).token("k2"));
     FakeSession session = node.session();
-    assertEquals("Connect Bearer k2", door.next());
+    assertEquals("Connect Bearer k2", auth.next());
     session.send(run("T", "a", 1, "add", "{\"amount\":1}"));
     assertEquals("{\"total\":1}", text(session.result().getReply()));
   }
 
   @Test
-  void aNodeThatAsksForCertificatesIsShownThoseOfToday() throws Exception {
+  void renewedClientCertificatesAreUsed() throws Exception {
     // Reserve the port, so that no other program takes it while no node is listening.
     Socket kept = opened(new Socket());
     kept.setReuseAddress(true);
     kept.bind(new InetSocketAddress("127.0.0.1", 0));
     int port = kept.getLocalPort();
-    FakeNode node = opened(new FakeNode(port, files.server(ClientAuth.REQUIRE), door));
+    FakeNode node = opened(new FakeNode(port, files.server(ClientAuth.REQUIRE), auth));
     files.write("mine.pem", files.read("client.pem"));
     files.write("mine.key", files.read("client.key"));
     files.write("trusted.pem", files.read("ca.pem"));
-    Client.Builder builder = FakeNode.patientClient().server(node.address()).ca(files.path("trusted.pem"));
+    Client.Builder builder = FakeNode.clientBuilder().server(node.address()).ca(files.path("trusted.pem"));
     Client client = opened(builder.cert(files.path("mine.pem")).certKey(files.path("mine.key")).build());
     works(client, node);
     node.close();
@@ -157,7 +157,7 @@ class TlsTest {
     files.write("mine.pem", later.read("client.pem"));
     files.write("mine.key", later.read("client.key"));
     files.write("trusted.pem", later.read("ca.pem"));
-    works(client, opened(new FakeNode(port, later.server(ClientAuth.REQUIRE), door)));
+    works(client, opened(new FakeNode(port, later.server(ClientAuth.REQUIRE), auth)));
   }
 
   @Test
@@ -171,20 +171,20 @@ class TlsTest {
   }
 
   @Test
-  void aWayToTheNodeThatLeadsNowhereIsExplained() throws Exception {
+  void tlsMisconfigurationsAreExplained() throws Exception {
     String tls = tlsNode().address();
     String plain = plainNode().address();
     String asking = node(files.server(ClientAuth.REQUIRE)).address();
     Map<Client.Builder, String> wrong =
         Map.of(
-            FakeNode.patientClient().server(tls), "if the node uses TLS, start its address with https://",
-            FakeNode.patientClient().server("https://" + plain), "the node does not use TLS: prefix its address with http://",
-            FakeNode.patientClient().server("https://" + tls), "set ca or CALLBOARD_CA to the file that contains",
-            FakeNode.patientClient().server(asking).ca(files.path("ca.pem")), "set cert and certKey, or CALLBOARD_CERT");
+            FakeNode.clientBuilder().server(tls), "if the node uses TLS, start its address with https://",
+            FakeNode.clientBuilder().server("https://" + plain), "the node does not use TLS: prefix its address with http://",
+            FakeNode.clientBuilder().server("https://" + tls), "set ca or CALLBOARD_CA to the file that contains",
+            FakeNode.clientBuilder().server(asking).ca(files.path("ca.pem")), "set cert and certKey, or CALLBOARD_CERT");
     CallOptions soon = CallOptions.DEFAULT.withTimeout(Duration.ofSeconds(3));
     Map<Client, String> lost = new HashMap<>();
     wrong.forEach((way, advice) -> lost.put(opened(way.token("k1").build()), advice));
-    long end = System.nanoTime() + FakeNode.PATIENCE.toNanos();
+    long end = System.nanoTime() + FakeNode.TIMEOUT.toNanos();
     while (!lost.isEmpty()) {
       Map<Client, CompletableFuture<State>> replies = new HashMap<>();
       lost.keySet().forEach(client -> replies.put(client, client.callAsync(U1, ADD, new Add(1), soon)));
@@ -200,7 +200,7 @@ class TlsTest {
             }
           });
     }
-    assertEquals(0, door.waiting(), "an untrusted node must not receive the token");
+    assertEquals(0, auth.waiting(), "an untrusted node must not receive the token");
   }
 
   @Test
@@ -208,24 +208,24 @@ class TlsTest {
     FakeNode node = plainNode();
     AtomicInteger asked = new AtomicInteger();
     Client client =
-        opened(FakeNode.patientClient().server(node.address()).token(() -> "t" + asked.incrementAndGet()).build());
+        opened(FakeNode.clientBuilder().server(node.address()).token(() -> "t" + asked.incrementAndGet()).build());
     CompletableFuture<State> reply = client.callAsync(U1, ADD, new Add(1));
     ((StreamedCall) node.call()).breakStream(Status.UNAUTHENTICATED.withDescription("the token has ended"));
     ((StreamedCall) node.call()).answer(total(1));
     reply.get();
     // An attempt that fails to connect in time also consumes a token.
-    assertEquals("InvokeStream Bearer t" + (asked.get() - 1), door.next());
-    assertEquals("InvokeStream Bearer t" + asked.get(), door.next());
+    assertEquals("InvokeStream Bearer t" + (asked.get() - 1), auth.next());
+    assertEquals("InvokeStream Bearer t" + asked.get(), auth.next());
   }
 
   @Test
   void aSubscriptionGoesOnWhenItsTokenEndsAndNotWhenItIsForbidden() throws Exception {
     FakeNode node = plainNode();
-    Client client = opened(FakeNode.patientClient().server(node.address()).token("t").build());
+    Client client = opened(FakeNode.clientBuilder().server(node.address()).token("t").build());
     Subscription news = client.subscribe("news");
-    ((Listening) node.call()).end(Status.UNAUTHENTICATED.withDescription("the token has ended"));
-    ((Listening) node.call()).end(Status.PERMISSION_DENIED.withDescription("no rule allows it"));
-    assertEquals("no rule allows it", assertThrows(CallException.class, () -> news.next(FakeNode.PATIENCE)).getMessage());
+    ((SubscribeCall) node.call()).end(Status.UNAUTHENTICATED.withDescription("the token has ended"));
+    ((SubscribeCall) node.call()).end(Status.PERMISSION_DENIED.withDescription("no rule allows it"));
+    assertEquals("no rule allows it", assertThrows(CallException.class, () -> news.next(FakeNode.TIMEOUT)).getMessage());
   }
 
   @Test
@@ -234,7 +234,7 @@ class TlsTest {
     AtomicInteger asked = new AtomicInteger();
     Client client =
         opened(
-            FakeNode.patientClient()
+            FakeNode.clientBuilder()
                 .server(node.address())
                 .token(
                     () -> {
@@ -248,27 +248,27 @@ class TlsTest {
   }
 
   @Test
-  void aCallerWhoIsRefusedHearsItAtOnceAndOnce() throws Exception {
-    door.refuse("Bearer old", Status.UNAUTHENTICATED.withDescription("the key has ended"));
-    door.refuse("Bearer low", Status.PERMISSION_DENIED.withDescription("no rule allows it"));
+  void aRejectedCallFailsWithoutARetry() throws Exception {
+    auth.refuse("Bearer old", Status.UNAUTHENTICATED.withDescription("the key has ended"));
+    auth.refuse("Bearer low", Status.PERMISSION_DENIED.withDescription("no rule allows it"));
     FakeNode node = plainNode();
     for (Transport transport : Transport.values()) {
       for (String token : List.of("old", "low")) {
-        Client client = opened(FakeNode.patientClient().server(node.address()).transport(transport).token(token).build());
+        Client client = opened(FakeNode.clientBuilder().server(node.address()).transport(transport).token(token).build());
         CallException error = failure(client.callAsync(U1, ADD, new Add(1)));
         boolean old = token.equals("old");
         assertEquals(old ? "UNAUTHENTICATED" : "PERMISSION_DENIED", error.reason());
         assertEquals(old ? ErrorCode.UNAUTHENTICATED : ErrorCode.PERMISSION_DENIED, error.code());
         assertEquals(old ? "the key has ended" : "no rule allows it", error.getMessage());
-        door.next();
-        assertEquals(0, door.waiting());
+        auth.next();
+        assertEquals(0, auth.waiting());
       }
     }
   }
 
   @Test
   void aHostThatIsRefusedWhenItStartsEndsWithTheNodesMessage() {
-    door.refuse("Bearer old", Status.UNAUTHENTICATED.withDescription("the key has ended"));
+    auth.refuse("Bearer old", Status.UNAUTHENTICATED.withDescription("the key has ended"));
     Host host = host(Host.builder().server(plainNode().address()).token("old"));
     CallException error = assertThrows(CallException.class, host::awaitShutdown);
     assertEquals("UNAUTHENTICATED", error.reason());
@@ -281,14 +281,14 @@ class TlsTest {
     try (HostLog log = new HostLog()) {
       Host host = host(Host.builder().server(node.address()).token("k1"));
       FakeSession session = node.session();
-      host.awaitReady(FakeNode.PATIENCE);
-      door.refuse("Bearer k1", Status.UNAUTHENTICATED.withDescription("the key has ended"));
+      host.awaitReady(FakeNode.TIMEOUT);
+      auth.refuse("Bearer k1", Status.UNAUTHENTICATED.withDescription("the key has ended"));
       session.close(Status.UNAVAILABLE);
       String line = "";
       while (!line.contains("the key has ended")) {
         line = log.next();
       }
-      door.admit("Bearer k1");
+      auth.admit("Bearer k1");
       node.session();
     }
   }

@@ -77,12 +77,12 @@ class TurnTimeTest {
   }
 
   @Test
-  void aTurnThatWaitsForItsPlaceSaysThatItIsAlive() throws Exception {
+  void aWaitingTurnSendsKeepalives() throws Exception {
     FakeSession session = node.session();
     session.send(run("T", "a", 1, "block", ""));
     // The first turn also sends a keepalive if its thread started late.
     atWork.await();
-    session.signsOfLife();
+    session.drainKeepalives();
     session.send(hasty(run("T", "a", 2, "block", "")));
     assertEquals(2, session.alive().getTurnIds(0));
     assertEquals(2, session.alive().getTurnIds(0));
@@ -98,7 +98,7 @@ class TurnTimeTest {
     session.send(run("T", "a", 1, "beat", ""));
     assertEquals(1, session.alive().getTurnIds(0));
     atWork.await();
-    int further = session.signsOfLife();
+    int further = session.drainKeepalives();
     long seconds = TimeUnit.NANOSECONDS.toSeconds(System.nanoTime() - sent);
     assertTrue(further <= seconds, further + " more in " + seconds + " s");
     release.countDown();
@@ -115,7 +115,7 @@ class TurnTimeTest {
   }
 
   @Test
-  void aCallerWhoWaitsNoLongerIsNamedAsTheOneWhoseTimeIsOver() throws Exception {
+  void anExpiredCallerTimeoutIsLoggedAsSuch() throws Exception {
     FakeSession session = node.session();
     session.send(hasty(run("T", "a", 1, "block", "")));
     String line = line("has run for");
@@ -157,7 +157,7 @@ class TurnTimeTest {
             }
           });
     }
-    assertTrue(allRun.await(FakeNode.PATIENCE_S, TimeUnit.SECONDS), allRun.getCount() + " turns found no thread");
+    assertTrue(allRun.await(FakeNode.TIMEOUT_S, TimeUnit.SECONDS), allRun.getCount() + " turns found no thread");
     threads.shutdown();
   }
 
@@ -169,7 +169,7 @@ class TurnTimeTest {
       ExecutorService threads = TurnExecutors.create(2, 2);
       CompletableFuture<ClassLoader> seen = new CompletableFuture<>();
       threads.execute(() -> seen.complete(Thread.currentThread().getContextClassLoader()));
-      assertEquals(application, seen.get(FakeNode.PATIENCE_S, TimeUnit.SECONDS));
+      assertEquals(application, seen.get(FakeNode.TIMEOUT_S, TimeUnit.SECONDS));
       threads.shutdown();
     } finally {
       Thread.currentThread().setContextClassLoader(before);

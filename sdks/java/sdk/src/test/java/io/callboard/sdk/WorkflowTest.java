@@ -86,7 +86,7 @@ class WorkflowTest {
   private final TestKit<Log> kit = TestKit.of(LOG, "k");
 
   @Test
-  void whatACommittedTurnSetsGoingIsRecordedAndDeliveredInTime() {
+  void sideEffectsAreRecordedAndDeliveredWhenDue() {
     List<String> audited = new ArrayList<>();
     kit.stub(
         "Audit",
@@ -112,7 +112,7 @@ class WorkflowTest {
   }
 
   @Test
-  void aFailedTurnSetsNothingGoing() {
+  void aFailedTurnHasNoSideEffects() {
     assertThrows(ActorError.class, () -> kit.call(FAIL, new Note("x")));
     assertEquals(List.of(), kit.effects());
     assertEquals(List.of(), kit.broadcasts());
@@ -151,7 +151,7 @@ class WorkflowTest {
   }
 
   @Test
-  void messagesOfOthersAreHeardByActorsInMemory() {
+  void activeActorsReceiveChannelMessages() {
     kit.publish(NEWS, new Note("nobody is there"));
     kit.call(NOTE, new Note("alive"));
     kit.publish(NEWS, new Note("hello"));
@@ -159,7 +159,7 @@ class WorkflowTest {
   }
 
   @Test
-  void theActorOfANamedTypeHearsBeforeItWasEverCalled() {
+  void aNamedActorReceivesMessagesBeforeItsFirstCall() {
     JsonActor<Log> journal =
         JsonActor.define("Journal", Log.class)
             .kind(Kind.NAMED)
@@ -186,7 +186,7 @@ class WorkflowTest {
   }
 
   @Test
-  void oneTurnSetsNoMoreGoingThanANodeTakes() {
+  void theSideEffectsOfATurnAreLimited() {
     Action<Integer, Void> many = Action.json("many", Integer.class, Void.class);
     TestKit<Log> teller =
         TestKit.of(

@@ -25,11 +25,11 @@ public final class ChannelStream {
      * Opens a stream to the current node. Runs on the event loop.
      *
      * @param request the channels and the resume token
-     * @param heard called with each item, on the event loop
+     * @param received called with each item, on the event loop
      * @param ended called once with the reason why the stream ended, on the event loop
      * @return the open stream
      */
-    Opened open(SubscribeRequest request, Consumer<SubscribeResponse> heard, Consumer<CallException> ended);
+    Opened open(SubscribeRequest request, Consumer<SubscribeResponse> received, Consumer<CallException> ended);
   }
 
   /** An open stream. */
@@ -41,9 +41,9 @@ public final class ChannelStream {
     void cancel();
   }
 
-  private final Loop loop;
+  private final IoLoop loop;
   private final Opener opener;
-  private final Consumer<ChannelStream> whenOver;
+  private final Consumer<ChannelStream> onFinished;
 
   // Accessed only on the event loop.
   private SubscribeRequest request;
@@ -56,16 +56,16 @@ public final class ChannelStream {
 
   // Guarded by this object's lock.
   private final ArrayDeque<SubscribeResponse> items = new ArrayDeque<>();
-  private boolean held;
+  private boolean confirmed;
   private String firstToken = "";
   private boolean closed;
   private CallException failure;
 
-  ChannelStream(Loop loop, SubscribeRequest request, Opener opener, Consumer<ChannelStream> whenOver) {
+  ChannelStream(IoLoop loop, SubscribeRequest request, Opener opener, Consumer<ChannelStream> onFinished) {
     this.loop = loop;
     this.request = request;
     this.opener = opener;
-    this.whenOver = whenOver;
+    this.onFinished = onFinished;
   }
 
   // === called by the reading thread ===
@@ -101,17 +101,17 @@ public final class ChannelStream {
    * @throws CallException if the subscription failed with an error that is not retryable
    * @throws InterruptedException if the thread is interrupted
    */
-  public synchronized boolean awaitHeld(long nanos) throws InterruptedException {
-    await(nanos, () -> held);
-    if (!held && failure != null) {
+  public synchronized boolean awaitConfirmed(long nanos) throws InterruptedException {
+    await(nanos, () -> confirmed);
+    if (!confirmed && failure != null) {
       throw failure;
     }
-    return held;
+    return confirmed;
   }
 
-  private void await(long nanos, BooleanSupplier there) throws InterruptedException {
+  private void await(long nanos, BooleanSupplier condition) throws InterruptedException {
     long start = System.nanoTime();
-    while (!there.getAsBoolean() && !closed && failure == null) {
+    while (!condition.getAsBoolean() && !closed && failure == null) {
       long leftMs = (nanos - (System.nanoTime() - start)) / 1_000_000;
       if (leftMs <= 0) {
         return;
@@ -135,21 +135,21 @@ public final class ChannelStream {
       closed = true;
       notifyAll();
     }
-    loop.onLoop(this::leave);
+    loop.onLoop(this::cancelStream);
   }
 
   // === on the event loop ===
 
   /** Requests as many items as the queue has capacity for, opening the stream first if necessary. */
   void proceed() {
-    int room;
+    int capacity;
     synchronized (this) {
       if (closed || failure != null) {
         return;
       }
-      room = ITEMS_AHEAD - items.size() - requested;
+      capacity = ITEMS_AHEAD - items.size() - requested;
     }
-    if (room <= 0) {
+    if (capacity <= 0) {
       return;
     }
     if (stream == null && waiting) {
@@ -158,8 +158,8 @@ public final class ChannelStream {
     }
     // The stream is null here if it failed synchronously in open().
     if (stream != null) {
-      requested += room;
-      stream.request(room);
+      requested += capacity;
+      stream.request(capacity);
     }
   }
 
@@ -171,7 +171,7 @@ public final class ChannelStream {
             request,
             item -> {
               if (mine == number) {
-                heard(item);
+                received(item);
               }
             },
             cause -> {
@@ -183,15 +183,15 @@ public final class ChannelStream {
     stream = over[0] ? null : opened;
   }
 
-  private void heard(SubscribeResponse item) {
+  private void received(SubscribeResponse item) {
     requested--;
     failures = 0;
     switch (item.getItemCase()) {
       case SUBSCRIBED -> {
         continueAfter(item.getSubscribed().getResumeToken());
         synchronized (this) {
-          firstToken = held ? firstToken : item.getSubscribed().getResumeToken();
-          held = true;
+          firstToken = confirmed ? firstToken : item.getSubscribed().getResumeToken();
+          confirmed = true;
           notifyAll();
         }
         proceed();
@@ -225,12 +225,12 @@ public final class ChannelStream {
       if (cause.retry() == RetryAdvice.NEVER) {
         failure = cause;
         notifyAll();
-        whenOver.accept(this);
+        onFinished.accept(this);
         return;
       }
     }
     failures++;
-    long delayMs = Math.max(Loop.backoffMs(failures, false), cause.retryAfter().toMillis());
+    long delayMs = Math.max(IoLoop.backoffMs(failures, false), cause.retryAfter().toMillis());
     loop.later(
         () -> {
           waiting = true;
@@ -239,8 +239,8 @@ public final class ChannelStream {
         delayMs);
   }
 
-  private void leave() {
-    whenOver.accept(this);
+  private void cancelStream() {
+    onFinished.accept(this);
     if (stream != null) {
       stream.cancel();
       stream = null;

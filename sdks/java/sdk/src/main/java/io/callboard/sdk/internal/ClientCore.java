@@ -32,13 +32,13 @@ import java.util.function.Consumer;
  */
 public final class ClientCore {
   /** The connection to one node. */
-  private record Connection(Link link, StreamTransport stream) {}
+  private record Connection(NodeChannel link, StreamTransport stream) {}
 
-  private final Loop loop = new Loop("callboard-client");
+  private final IoLoop loop = new IoLoop("callboard-client");
   private final CallQueues queues = new CallQueues(loop::later);
   private final boolean streaming;
   /** On the event loop only. */
-  private final Nodes<Connection> nodes;
+  private final NodeSelector<Connection> nodes;
   private final ArrayDeque<RetryingCall<?>> starting = new ArrayDeque<>();
   /** On the event loop only. */
   private final Set<RetryingCall<?>> active = new LinkedHashSet<>();
@@ -54,15 +54,15 @@ public final class ClientCore {
    * @param access the connection settings
    * @param streaming true to send all calls over one stream
    */
-  public ClientCore(Access access, boolean streaming) {
+  public ClientCore(ConnectionSettings access, boolean streaming) {
     this.streaming = streaming;
     List<String> addresses = access.addresses();
     boolean failover = addresses.size() > 1;
     nodes =
-        new Nodes<>(
+        new NodeSelector<>(
             addresses,
             address -> {
-              Link link = new Link(loop, access, address, failover);
+              NodeChannel link = new NodeChannel(loop, access, address, failover);
               return new Connection(link, new StreamTransport(link));
             });
   }
@@ -105,7 +105,7 @@ public final class ClientCore {
     RetryingCall.Sender<Void> sender =
         (remainingMs, done) -> {
           StreamActionRequest one = StreamActionRequest.newBuilder().setCall(attempt(request, remainingMs)).build();
-          return open(stream, GatewayServiceMethods.STREAM_ACTION, one, within(remainingMs), done);
+          return open(stream, GatewayServiceMethods.STREAM_ACTION, one, deadlineOptions(remainingMs), done);
         };
     begin(stream, new RetryingCall<>(loop, name, timeoutMs, ageMs(request.getCreatedAtMs()), retry, sender));
     return new TypedStream.Source() {
@@ -139,16 +139,16 @@ public final class ClientCore {
   }
 
   private synchronized void begin(StreamingCall<?> stream, RetryingCall<Void> attempts) {
-    stream.opensBy(start(attempts));
+    stream.setAttempts(start(attempts));
     streams.add(stream);
   }
 
   private <Q, P> Runnable open(
       StreamingCall<P> stream, MethodDescriptor<Q, P> method, Q request, CallOptions options, BiConsumer<Void, CallException> done) {
-    Link link = nodes.connection().link();
+    NodeChannel link = nodes.connection().link();
     link.reconnectNow();
     ClientCall<Q, P> call = link.channel().newCall(method, options);
-    stream.start(call, watched(done));
+    stream.start(call, withFailover(done));
     return send(link, call, request);
   }
 
@@ -270,7 +270,7 @@ public final class ClientCore {
   }
 
   /** Wraps {@code done} so that the client fails over if the error shows that the current node is unavailable. */
-  private <P> BiConsumer<P, CallException> watched(BiConsumer<P, CallException> done) {
+  private <P> BiConsumer<P, CallException> withFailover(BiConsumer<P, CallException> done) {
     String address = nodes.address();
     return (reply, error) -> {
       if (error != null) {
@@ -281,16 +281,16 @@ public final class ClientCore {
   }
 
   private Runnable overStream(InvokeRequest request, BiConsumer<InvokeResponse, CallException> done) {
-    BiConsumer<InvokeResponse, CallException> watched = watched(done);
-    return nodes.connection().stream().send(request, watched);
+    BiConsumer<InvokeResponse, CallException> callback = withFailover(done);
+    return nodes.connection().stream().send(request, callback);
   }
 
   private <Q, P> Runnable unary(
       MethodDescriptor<Q, P> method, Q request, long remainingMs, BiConsumer<P, CallException> whenDone) {
-    BiConsumer<P, CallException> done = watched(whenDone);
-    Link link = nodes.connection().link();
+    BiConsumer<P, CallException> done = withFailover(whenDone);
+    NodeChannel link = nodes.connection().link();
     link.reconnectNow();
-    ClientCall<Q, P> call = link.channel().newCall(method, within(remainingMs));
+    ClientCall<Q, P> call = link.channel().newCall(method, deadlineOptions(remainingMs));
     call.start(
         new ClientCall.Listener<>() {
           private P response;
@@ -318,15 +318,15 @@ public final class ClientCore {
   }
 
   /** Returns a gRPC deadline slightly later than the call's own, so that the call's own timeout error is reported. */
-  private static CallOptions within(long remainingMs) {
+  private static CallOptions deadlineOptions(long remainingMs) {
     return CallOptions.DEFAULT.withDeadlineAfter(remainingMs + RetryingCall.GRACE_MS + 50, TimeUnit.MILLISECONDS);
   }
 
   /** Sends the single request of a call. Returns a callback that cancels the call. */
-  private <Q> Runnable send(Link link, ClientCall<Q, ?> call, Q request) {
+  private <Q> Runnable send(NodeChannel link, ClientCall<Q, ?> call, Q request) {
     call.sendMessage(request);
     call.halfClose();
-    giveUpIfSilent(link, call);
+    cancelIfUnresponsive(link, call);
     return () -> call.cancel("cancelled by the caller", null);
   }
 
@@ -334,44 +334,44 @@ public final class ClientCore {
    * Cancels the call if the channel is not ready in time. Otherwise a node that accepts the connection but never
    * responds would block the call.
    */
-  private void giveUpIfSilent(Link link, ClientCall<?, ?> call) {
+  private void cancelIfUnresponsive(NodeChannel link, ClientCall<?, ?> call) {
     if (link.channel().getState(false) != ConnectivityState.READY) {
       loop.later(
           () -> {
             if (link.channel().getState(false) != ConnectivityState.READY) {
-              call.cancel("no connection within " + Link.CONNECT_TIMEOUT_MS + " ms", null);
+              call.cancel("no connection within " + NodeChannel.CONNECT_TIMEOUT_MS + " ms", null);
             }
           },
-          Link.CONNECT_TIMEOUT_MS);
+          NodeChannel.CONNECT_TIMEOUT_MS);
     }
   }
 
   private ChannelStream.Opened openStream(
-      SubscribeRequest request, Consumer<SubscribeResponse> heard, Consumer<CallException> ended) {
+      SubscribeRequest request, Consumer<SubscribeResponse> received, Consumer<CallException> ended) {
     String address = nodes.address();
-    Link link = nodes.connection().link();
+    NodeChannel link = nodes.connection().link();
     link.reconnectNow();
     ClientCall<SubscribeRequest, SubscribeResponse> call =
         link.channel().newCall(GatewayServiceMethods.SUBSCRIBE, CallOptions.DEFAULT);
     call.start(
         new ClientCall.Listener<>() {
-          private volatile boolean letIn;
+          private volatile boolean accepted;
 
           @Override
           public void onHeaders(Metadata headers) {
-            letIn = true;
+            accepted = true;
           }
 
           @Override
           public void onMessage(SubscribeResponse message) {
-            loop.onLoop(() -> heard.accept(message));
+            loop.onLoop(() -> received.accept(message));
           }
 
           @Override
           public void onClose(Status status, Metadata trailers) {
             loop.onLoop(
                 () -> {
-                  CallException cause = Statuses.subscriptionLost(status, trailers, letIn);
+                  CallException cause = Statuses.subscriptionLost(status, trailers, accepted);
                   nodes.failed(address, cause);
                   ended.accept(cause);
                 });
@@ -380,7 +380,7 @@ public final class ClientCore {
         new Metadata());
     call.sendMessage(request);
     call.halfClose();
-    giveUpIfSilent(link, call);
+    cancelIfUnresponsive(link, call);
     return new ChannelStream.Opened() {
       @Override
       public void request(int items) {

@@ -4,7 +4,7 @@ import com.fasterxml.jackson.core.JacksonException;
 import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.exc.MismatchedInputException;
 import com.google.protobuf.InvalidProtocolBufferException;
-import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import java.io.CharConversionException;
 import java.io.UncheckedIOException;
 import java.net.MalformedURLException;
@@ -55,7 +55,7 @@ final class DecodeFailures {
     Throwable cause = thrown;
     for (; isWrapper(cause); cause = cause.getCause()) {
       if (path.isEmpty() && cause instanceof JsonMappingException mapping) {
-        path = ValueRefusal.path(mapping);
+        path = InvalidValueException.path(mapping);
       }
     }
     return "value" + path + ": " + cause.getClass().getSimpleName() + " was thrown; the host's log has the details";

@@ -24,9 +24,9 @@ import java.util.concurrent.atomic.AtomicInteger;
  * Other blocking is detected by a monitor thread, which samples each thread's CPU time while turns are waiting.
  */
 final class GrowingPool extends AbstractExecutorService {
-  private static final long WATCH_MS = 50;
+  private static final long SAMPLE_MS = 50;
   /** A thread that used less CPU time than this between two samples is considered blocked. */
-  private static final long COMPUTES_NANOS = TimeUnit.MILLISECONDS.toNanos(WATCH_MS) / 20;
+  private static final long COMPUTES_NANOS = TimeUnit.MILLISECONDS.toNanos(SAMPLE_MS) / 20;
   private static final int IDLE_SECONDS = 60;
 
   private final AtomicInteger number = new AtomicInteger();
@@ -37,8 +37,8 @@ final class GrowingPool extends AbstractExecutorService {
   private final int threads;
   private final ForkJoinPool pool;
   private final ThreadMXBean times = ManagementFactory.getThreadMXBean();
-  private final Object watcherLock = new Object();
-  private volatile boolean watched;
+  private final Object monitorLock = new Object();
+  private volatile boolean monitoring;
 
   /** Creates a pool that runs {@code threads} turns at a time, plus up to {@code blockedMax} blocked ones. */
   GrowingPool(int threads, int blockedMax) {
@@ -73,7 +73,7 @@ final class GrowingPool extends AbstractExecutorService {
   public void execute(Runnable task) {
     waiting.add(task);
     pool.execute(this::runNext);
-    watchIfFull();
+    startMonitorIfFull();
   }
 
   private boolean runNext() {
@@ -83,7 +83,7 @@ final class GrowingPool extends AbstractExecutorService {
     }
     Thread thread = Thread.currentThread();
     working.add(thread);
-    watchIfFull();
+    startMonitorIfFull();
     try {
       task.run();
     } finally {
@@ -94,34 +94,34 @@ final class GrowingPool extends AbstractExecutorService {
 
   // === blocked threads ===
 
-  private void watchIfFull() {
-    if (watched || working.size() < threads || waiting.isEmpty()) {
+  private void startMonitorIfFull() {
+    if (monitoring || working.size() < threads || waiting.isEmpty()) {
       return;
     }
-    synchronized (watcherLock) {
-      if (!watched) {
-        watched = true;
-        Thread watcher = new Thread(this::watchUntilNothingWaits, "callboard-turn-watch");
-        watcher.setDaemon(true);
-        watcher.start();
+    synchronized (monitorLock) {
+      if (!monitoring) {
+        monitoring = true;
+        Thread monitor = new Thread(this::monitorUntilQueueIsEmpty, "callboard-turn-watch");
+        monitor.setDaemon(true);
+        monitor.start();
       }
     }
   }
 
-  private void watchUntilNothingWaits() {
+  private void monitorUntilQueueIsEmpty() {
     Map<Thread, Long> before = cpuNanos();
     while (true) {
-      synchronized (watcherLock) {
+      synchronized (monitorLock) {
         // Clear the flag before checking the queue, so that a concurrently added turn is either seen here or starts a
         // new monitor.
-        watched = false;
+        monitoring = false;
         if (waiting.isEmpty() || pool.isTerminated()) {
           return;
         }
-        watched = true;
+        monitoring = true;
       }
       try {
-        Thread.sleep(WATCH_MS);
+        Thread.sleep(SAMPLE_MS);
       } catch (InterruptedException e) {
         Thread.currentThread().interrupt();
       }

@@ -24,7 +24,7 @@ import java.util.stream.Collectors;
 public final class HostRunner implements NodeLink.Owner {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
 
-  private final Loop loop = new Loop("callboard-host");
+  private final IoLoop loop = new IoLoop("callboard-host");
   private final HostSettings settings;
   private final ExecutorService executor;
   private final ExecutorService callbackRunner;
@@ -34,10 +34,10 @@ public final class HostRunner implements NodeLink.Owner {
   private volatile HostHealth health = new HostHealth(false, List.of(), Optional.of("not connected yet"));
   private final CompletableFuture<Void> done = new CompletableFuture<>();
   // On the event loop only.
-  private final Roster roster;
+  private final SessionPlanner planner;
   private final Map<String, NodeLink> links = new HashMap<>();
   /** Links that were removed and are finishing their turns. */
-  private final Set<NodeLink> leaving = new HashSet<>();
+  private final Set<NodeLink> drainingLinks = new HashSet<>();
   private CallException refusal;
   private boolean everRegistered;
   private boolean draining;
@@ -51,7 +51,7 @@ public final class HostRunner implements NodeLink.Owner {
    * @param executor runs the turns
    */
   public HostRunner(List<String> addresses, boolean discovers, HostSettings settings, ExecutorService executor) {
-    this.roster = new Roster(addresses, discovers);
+    this.planner = new SessionPlanner(addresses, discovers);
     this.settings = settings;
     this.executor = executor;
     this.callbackRunner =
@@ -65,8 +65,8 @@ public final class HostRunner implements NodeLink.Owner {
 
   /** Starts connecting. */
   public void start() {
-    settings.engines().values().forEach(engine -> Initialisation.warn(engine.definition()));
-    loop.onLoop(this::adjust);
+    settings.engines().values().forEach(engine -> InitAction.warn(engine.definition()));
+    loop.onLoop(this::reconcileLinks);
   }
 
   /**
@@ -110,7 +110,7 @@ public final class HostRunner implements NodeLink.Owner {
           draining = true;
           List<NodeLink> all = List.copyOf(links.values());
           links.clear();
-          leaving.addAll(all);
+          drainingLinks.addAll(all);
           publishHealth();
           all.forEach(NodeLink::drain);
           finishIfDone();
@@ -126,20 +126,20 @@ public final class HostRunner implements NodeLink.Owner {
 
   @Override
   public boolean welcomed(NodeLink link, Welcome welcome) {
-    boolean serves = roster.welcomed(link.address(), welcome.getNodeId(), members(welcome.getNodesList()));
+    boolean serves = planner.welcomed(link.address(), welcome.getNodeId(), members(welcome.getNodesList()));
     if (!serves) {
       links.remove(link.address(), link);
-      leaving.add(link);
+      drainingLinks.add(link);
     }
     // Deferred so that the link is live, and gets a share of the credits, when this runs.
-    loop.nextTick(this::adjust);
+    loop.nextTick(this::reconcileLinks);
     return serves;
   }
 
   @Override
   public void topology(Topology topology) {
-    roster.topology(topology.getViewVersion(), members(topology.getNodesList()));
-    adjust();
+    planner.topology(topology.getViewVersion(), members(topology.getNodesList()));
+    reconcileLinks();
   }
 
   @Override
@@ -156,11 +156,11 @@ public final class HostRunner implements NodeLink.Owner {
   @Override
   public void lost(NodeLink link, boolean answered) {
     if (answered) {
-      roster.closed(link.address());
+      planner.closed(link.address());
     } else if (links.get(link.address()) == link) {
-      roster.failed(link.address());
+      planner.failed(link.address());
     }
-    adjust();
+    reconcileLinks();
   }
 
   @Override
@@ -177,22 +177,22 @@ public final class HostRunner implements NodeLink.Owner {
 
   @Override
   public void ended(NodeLink link) {
-    leaving.remove(link);
+    drainingLinks.remove(link);
     finishIfDone();
   }
 
   // === link management ===
 
   /** Opens and closes links to match the wanted addresses, and redistributes the credits. */
-  private void adjust() {
+  private void reconcileLinks() {
     if (draining) {
       return;
     }
-    Set<String> wanted = roster.wanted();
+    Set<String> wanted = planner.wanted();
     for (NodeLink link : List.copyOf(links.values())) {
       if (!wanted.contains(link.address())) {
         links.remove(link.address());
-        leaving.add(link);
+        drainingLinks.add(link);
         link.drain();
       }
     }
@@ -232,12 +232,12 @@ public final class HostRunner implements NodeLink.Owner {
     return Math.max(1, settings.credits() / sessions);
   }
 
-  private static List<Roster.Member> members(List<NodeAddress> nodes) {
-    return nodes.stream().map(node -> new Roster.Member(node.getNodeId(), node.getAddress())).toList();
+  private static List<SessionPlanner.Member> members(List<NodeAddress> nodes) {
+    return nodes.stream().map(node -> new SessionPlanner.Member(node.getNodeId(), node.getAddress())).toList();
   }
 
   private void finishIfDone() {
-    if (!draining || !leaving.isEmpty() || done.isDone()) {
+    if (!draining || !drainingLinks.isEmpty() || done.isDone()) {
       return;
     }
     executor.shutdown();

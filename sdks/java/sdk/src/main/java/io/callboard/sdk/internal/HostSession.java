@@ -54,8 +54,8 @@ final class HostSession {
   // Far more than the number of turns in flight, which the credits bound. A duplicate turn arrives soon after the
   // original, if at all.
   private static final int TURN_IDS_REMEMBERED = 16_384;
-  private static final long LOOK_MS_MIN = 50;
-  private static final long LOOK_MS_MAX = 1_000;
+  private static final long CHECK_MS_MIN = 50;
+  private static final long CHECK_MS_MAX = 1_000;
 
   /** Callbacks for the owner of a session. They run on the event loop. */
   interface Owner {
@@ -69,27 +69,27 @@ final class HostSession {
     void sessionReady(HostSession session);
 
     /** Called when the session has ended. */
-    void sessionEnded(HostSession session, CallException cause, boolean hopeless);
+    void sessionEnded(HostSession session, CallException cause, boolean permanent);
   }
 
-  private final Loop loop;
+  private final IoLoop loop;
   private final HostSettings settings;
   private final Executor executor;
   private final Executor callbackRunner;
   private final Owner owner;
   private final ClientCall<ConnectRequest, ConnectResponse> call;
-  private final FrameOutbox outbox;
-  private final Lanes lanes;
+  private final FrameSendBuffer sendBuffer;
+  private final RunQueues runQueues;
   private final RecentIds seen = new RecentIds(TURN_IDS_REMEMBERED);
   private final Map<Long, RunningTurn> turns = new ConcurrentHashMap<>();
   private volatile Limits limits = Limits.getDefaultInstance();
   private volatile NodeFeatures features = new NodeFeatures(0);
   private volatile boolean closed;
   /** True once the node has stopped sending turns. The session then ends after the last result is sent. */
-  private volatile boolean lastTurnsCame;
+  private volatile boolean noMoreTurns;
   private int credits;
   /** The {@link System#nanoTime} of the next timeout check; 0 if none is scheduled. */
-  private long looksAt;
+  private long nextCheckAt;
   private boolean welcomed;
   private boolean registered;
   private boolean drainAsked;
@@ -97,7 +97,7 @@ final class HostSession {
   private boolean halfClosed;
 
   HostSession(
-      Link link,
+      NodeChannel link,
       HostSettings settings,
       Executor executor,
       Executor callbackRunner,
@@ -110,8 +110,8 @@ final class HostSession {
     this.owner = owner;
     this.credits = credits;
     this.call = link.channel().newCall(HostServiceMethods.CONNECT, CallOptions.DEFAULT);
-    this.outbox = new FrameOutbox(loop, call);
-    this.lanes = new Lanes(executor);
+    this.sendBuffer = new FrameSendBuffer(loop, call);
+    this.runQueues = new RunQueues(executor);
   }
 
   // === lifecycle, on the event loop ===
@@ -119,11 +119,11 @@ final class HostSession {
   void open() {
     call.start(new Listener(), new Metadata());
     call.request(MESSAGES_AHEAD);
-    outbox.add(HostFrame.newBuilder().setHello(settings.hello(credits)).build());
-    loop.later(this::abandonIfSilent, WELCOME_MS_MAX);
+    sendBuffer.add(HostFrame.newBuilder().setHello(settings.hello(credits)).build());
+    loop.later(this::abandonIfUnresponsive, WELCOME_MS_MAX);
   }
 
-  private void abandonIfSilent() {
+  private void abandonIfUnresponsive() {
     if (!welcomed) {
       call.cancel("the node did not respond to Hello within " + WELCOME_MS_MAX + " ms", null);
     }
@@ -133,7 +133,7 @@ final class HostSession {
   void credits(int turns) {
     if (turns != credits && !closed) {
       credits = turns;
-      outbox.add(HostFrame.newBuilder().setCredit(Credit.newBuilder().setTurns(turns)).build());
+      sendBuffer.add(HostFrame.newBuilder().setCredit(Credit.newBuilder().setTurns(turns)).build());
     }
   }
 
@@ -144,7 +144,7 @@ final class HostSession {
       return;
     }
     drainAsked = true;
-    outbox.add(HostFrame.newBuilder().setDrain(Drain.newBuilder().setPermanent(false)).build());
+    sendBuffer.add(HostFrame.newBuilder().setDrain(Drain.newBuilder().setPermanent(false)).build());
   }
 
   /** Ends the session at once. */
@@ -156,12 +156,12 @@ final class HostSession {
     return closed;
   }
 
-  private void end(CallException cause, boolean hopeless) {
+  private void end(CallException cause, boolean permanent) {
     if (closed) {
       return;
     }
     closed = true;
-    outbox.close();
+    sendBuffer.close();
     CallException lost =
         new CallException(
             ErrorCode.UNAVAILABLE,
@@ -171,13 +171,13 @@ final class HostSession {
     List<RunningTurn> left = new ArrayList<>(turns.values());
     turns.clear();
     left.forEach(turn -> turn.abort(lost));
-    owner.sessionEnded(this, cause, hopeless);
+    owner.sessionEnded(this, cause, permanent);
   }
 
-  private void endWhenAnswered() {
-    if (lastTurnsCame && turns.isEmpty() && !halfClosed && !closed) {
+  private void endWhenIdle() {
+    if (noMoreTurns && turns.isEmpty() && !halfClosed && !closed) {
       halfClosed = true;
-      outbox.thenWhenEmpty(
+      sendBuffer.flushThen(
           () -> {
             call.halfClose();
             loop.later(this::abandon, HALF_CLOSED_MS_MAX);
@@ -197,7 +197,7 @@ final class HostSession {
       case RUN -> run(frame.getRun());
       case CALL_RESULT -> callResult(frame.getCallResult());
       case PING ->
-          outbox.add(
+          sendBuffer.add(
               HostFrame.newBuilder().setPong(Pong.newBuilder().setNonce(frame.getPing().getNonce())).build());
       case CANCEL -> {
         RunningTurn turn = turns.get(frame.getCancel().getTurnId());
@@ -216,14 +216,14 @@ final class HostSession {
       case REGISTERED -> registered(frame.getRegistered());
       case DRAINED -> {
         if (drainAsked) {
-          lastTurnsCame = true;
-          endWhenAnswered();
+          noMoreTurns = true;
+          endWhenIdle();
         }
       }
       case DRAINING -> {
         leaving = true;
-        lastTurnsCame = true;
-        endWhenAnswered();
+        noMoreTurns = true;
+        endWhenIdle();
       }
       case TOPOLOGY -> owner.topology(frame.getTopology());
       default -> {
@@ -255,8 +255,8 @@ final class HostSession {
       return;
     }
     limits = welcome.getLimits();
-    outbox.limit(limits.getMessageBytesMax());
-    outbox.add(HostFrame.newBuilder().setRegister(settings.registration().toBuilder().setRegisterId(REGISTER_ID)).build());
+    sendBuffer.limit(limits.getMessageBytesMax());
+    sendBuffer.add(HostFrame.newBuilder().setRegister(settings.registration().toBuilder().setRegisterId(REGISTER_ID)).build());
   }
 
   private void refuse(String reason, String message) {
@@ -266,12 +266,12 @@ final class HostSession {
     abandon();
   }
 
-  private void registered(Registered answer) {
-    if (registered || answer.getRegisterId() != REGISTER_ID) {
+  private void registered(Registered response) {
+    if (registered || response.getRegisterId() != REGISTER_ID) {
       return;
     }
-    if (answer.hasError()) {
-      CallException error = Wire.exception(answer.getError());
+    if (response.hasError()) {
+      CallException error = Wire.exception(response.getError());
       end(error, error.retry() == RetryAdvice.NEVER);
       abandon();
       return;
@@ -284,7 +284,7 @@ final class HostSession {
     if (run.hasStateToken() && run.getTurnsCount() > 0) {
       // This SDK caches no state between runs, as declared in Hello. The node will resend the run with the full state.
       long first = run.getTurns(0).getTurnId();
-      outbox.add(
+      sendBuffer.add(
           HostFrame.newBuilder().setStateMissing(StateMissing.newBuilder().setTurnId(first)).build());
       return;
     }
@@ -305,53 +305,53 @@ final class HostSession {
     if (engine == null) {
       String message = self + " was not run: this host has no actor type \"" + self.type() + "\"";
       var error = Wire.refusal(ErrorCode.NOT_FOUND, "UNKNOWN_ACTION", message);
-      fresh.forEach(turn -> answer(turn, new TurnOutcome.Failed(error, null)));
+      fresh.forEach(turn -> sendResult(turn, new TurnOutcome.Failed(error, null)));
       return;
     }
     start(engine, run, fresh);
-    look(fresh.get(0).timeoutMs());
+    scheduleTimeoutCheck(fresh.get(0).timeoutMs());
   }
 
   // === turn timeouts, on the event loop ===
 
   /** Schedules a check for turns that have waited or run too long. The check repeats while there are turns. */
-  private void look(long timeoutMs) {
-    long inMs = Math.max(LOOK_MS_MIN, Math.min(LOOK_MS_MAX, timeoutMs / 4));
+  private void scheduleTimeoutCheck(long timeoutMs) {
+    long inMs = Math.max(CHECK_MS_MIN, Math.min(CHECK_MS_MAX, timeoutMs / 4));
     long at = System.nanoTime() + inMs * 1_000_000;
-    if (looksAt == 0 || at - looksAt < 0) {
-      looksAt = at;
-      loop.later(() -> lookNow(at), inMs);
+    if (nextCheckAt == 0 || at - nextCheckAt < 0) {
+      nextCheckAt = at;
+      loop.later(() -> checkTimeouts(at), inMs);
     }
   }
 
-  private void lookNow(long planned) {
-    if (closed || looksAt != planned) {
+  private void checkTimeouts(long planned) {
+    if (closed || nextCheckAt != planned) {
       return;
     }
-    looksAt = 0;
+    nextCheckAt = 0;
     long shortestMs = Long.MAX_VALUE;
     TurnsAlive.Builder alive = TurnsAlive.newBuilder();
     for (RunningTurn turn : turns.values()) {
       shortestMs = Math.min(shortestMs, turn.timeoutMs());
       TurnLog.overdue(turn);
-      if (turn.waits()) {
+      if (turn.needsKeepalive()) {
         alive.addTurnIds(turn.turn().getTurnId());
       }
     }
     if (alive.getTurnIdsCount() > 0) {
-      outbox.add(HostFrame.newBuilder().setAlive(alive).build());
+      sendBuffer.add(HostFrame.newBuilder().setAlive(alive).build());
     }
     if (!turns.isEmpty()) {
-      look(shortestMs);
+      scheduleTimeoutCheck(shortestMs);
     }
   }
 
   private <S> void start(TurnEngine<?, S> engine, TurnRun run, List<RunningTurn> fresh) {
-    Runnable whenOver = () -> lanes.over(run.getActor(), run.getActivationId());
-    lanes.submit(
+    Runnable onFinished = () -> runQueues.finished(run.getActor(), run.getActivationId());
+    runQueues.submit(
         run.getActor(),
         run.getActivationId(),
-        () -> new ActorRuns<>(this, executor, engine, run, fresh, whenOver).proceed());
+        () -> new RunExecutor<>(this, executor, engine, run, fresh, onFinished).proceed());
   }
 
   private void callResult(TurnCallResult result) {
@@ -372,26 +372,26 @@ final class HostSession {
   /**
    * Called when an action starts. If the turn had to wait for a thread, notifies the node so that the timeout restarts.
    */
-  void begins(RunningTurn turn) {
+  void onActionStart(RunningTurn turn) {
     if (turn.begin()) {
-      tellAlive(turn);
+      sendKeepalive(turn);
     }
   }
 
   /** Called when an action sends a heartbeat. */
-  void beats(RunningTurn turn) {
+  void onHeartbeat(RunningTurn turn) {
     if (turn.beat()) {
-      tellAlive(turn);
+      sendKeepalive(turn);
     }
   }
 
-  private void tellAlive(RunningTurn turn) {
-    outbox.add(
+  private void sendKeepalive(RunningTurn turn) {
+    sendBuffer.add(
         HostFrame.newBuilder().setAlive(TurnsAlive.newBuilder().addTurnIds(turn.turn().getTurnId())).build());
   }
 
   private void send(TurnMessage message) {
-    outbox.add(HostFrame.newBuilder().setMessage(message).build());
+    sendBuffer.add(HostFrame.newBuilder().setMessage(message).build());
   }
 
   int payloadBytesMax() {
@@ -402,22 +402,22 @@ final class HostSession {
    * Sends the result of a turn. Returns the outcome that was sent, which is a failure if the node would not accept the
    * original.
    */
-  TurnOutcome answer(RunningTurn turn, TurnOutcome outcome) {
-    TurnOutcome fitting = ResultLimits.fitting(features.supported(outcome), limits);
-    TurnLog.ended(turn, fitting);
-    HostFrame frame = HostFrame.newBuilder().setResult(result(turn, fitting)).build();
+  TurnOutcome sendResult(RunningTurn turn, TurnOutcome outcome) {
+    TurnOutcome checked = ResultLimits.enforce(features.supported(outcome), limits);
+    TurnLog.ended(turn, checked);
+    HostFrame frame = HostFrame.newBuilder().setResult(result(turn, checked)).build();
     // Keep the turn in the map until its result is buffered, because a draining session half-closes as soon as the map
     // is empty.
     turns.computeIfPresent(
         turn.turn().getTurnId(),
         (id, answered) -> {
-          outbox.add(frame);
+          sendBuffer.add(frame);
           return null;
         });
-    if (lastTurnsCame) {
-      loop.onLoop(this::endWhenAnswered);
+    if (noMoreTurns) {
+      loop.onLoop(this::endWhenIdle);
     }
-    return fitting;
+    return checked;
   }
 
   private static TurnResult result(RunningTurn turn, TurnOutcome outcome) {
@@ -448,7 +448,7 @@ final class HostSession {
   }
 
   /** Makes a call inside a turn. */
-  CompletableFuture<Payload> call(RunningTurn turn, CallPort.TurnCallOut out) {
+  CompletableFuture<Payload> call(RunningTurn turn, TurnCallSender.TurnCallOut out) {
     CompletableFuture<Payload> reply = turn.expect(out.index());
     if (!reply.isDone()) {
       TurnCall.Builder message =
@@ -463,7 +463,7 @@ final class HostSession {
       if (!out.argument().getContentType().isEmpty()) {
         message.setPayload(out.argument());
       }
-      outbox.add(HostFrame.newBuilder().setCall(message).build());
+      sendBuffer.add(HostFrame.newBuilder().setCall(message).build());
     }
     return reply;
   }
@@ -485,7 +485,7 @@ final class HostSession {
 
     @Override
     public void onReady() {
-      loop.onLoop(outbox::flush);
+      loop.onLoop(sendBuffer::flush);
     }
 
     @Override
@@ -494,12 +494,12 @@ final class HostSession {
           () -> {
             CallException cause = Statuses.exception(status, trailers);
             LOG.log(System.Logger.Level.DEBUG, "session closed: {0}", cause);
-            end(cause, !registered && hopeless(status));
+            end(cause, !registered && permanent(status));
           });
     }
 
     /** Returns whether the status is a permanent rejection, as opposed to a temporary failure to reach the node. */
-    private static boolean hopeless(Status status) {
+    private static boolean permanent(Status status) {
       return switch (status.getCode()) {
         case FAILED_PRECONDITION, INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED -> true;
         default -> false;

@@ -18,7 +18,7 @@ import java.util.Map;
  * @param drainTimeout how long a drain may take
  */
 public record HostSettings(
-    Access access,
+    ConnectionSettings access,
     String system,
     Map<String, TurnEngine<?, ?>> engines,
     Register registration,

@@ -45,25 +45,25 @@ final class NodeLink implements HostSession.Owner {
     void ended(NodeLink link);
   }
 
-  private final Loop loop;
+  private final IoLoop loop;
   private final String address;
   private final HostSettings settings;
   private final Executor executor;
   private final Executor callbackRunner;
   private final Owner owner;
-  private Link link;
+  private NodeChannel link;
   private HostSession session;
   private Runnable pendingConnect;
   private String problem = "not connected yet";
   private int failures;
   private boolean answered;
   /** The failure reasons that were logged since the last successful session. */
-  private final Set<String> complaints = new HashSet<>();
+  private final Set<String> loggedReasons = new HashSet<>();
   private boolean draining;
-  private boolean over;
+  private boolean finished;
 
   NodeLink(
-      Loop loop,
+      IoLoop loop,
       String address,
       HostSettings settings,
       Executor executor,
@@ -102,14 +102,14 @@ final class NodeLink implements HostSession.Owner {
     pendingConnect = null;
     try {
       if (link == null) {
-        link = new Link(loop, settings.access(), address, false);
+        link = new NodeChannel(loop, settings.access(), address, false);
       }
       link.reconnectNow();
       session = new HostSession(link, settings, executor, callbackRunner, this, owner.credits());
     } catch (IllegalArgumentException e) {
       problem = String.valueOf(e.getMessage());
       owner.failed(this);
-      again(new CallException(ErrorCode.INVALID_ARGUMENT, "INVALID_ADDRESS", problem, RetryAdvice.SAFE), true);
+      scheduleReconnect(new CallException(ErrorCode.INVALID_ARGUMENT, "INVALID_ADDRESS", problem, RetryAdvice.SAFE), true);
       return;
     }
     session.open();
@@ -151,7 +151,7 @@ final class NodeLink implements HostSession.Owner {
   public void sessionReady(HostSession ready) {
     failures = 0;
     problem = null;
-    complaints.clear();
+    loggedReasons.clear();
     LOG.log(
         System.Logger.Level.INFO,
         "connected to {0}, serving {1}",
@@ -161,7 +161,7 @@ final class NodeLink implements HostSession.Owner {
   }
 
   @Override
-  public void sessionEnded(HostSession ended, CallException cause, boolean hopeless) {
+  public void sessionEnded(HostSession ended, CallException cause, boolean permanent) {
     if (ended != session) {
       return;
     }
@@ -172,25 +172,25 @@ final class NodeLink implements HostSession.Owner {
     owner.lost(this, had);
     if (draining) {
       finish();
-    } else if (!hopeless || !owner.refused(this, cause)) {
-      again(cause, hopeless);
+    } else if (!permanent || !owner.refused(this, cause)) {
+      scheduleReconnect(cause, permanent);
     }
   }
 
-  private void again(CallException cause, boolean refused) {
+  private void scheduleReconnect(CallException cause, boolean refused) {
     failures++;
     // Warn once per reason. A node that stays down is logged once, but a new reason, such as a rejected API key, is
     // logged again.
-    System.Logger.Level level = complaints.add(cause.reason()) ? System.Logger.Level.WARNING : System.Logger.Level.DEBUG;
+    System.Logger.Level level = loggedReasons.add(cause.reason()) ? System.Logger.Level.WARNING : System.Logger.Level.DEBUG;
     LOG.log(level, "no session with {0} ({1}); reconnecting", address, cause.getMessage());
-    pendingConnect = loop.later(this::connect, Loop.backoffMs(failures, refused));
+    pendingConnect = loop.later(this::connect, IoLoop.backoffMs(failures, refused));
   }
 
   private void finish() {
-    if (over) {
+    if (finished) {
       return;
     }
-    over = true;
+    finished = true;
     if (link != null) {
       link.close();
     }

@@ -93,7 +93,7 @@ final class OpenTelemetryBridge {
       // Start from the root, because the current context is left over from the thread's previous task.
       Context parent = W3C.extract(Context.root(), turn.getMetadataMap(), ENTRIES);
       if (!traces) {
-        return new Begun(parent);
+        return new ActiveSpan(parent);
       }
       ActorId self = input.self();
       Span span =
@@ -108,14 +108,14 @@ final class OpenTelemetryBridge {
               .setAttribute("callboard.request_id", turn.getRequestId())
               .setAttribute("callboard.attempt", turn.getAttempt())
               .startSpan();
-      return new Begun(parent.with(span));
+      return new ActiveSpan(parent.with(span));
     } catch (Exception | LinkageError e) { // Samplers and processors are user code, and must not fail the turn.
       LOG.log(System.Logger.Level.DEBUG, "failed to start the span of a turn", e);
       return null;
     }
   }
 
-  private record Begun(Context context) implements Telemetry.TurnSpan {
+  private record ActiveSpan(Context context) implements Telemetry.TurnSpan {
     @Override
     public void around(Runnable action) {
       Scope scope = context.makeCurrent();

@@ -48,7 +48,7 @@ record PemFile(String name, String path) {
       }
     }
     if (found.isEmpty()) {
-      throw wrong("contains no certificate (-----BEGIN CERTIFICATE-----)", null);
+      throw error("contains no certificate (-----BEGIN CERTIFICATE-----)", null);
     }
     return found;
   }
@@ -58,7 +58,7 @@ record PemFile(String name, String path) {
       InputStream bytes = new ByteArrayInputStream(block.bytes());
       return (X509Certificate) CertificateFactory.getInstance("X.509").generateCertificate(bytes);
     } catch (CertificateException | IllegalArgumentException e) {
-      throw wrong("contains a malformed certificate", e);
+      throw error("contains a malformed certificate", e);
     }
   }
 
@@ -69,16 +69,16 @@ record PemFile(String name, String path) {
         return key(block);
       }
     }
-    throw wrong("contains no private key (-----BEGIN PRIVATE KEY-----)", null);
+    throw error("contains no private key (-----BEGIN PRIVATE KEY-----)", null);
   }
 
   private PrivateKey key(Block block) {
     // The legacy format marks encryption with a header inside the block.
     if (block.label().startsWith("ENCRYPTED") || block.text().contains("Proc-Type:")) {
-      throw wrong("is encrypted; decrypt it with `openssl pkey -in " + path + "`", null);
+      throw error("is encrypted; decrypt it with `openssl pkey -in " + path + "`", null);
     }
     try {
-      PKCS8EncodedKeySpec spec = new PKCS8EncodedKeySpec(KeyForms.pkcs8(block.label(), block.bytes()));
+      PKCS8EncodedKeySpec spec = new PKCS8EncodedKeySpec(PrivateKeyFormats.pkcs8(block.label(), block.bytes()));
       for (String algorithm : List.of("RSA", "EC")) {
         try {
           return KeyFactory.getInstance(algorithm).generatePrivate(spec);
@@ -88,9 +88,9 @@ record PemFile(String name, String path) {
       }
     } catch (GeneralSecurityException | IllegalArgumentException e) {
       // Omit the cause, because its message could contain key material.
-      throw wrong("contains a malformed key", null);
+      throw error("contains a malformed key", null);
     }
-    throw wrong("contains a key that is malformed, or neither RSA nor EC", null);
+    throw error("contains a key that is malformed, or neither RSA nor EC", null);
   }
 
   private List<Block> blocks() {
@@ -104,19 +104,19 @@ record PemFile(String name, String path) {
 
   private String text() {
     if (!new File(path).exists()) {
-      throw wrong("does not exist", null);
+      throw error("does not exist", null);
     }
     byte[] bytes;
     try (InputStream file = new FileInputStream(path)) {
       bytes = file.readNBytes(BYTES_MAX + 1);
     } catch (IOException e) {
-      throw wrong("cannot be read", e);
+      throw error("cannot be read", e);
     }
     if (bytes.length == 0) {
-      throw wrong("is empty", null);
+      throw error("is empty", null);
     }
     if (bytes.length > BYTES_MAX) {
-      throw wrong("is larger than " + BYTES_MAX + " bytes, which is too large for a PEM file", null);
+      throw error("is larger than " + BYTES_MAX + " bytes, which is too large for a PEM file", null);
     }
     return new String(bytes, charset(bytes));
   }
@@ -128,7 +128,7 @@ record PemFile(String name, String path) {
   }
 
   /** Returns an exception whose message includes the option and the path. */
-  IllegalArgumentException wrong(String what, Exception cause) {
+  IllegalArgumentException error(String what, Exception cause) {
     String why = cause == null ? "" : ": " + cause.getMessage();
     return new IllegalArgumentException(name + ": the file " + path + " " + what + why, cause);
   }

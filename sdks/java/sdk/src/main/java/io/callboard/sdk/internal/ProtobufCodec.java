@@ -88,10 +88,10 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
   }
 
   /** Compares a payload with this message type. Returns empty if the payload would not be parsed as this type. */
-  Optional<ProtoFit> fit(Payload payload) {
+  Optional<ProtoCompatibility> fit(Payload payload) {
     String given = payload.getTypeUrl().substring(payload.getTypeUrl().lastIndexOf('/') + 1);
     boolean parsed = isMessage(payload) && (given.isEmpty() || given.equals(typeName));
-    return parsed ? Optional.of(new ProtoFit(prototype.getDescriptorForType(), payload.getData())) : Optional.empty();
+    return parsed ? Optional.of(new ProtoCompatibility(prototype.getDescriptorForType(), payload.getData())) : Optional.empty();
   }
 
   /** Returns the file that declares the message type. */

@@ -42,7 +42,7 @@ public final class Replies {
    * @param options the call options
    * @param entries the reply metadata
    */
-  public static void tell(CallOptions options, Map<String, String> entries) {
+  public static void notifyListener(CallOptions options, Map<String, String> entries) {
     if (!entries.isEmpty()) {
       options.replyMetadataListener().ifPresent(listener -> listener.accept(entries));
     }

@@ -55,7 +55,7 @@ public final class ResultLimits {
    * @param limits the limits of the session
    * @return the same outcome, or a failure if it exceeds a limit
    */
-  public static TurnOutcome fitting(TurnOutcome outcome, Limits limits) {
+  public static TurnOutcome enforce(TurnOutcome outcome, Limits limits) {
     if (!(outcome instanceof TurnOutcome.Replied replied)) {
       return outcome;
     }
@@ -65,10 +65,10 @@ public final class ResultLimits {
     if (replied.state() != null && tooLarge(replied.state(), limits.getStateBytesMax())) {
       return refused("STATE_TOO_LARGE", "state", size(replied.state()), limits.getStateBytesMax());
     }
-    return replied.workflow() == null ? outcome : fitting(replied, replied.workflow(), limits);
+    return replied.workflow() == null ? outcome : enforce(replied, replied.workflow(), limits);
   }
 
-  private static TurnOutcome fitting(TurnOutcome.Replied replied, Workflow workflow, Limits limits) {
+  private static TurnOutcome enforce(TurnOutcome.Replied replied, Workflow workflow, Limits limits) {
     int payloadMax = limits.getPayloadBytesMax();
     for (Effect effect : workflow.getEffectsList()) {
       if (tooLarge(effect.getPayload(), payloadMax)) {

@@ -69,7 +69,7 @@ final class RetryingCall<R> {
     }
   }
 
-  private final Loop loop;
+  private final IoLoop loop;
   private final OrderedSender<R> sender;
   /** Null for a call that is independent of others. */
   private final Ordering ordering;
@@ -81,7 +81,7 @@ final class RetryingCall<R> {
   private int failures;
   private int attempt;
   private CallException lastFailure;
-  private Consumer<RetryingCall<?>> whenOver = call -> {};
+  private Consumer<RetryingCall<?>> onFinished = call -> {};
   private Runnable cancelAttempt;
   private Runnable cancelTimer;
   private Runnable cancelRetry;
@@ -90,12 +90,12 @@ final class RetryingCall<R> {
   private boolean inFlight;
   private boolean started;
 
-  RetryingCall(Loop loop, String name, long timeoutMs, long ageMs, boolean retry, Sender<R> sender) {
+  RetryingCall(IoLoop loop, String name, long timeoutMs, long ageMs, boolean retry, Sender<R> sender) {
     this(loop, name, timeoutMs, ageMs, retry, (remainingMs, after, done) -> sender.send(remainingMs, done), null);
   }
 
   RetryingCall(
-      Loop loop, String name, long timeoutMs, long ageMs, boolean retry, OrderedSender<R> sender, Ordering ordering) {
+      IoLoop loop, String name, long timeoutMs, long ageMs, boolean retry, OrderedSender<R> sender, Ordering ordering) {
     this.loop = loop;
     this.ordering = ordering;
     this.name = name;
@@ -116,7 +116,7 @@ final class RetryingCall<R> {
       over.accept(this);
       return;
     }
-    whenOver = over;
+    onFinished = over;
     cancelTimer = loop.later(this::expire, Math.max(1, remainingMs()) + GRACE_MS);
     if (ordering == null) {
       attempt("");
@@ -181,7 +181,7 @@ final class RetryingCall<R> {
     lastFailure = error;
     long advisedMs = error.retryAfter().toMillis();
     boolean refused = error.code() != ErrorCode.UNAVAILABLE || error.fromActor();
-    long delayMs = Math.max(Loop.backoffMs(failures, refused), advisedMs);
+    long delayMs = Math.max(IoLoop.backoffMs(failures, refused), advisedMs);
     boolean tooLate =
         advisedMs > 0 && advisedMs >= remainingMs()
             || System.nanoTime() + delayMs * 1_000_000 > horizonNanos;
@@ -251,7 +251,7 @@ final class RetryingCall<R> {
   }
 
   private void finish() {
-    whenOver.accept(this);
+    onFinished.accept(this);
     leaveQueue(false);
     if (cancelTimer != null) {
       cancelTimer.run();

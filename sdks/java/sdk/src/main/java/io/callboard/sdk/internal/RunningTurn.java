@@ -34,10 +34,10 @@ final class RunningTurn {
   /** The {@link System#nanoTime} from which the timeout is counted. */
   private long since = System.nanoTime();
   /** When the node was last notified that the turn is alive. Initially the arrival time. */
-  private long told = since;
+  private long notifiedAt = since;
   private long begun;
-  private boolean begins = true;
-  private boolean beaten;
+  private boolean notStarted = true;
+  private boolean heartbeatSent;
   /** The next time limit whose expiry is logged. */
   private long limitMs;
 
@@ -76,38 +76,38 @@ final class RunningTurn {
 
   /** Records the start of the action. Returns true if the turn waited so long that the node must be notified. */
   synchronized boolean begin() {
-    begins = false;
+    notStarted = false;
     begun = System.nanoTime();
     if (millis(since) <= WAIT_MS_UNNOTICED) {
       return false;
     }
     since = begun;
-    told = begun;
+    notifiedAt = begun;
     return true;
   }
 
   /** Returns true if the turn is still waiting for a thread and a keepalive to the node is due. */
-  synchronized boolean waits() {
-    if (!begins || millis(told) < timeoutMs / 3) {
+  synchronized boolean needsKeepalive() {
+    if (!notStarted || millis(notifiedAt) < timeoutMs / 3) {
       return false;
     }
-    told = System.nanoTime();
+    notifiedAt = System.nanoTime();
     return true;
   }
 
   /** Records a heartbeat from the action. Returns true if it should be sent to the node. */
   synchronized boolean beat() {
-    if (beaten && millis(told) < HEARTBEAT_MS) {
+    if (heartbeatSent && millis(notifiedAt) < HEARTBEAT_MS) {
       return false;
     }
-    beaten = true;
-    told = System.nanoTime();
-    since = told;
+    heartbeatSent = true;
+    notifiedAt = System.nanoTime();
+    since = notifiedAt;
     return true;
   }
 
   synchronized Instant deadline() {
-    return Instant.now().plusMillis(timeoutMs - millis(replies.countsSince(since)));
+    return Instant.now().plusMillis(timeoutMs - millis(replies.timeoutStart(since)));
   }
 
   /**
@@ -121,8 +121,8 @@ final class RunningTurn {
 
   /** Returns the time limit that has expired and was not yet reported, or null if there is none. */
   synchronized Overdue overdue() {
-    since = replies.countsSince(since);
-    if (begins || millis(since) < limitMs) {
+    since = replies.timeoutStart(since);
+    if (notStarted || millis(since) < limitMs) {
       return null;
     }
     boolean ofCaller = limitMs < actionMs && millis(since) < actionMs;

@@ -22,9 +22,9 @@ import java.util.stream.StreamSupport;
 
 /** Makes blocking plain gRPC calls to the current node. */
 public final class ServiceCalls {
-  private final Loop loop = new Loop("callboard-services");
+  private final IoLoop loop = new IoLoop("callboard-services");
   /** Guarded by itself. */
-  private final Nodes<Link> nodes;
+  private final NodeSelector<NodeChannel> nodes;
 
   private volatile boolean closed;
 
@@ -33,9 +33,9 @@ public final class ServiceCalls {
    *
    * @param access the connection settings
    */
-  public ServiceCalls(Access access) {
+  public ServiceCalls(ConnectionSettings access) {
     boolean failover = access.addresses().size() > 1;
-    nodes = new Nodes<>(access.addresses(), address -> new Link(loop, access, address, failover));
+    nodes = new NodeSelector<>(access.addresses(), address -> new NodeChannel(loop, access, address, failover));
   }
 
   /**
@@ -54,7 +54,7 @@ public final class ServiceCalls {
     if (closed) {
       throw new IllegalStateException("the client is closed");
     }
-    Link link;
+    NodeChannel link;
     synchronized (nodes) {
       link = nodes.connection();
     }
@@ -75,7 +75,7 @@ public final class ServiceCalls {
   /** Closes the connections. */
   public void close() {
     closed = true;
-    nodes.each(Link::close);
+    nodes.each(NodeChannel::close);
     loop.close();
   }
 

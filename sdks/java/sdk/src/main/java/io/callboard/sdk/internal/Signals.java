@@ -28,7 +28,7 @@ public final class Signals {
   /** The threads that are in {@code awaitShutdown()}, or were when the signal arrived. */
   private static final Set<Thread> WAITING = new LinkedHashSet<>();
   private static boolean installed;
-  private static boolean asked;
+  private static boolean shutdownRequested;
   private static boolean hasClient;
   /** Set if the hosts drain in a shutdown hook. */
   private static volatile ShutdownHooks otherHooks;
@@ -62,7 +62,7 @@ public final class Signals {
    * Records that the calling thread is waiting for a host to stop. After a signal, the exit is delayed until this
    * thread has finished.
    */
-  public static synchronized void waits() {
+  public static synchronized void beginAwait() {
     // A pool thread outlives its task, so joining it would only time out.
     boolean pooled =
         StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getClassName().startsWith("java.util.concurrent.")));
@@ -72,8 +72,8 @@ public final class Signals {
   }
 
   /** Records that the calling thread has stopped waiting. */
-  public static synchronized void waited() {
-    if (!asked) {
+  public static synchronized void endAwait() {
+    if (!shutdownRequested) {
       WAITING.remove(Thread.currentThread());
     }
   }
@@ -112,7 +112,7 @@ public final class Signals {
    * {@code awaitShutdown()} exits immediately.
    */
   private static synchronized void warn() {
-    if (!asked && !HOSTS.isEmpty()) {
+    if (!shutdownRequested && !HOSTS.isEmpty()) {
       // The log may be closed by now.
       System.err.println("The program is exiting while its host is running: call awaitShutdown() at the end of main, or close() the host first.");
     }
@@ -155,10 +155,10 @@ public final class Signals {
 
   private static void signalled(int number) {
     synchronized (Signals.class) {
-      if (asked) {
+      if (shutdownRequested) {
         Runtime.getRuntime().halt(128 + number);
       }
-      asked = true;
+      shutdownRequested = true;
     }
     LOG.log(System.Logger.Level.INFO, "draining; a second signal exits immediately");
     Thread drain =
@@ -179,7 +179,7 @@ public final class Signals {
   private static void drainAll() {
     List<HostRunner> hosts;
     synchronized (Signals.class) {
-      asked = true;
+      shutdownRequested = true;
       hosts = List.copyOf(HOSTS);
     }
     hosts.forEach(HostRunner::drain);

@@ -3,9 +3,9 @@ package io.callboard.sdk.internal;
 import com.google.protobuf.Message;
 import io.callboard.sdk.ActorSettings.StateVersion;
 import io.callboard.sdk.Codec;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.sdk.internal.json.MediaType;
-import io.callboard.sdk.internal.json.ValueRefusal;
 import io.callboard.type.v1.Payload;
 import java.util.List;
 import java.util.Optional;
@@ -23,16 +23,16 @@ public final class StateCell<S> {
   private final StateVersion version;
   private Payload bytes;
   /** The input for the codec: the bytes after migration, without the version in the content type. Computed lazily. */
-  private Payload shaped;
+  private Payload currentBytes;
   /** The stored value as this codec re-encodes it, which is the baseline for detecting changes. Computed lazily. */
-  private Payload known;
+  private Payload baseline;
   private S value;
   private boolean decoded;
 
   /** A turn's new state, which was encoded and verified to be decodable. */
-  private record Left<S>(Payload shaped, Payload known, S value) {}
+  private record NewState<S>(Payload currentBytes, Payload baseline, S value) {}
 
-  private Left<S> left;
+  private NewState<S> newState;
 
   /**
    * Creates a cell from stored bytes.
@@ -66,15 +66,15 @@ public final class StateCell<S> {
    */
   void load() throws Exception {
     if (!decoded && exists()) {
-      if (shaped == null) {
-        shaped = shaped();
+      if (currentBytes == null) {
+        currentBytes = currentBytes();
       }
-      value = codec.decode(shaped);
+      value = codec.decode(currentBytes);
       decoded = true;
     }
   }
 
-  private Payload shaped() throws Exception {
+  private Payload currentBytes() throws Exception {
     int stored = MediaType.version(bytes.getContentType());
     if (stored > version.number()) {
       throw new IllegalArgumentException(
@@ -91,12 +91,12 @@ public final class StateCell<S> {
     return migrated;
   }
 
-  private Optional<ProtoFit> fit(Payload state) {
+  private Optional<ProtoCompatibility> fit(Payload state) {
     return codec instanceof ProtobufCodec<?> messages ? messages.fit(state) : Optional.empty();
   }
 
   private void requireFit(Payload state, String what) {
-    Optional<String> problem = fit(state).flatMap(ProtoFit::problem);
+    Optional<String> problem = fit(state).flatMap(ProtoCompatibility::problem);
     if (problem.isPresent()) {
       throw new IllegalArgumentException(
           what + ", and the current " + codec.typeName() + " would misread it: " + problem.get()
@@ -118,10 +118,10 @@ public final class StateCell<S> {
     if (!exists()) {
       return;
     }
-    requireFit(shaped, "it was written with another schema");
-    Set<String> names = new TreeSet<>(fit(shaped).map(ProtoFit::unknown).orElse(List.of()));
+    requireFit(currentBytes, "it was written with another schema");
+    Set<String> names = new TreeSet<>(fit(currentBytes).map(ProtoCompatibility::unknown).orElse(List.of()));
     if (codec instanceof JsonCodec<S> json && !json.isNothing()) {
-      names.addAll(json.unknown(shaped));
+      names.addAll(json.unknown(currentBytes));
     }
     if (!names.isEmpty()) {
       throw new IllegalArgumentException(
@@ -134,7 +134,7 @@ public final class StateCell<S> {
   /** Records the baseline for change detection. Must be called before an action can modify the value in place. */
   void expose() {
     if (exists() && codec.mutable()) {
-      known();
+      baseline();
     }
   }
 
@@ -148,7 +148,7 @@ public final class StateCell<S> {
    * @throws IllegalArgumentException if the codec could not decode the bytes again
    */
   Payload changed(S next) {
-    left = null;
+    newState = null;
     if (next == null) {
       if (exists()) {
         throw new IllegalArgumentException("the state cannot be set back to null");
@@ -161,18 +161,18 @@ public final class StateCell<S> {
     Payload written;
     try {
       written = write(next);
-    } catch (ValueRefusal refusal) {
+    } catch (InvalidValueException refusal) {
       throw refusal.named("state");
     }
-    if (exists() && (written.equals(shaped) || written.equals(known()))) {
+    if (exists() && (written.equals(currentBytes) || written.equals(baseline()))) {
       return null;
     }
-    Payload full = exists() ? carried(next, written) : written;
-    if (full.equals(shaped)) {
+    Payload full = exists() ? withUnknownFields(next, written) : written;
+    if (full.equals(currentBytes)) {
       return null;
     }
     S back = readBack(next, codec instanceof JsonCodec<S> ? written : full);
-    left = new Left<>(full, written, back);
+    newState = new NewState<>(full, written, back);
     return full.toBuilder()
         .setContentType(MediaType.versioned(full.getContentType(), version.number()))
         .build();
@@ -182,7 +182,7 @@ public final class StateCell<S> {
   private S readBack(S next, Payload written) {
     try {
       return codec instanceof JsonCodec<S> json ? json.readBack(next, written) : codec.decode(written);
-    } catch (ValueRefusal refusal) {
+    } catch (InvalidValueException refusal) {
       throw refusal.named("state");
     } catch (RuntimeException e) {
       throw new IllegalArgumentException("the state could not be decoded after encoding: " + e.getMessage(), e);
@@ -190,28 +190,28 @@ public final class StateCell<S> {
   }
 
   /** Returns the stored state as this version encodes it, which is the baseline for detecting changes. */
-  private Payload known() {
-    if (known == null) {
+  private Payload baseline() {
+    if (baseline == null) {
       try {
-        known = write(value);
+        baseline = write(value);
       } catch (IllegalArgumentException e) {
         // An earlier version stored a value that this codec refuses to encode. It is still readable, and the turn may
         // fix it.
-        known = shaped;
+        baseline = currentBytes;
       }
     }
-    return known;
+    return baseline;
   }
 
   /** Returns the new state merged with the stored fields that this version does not know. */
   @SuppressWarnings("unchecked") // A protobuf codec's states are messages of its own type.
-  private Payload carried(S next, Payload written) {
+  private Payload withUnknownFields(S next, Payload written) {
     if (codec instanceof JsonCodec<S> json) {
-      return known().equals(shaped) ? written : json.carry(shaped, known, written);
+      return baseline().equals(currentBytes) ? written : json.carry(currentBytes, baseline, written);
     }
     if (codec instanceof ProtobufCodec<?>) {
-      Message carried = ProtobufCodec.carry((Message) value, (Message) next);
-      return carried == next ? written : codec.encode((S) carried);
+      Message merged = ProtobufCodec.carry((Message) value, (Message) next);
+      return merged == next ? written : codec.encode((S) merged);
     }
     return written;
   }
@@ -220,11 +220,11 @@ public final class StateCell<S> {
   void commit(S next, Payload encoded) {
     if (encoded != null) {
       bytes = encoded;
-      shaped = left.shaped();
-      known = left.known();
-      value = left.value();
+      currentBytes = newState.currentBytes();
+      baseline = newState.baseline();
+      value = newState.value();
       decoded = true;
-      left = null;
+      newState = null;
     } else if (exists()) {
       value = next;
       decoded = true;

@@ -26,7 +26,7 @@ public final class Statuses {
   /** Matches the Netty internals that gRPC appends to the message of a failed handshake. */
   private static final Pattern PIPELINE = Pattern.compile("\\s*Channel Pipeline: .*");
   /** Hints for TLS misconfigurations, keyed by a pattern for gRPC's error message. */
-  private static final Map<Pattern, String> WAYS_OUT =
+  private static final Map<Pattern, String> TLS_HINTS =
       Map.of(
           Pattern.compile("Network closed for unknown reason|First received frame was not SETTINGS"),
           "if the node uses TLS, start its address with https://",
@@ -90,15 +90,15 @@ public final class Statuses {
    *
    * @param status how the stream ended
    * @param trailers the trailers
-   * @param letIn whether the node had accepted the stream
+   * @param accepted whether the node had accepted the stream
    * @return the exception
    */
-  static CallException streamLost(Status status, Metadata trailers, boolean letIn) {
+  static CallException streamLost(Status status, Metadata trailers, boolean accepted) {
     CallException cause = exception(status, trailers);
     boolean isFinal =
         switch (status.getCode()) {
           case PERMISSION_DENIED, UNIMPLEMENTED -> true;
-          case UNAUTHENTICATED -> !letIn;
+          case UNAUTHENTICATED -> !accepted;
           default -> false;
         };
     return isFinal
@@ -118,11 +118,11 @@ public final class Statuses {
    *
    * @param status how the stream ended
    * @param trailers the trailers
-   * @param letIn whether the node had accepted the stream
+   * @param accepted whether the node had accepted the stream
    * @return the exception
    */
-  static CallException subscriptionLost(Status status, Metadata trailers, boolean letIn) {
-    boolean tokenEnded = letIn && status.getCode() == Status.Code.UNAUTHENTICATED;
+  static CallException subscriptionLost(Status status, Metadata trailers, boolean accepted) {
+    boolean tokenEnded = accepted && status.getCode() == Status.Code.UNAUTHENTICATED;
     return tokenEnded ? streamLost(status, trailers, true) : exception(status, trailers);
   }
 
@@ -140,8 +140,8 @@ public final class Statuses {
   private static CallException plain(Status status, ErrorCode code) {
     String cause = status.getCause() == null ? "" : " (" + rootMessage(status.getCause()) + ")";
     String text = status.isOk() ? "the server closed the stream" : code.name();
-    String said = status.getDescription() == null ? text : PIPELINE.matcher(status.getDescription()).replaceFirst("");
-    String message = said + cause + wayOut(said + cause);
+    String description = status.getDescription() == null ? text : PIPELINE.matcher(status.getDescription()).replaceFirst("");
+    String message = description + cause + tlsHint(description + cause);
     RetryAdvice advice =
         switch (status.getCode()) {
           // These codes come from a proxy or a lost connection, so the call may have run.
@@ -153,8 +153,8 @@ public final class Statuses {
     return new CallException(known, reason, message, advice);
   }
 
-  private static String wayOut(String message) {
-    return WAYS_OUT.entrySet().stream()
+  private static String tlsHint(String message) {
+    return TLS_HINTS.entrySet().stream()
         .filter(way -> way.getKey().matcher(message).find())
         .map(way -> "; " + way.getValue())
         .findFirst()

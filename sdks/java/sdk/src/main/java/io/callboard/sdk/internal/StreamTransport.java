@@ -29,8 +29,8 @@ final class StreamTransport {
 
   private record Pending(BiConsumer<InvokeResponse, CallException> done) {}
 
-  private final Link link;
-  private final Loop loop;
+  private final NodeChannel link;
+  private final IoLoop loop;
   private final Map<Long, Pending> pending = new HashMap<>();
   private final ArrayDeque<StreamCall> calls = new ArrayDeque<>();
   private final ArrayDeque<Long> cancels = new ArrayDeque<>();
@@ -38,7 +38,7 @@ final class StreamTransport {
   private boolean flushScheduled;
   private long lastStreamId;
 
-  StreamTransport(Link link) {
+  StreamTransport(NodeChannel link) {
     this.link = link;
     this.loop = link.loop();
   }
@@ -107,7 +107,7 @@ final class StreamTransport {
     opened.start(listener, new Metadata());
     opened.request(MESSAGES_AHEAD);
     // Without this timeout, a node that accepts the connection but never responds would block the calls.
-    loop.later(listener::giveUpIfSilent, Link.CONNECT_TIMEOUT_MS);
+    loop.later(listener::cancelIfUnresponsive, NodeChannel.CONNECT_TIMEOUT_MS);
   }
 
   private void closed(ClientCall<?, ?> which, CallException cause) {
@@ -126,21 +126,21 @@ final class StreamTransport {
     private final ClientCall<?, ?> mine;
     private volatile boolean connected;
     /** True once the node has accepted the stream. */
-    private volatile boolean letIn;
+    private volatile boolean accepted;
 
     Listener(ClientCall<?, ?> mine) {
       this.mine = mine;
     }
 
-    void giveUpIfSilent() {
+    void cancelIfUnresponsive() {
       if (!connected) {
-        mine.cancel("no connection within " + Link.CONNECT_TIMEOUT_MS + " ms", null);
+        mine.cancel("no connection within " + NodeChannel.CONNECT_TIMEOUT_MS + " ms", null);
       }
     }
 
     @Override
     public void onHeaders(Metadata headers) {
-      letIn = true;
+      accepted = true;
     }
 
     @Override
@@ -167,7 +167,7 @@ final class StreamTransport {
 
     @Override
     public void onClose(Status status, Metadata trailers) {
-      loop.onLoop(() -> closed(mine, Statuses.streamLost(status, trailers, letIn)));
+      loop.onLoop(() -> closed(mine, Statuses.streamLost(status, trailers, accepted)));
     }
   }
 }

@@ -23,30 +23,30 @@ public final class StreamingCall<P> {
   private static final int ITEMS_AHEAD = 16;
 
   /** An item or a failure. {@code ended} is true if the node closed the stream normally. */
-  private record Heard<P>(P item, RuntimeException failure, boolean ended) {}
+  private record Event<P>(P item, RuntimeException failure, boolean ended) {}
 
-  private final Loop loop;
-  private final Consumer<StreamingCall<?>> whenOver;
-  private final BlockingQueue<Heard<P>> heard = new LinkedBlockingQueue<>();
+  private final IoLoop loop;
+  private final Consumer<StreamingCall<?>> onFinished;
+  private final BlockingQueue<Event<P>> received = new LinkedBlockingQueue<>();
   private volatile CompletableFuture<Void> opening;
   /** The latest attempt. Accessed only on the event loop. */
   private ClientCall<?, P> call;
 
-  StreamingCall(Loop loop, Consumer<StreamingCall<?>> whenOver) {
+  StreamingCall(IoLoop loop, Consumer<StreamingCall<?>> onFinished) {
     this.loop = loop;
-    this.whenOver = whenOver;
+    this.onFinished = onFinished;
   }
 
   /**
    * Sets the future of the connection attempts, which completes when the first item arrives. Its failure is passed to
    * the reader.
    */
-  void opensBy(CompletableFuture<Void> attempts) {
+  void setAttempts(CompletableFuture<Void> attempts) {
     opening = attempts;
     attempts.whenComplete(
         (none, error) -> {
           if (error instanceof RuntimeException failure) {
-            heard.add(new Heard<>(null, failure, false));
+            received.add(new Event<>(null, failure, false));
           }
         });
   }
@@ -64,7 +64,7 @@ public final class StreamingCall<P> {
               begun = true;
               loop.onLoop(() -> done.accept(null, null));
             }
-            heard.add(new Heard<>(item, null, false));
+            received.add(new Event<>(item, null, false));
           }
 
           @Override
@@ -72,7 +72,7 @@ public final class StreamingCall<P> {
             // If the stream has already delivered its end item, this entry is never read.
             CallException cause = Statuses.exception(status, trailers);
             if (begun) {
-              heard.add(new Heard<>(null, cause, status.isOk()));
+              received.add(new Event<>(null, cause, status.isOk()));
             } else {
               loop.onLoop(() -> done.accept(null, cause));
             }
@@ -84,7 +84,7 @@ public final class StreamingCall<P> {
 
   /** Waits for the next item of a stream that marks its last item explicitly. */
   P take() throws InterruptedException {
-    return item(heard.take());
+    return item(received.take());
   }
 
   /**
@@ -94,11 +94,11 @@ public final class StreamingCall<P> {
    * @throws InterruptedException if the thread is interrupted
    */
   public P takeOrEnd() throws InterruptedException {
-    Heard<P> next = heard.take();
+    Event<P> next = received.take();
     return next.ended() ? null : item(next);
   }
 
-  private P item(Heard<P> next) {
+  private P item(Event<P> next) {
     if (next.failure() != null) {
       throw next.failure();
     }
@@ -109,9 +109,9 @@ public final class StreamingCall<P> {
   /** Cancels the call if it is still running. A waiting reader receives an exception. */
   public void close() {
     String message = "the client was closed before the stream had ended; its action may have run";
-    heard.add(new Heard<>(null, new CallException(ErrorCode.CANCELLED, "CLIENT_CLOSED", message, RetryAdvice.SAME_ID), false));
+    received.add(new Event<>(null, new CallException(ErrorCode.CANCELLED, "CLIENT_CLOSED", message, RetryAdvice.SAME_ID), false));
     opening.cancel(true);
-    whenOver.accept(this);
+    onFinished.accept(this);
     loop.onLoop(
         () -> {
           if (call != null) {

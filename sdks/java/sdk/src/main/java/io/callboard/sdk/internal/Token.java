@@ -23,12 +23,12 @@ public final class Token extends CallCredentials {
   /** The value of the authorization header; null if the token comes from a function. */
   private final String header;
   private final Callable<String> function;
-  private final Executor asking;
+  private final Executor executor;
 
-  private Token(String header, Callable<String> function, Executor asking) {
+  private Token(String header, Callable<String> function, Executor executor) {
     this.header = header;
     this.function = function;
-    this.asking = asking;
+    this.executor = executor;
   }
 
   /**
@@ -51,7 +51,7 @@ public final class Token extends CallCredentials {
    */
   public static Token of(Callable<String> function) {
     ClassLoader loader = Thread.currentThread().getContextClassLoader();
-    ThreadPoolExecutor asking =
+    ThreadPoolExecutor executor =
         new ThreadPoolExecutor(
             1,
             1,
@@ -65,8 +65,8 @@ public final class Token extends CallCredentials {
               return thread;
             });
     // The idle thread exits by itself, so the executor needs no shutdown.
-    asking.allowCoreThreadTimeOut(true);
-    return new Token(null, function, asking);
+    executor.allowCoreThreadTimeOut(true);
+    return new Token(null, function, executor);
   }
 
   @Override
@@ -77,14 +77,14 @@ public final class Token extends CallCredentials {
     }
     try {
       // The call's own executor is the event loop, which must not run user code.
-      asking.execute(() -> ask(applier));
+      executor.execute(() -> fetchToken(applier));
     } catch (RejectedExecutionException e) {
       applier.fail(
           Status.RESOURCE_EXHAUSTED.withDescription(WAITING_MAX + " calls are already waiting for the token function"));
     }
   }
 
-  private void ask(MetadataApplier applier) {
+  private void fetchToken(MetadataApplier applier) {
     String text;
     try {
       text = function.call();

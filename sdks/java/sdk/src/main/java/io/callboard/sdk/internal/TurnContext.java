@@ -13,7 +13,7 @@ import io.callboard.sdk.Codec;
 import io.callboard.sdk.Context;
 import io.callboard.sdk.FencingToken;
 import io.callboard.sdk.Reply;
-import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import java.time.Duration;
 import java.time.Instant;
@@ -32,7 +32,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 public final class TurnContext<S> implements Context<S> {
   private final TurnInput input;
   /** Detects state changes in a read-only action; null for other actions. */
-  private final ReadWatch reads;
+  private final ReadOnlyChangeDetector reads;
   private final AtomicInteger callIndex = new AtomicInteger();
   private final Codec<S> codec;
   private final boolean mutable;
@@ -42,13 +42,13 @@ public final class TurnContext<S> implements Context<S> {
   private Map<String, String> changedTags;
   private final TurnOutputs outputs;
   /** Generates request ids during a saga step; null otherwise. */
-  private CallNames names;
-  private Before<S> before;
+  private SagaCallIds names;
+  private Snapshot<S> before;
   /** The encoded state from before a read-only action accessed it; null if the turn is not checked. */
-  private Payload shown;
+  private Payload stateBeforeRead;
   private volatile boolean ended;
 
-  TurnContext(TurnInput input, Telemetry.TurnSpan span, S state, ReadWatch reads, Codec<S> codec, TimerRules timers) {
+  TurnContext(TurnInput input, Telemetry.TurnSpan span, S state, ReadOnlyChangeDetector reads, Codec<S> codec, TimerRules timers) {
     this.input = input;
     this.state = state;
     this.reads = reads;
@@ -72,9 +72,9 @@ public final class TurnContext<S> implements Context<S> {
   }
 
   /** Warns if a read-only action modified the state. */
-  void endWatch() {
-    if (shown != null) {
-      reads.after(input, codec, state, shown);
+  void checkUnchanged() {
+    if (stateBeforeRead != null) {
+      reads.after(input, codec, state, stateBeforeRead);
     }
   }
 
@@ -94,7 +94,7 @@ public final class TurnContext<S> implements Context<S> {
   // === saga steps ===
 
   /** A snapshot of the turn's changes at the start of a step. */
-  private record Before<S>(
+  private record Snapshot<S>(
       S state, Payload bytes, boolean replaced, Map<String, String> tags, Workflow.Builder outputs) {}
 
   /**
@@ -102,12 +102,12 @@ public final class TurnContext<S> implements Context<S> {
    *
    * @param names generates the request ids of the step's calls
    */
-  public void beginStep(CallNames names) {
+  public void beginStep(SagaCallIds names) {
     checkWritable();
     // The step may modify a mutable state in place, so snapshot it as bytes.
     Payload bytes = mutable && state != null ? codec.encode(state) : null;
     Map<String, String> tags = changedTags == null ? null : new HashMap<>(changedTags);
-    before = new Before<>(state, bytes, replaced, tags, outputs.copy());
+    before = new Snapshot<>(state, bytes, replaced, tags, outputs.copy());
     this.names = names;
   }
 
@@ -180,7 +180,7 @@ public final class TurnContext<S> implements Context<S> {
 
   @Override
   public String idempotencyKey() {
-    return names == null ? metadata().getOrDefault(CallNames.KEY_ENTRY, requestId()) : names.key();
+    return names == null ? metadata().getOrDefault(SagaCallIds.KEY_ENTRY, requestId()) : names.key();
   }
 
   @Override
@@ -217,7 +217,7 @@ public final class TurnContext<S> implements Context<S> {
   public S state() {
     checkOpen();
     if (!handedOut && reads != null) {
-      shown = reads.before(input, codec, state);
+      stateBeforeRead = reads.before(input, codec, state);
     }
     handedOut = true;
     return state;
@@ -341,7 +341,7 @@ public final class TurnContext<S> implements Context<S> {
   }
 
   /** A call in flight, with the generator and index that produced its request id. */
-  private record Sent(CompletableFuture<Payload> reply, CallNames names, int number) {
+  private record Sent(CompletableFuture<Payload> reply, SagaCallIds names, int number) {
     /** Records the failure, so that a retry of the saga step uses a new request id if necessary. */
     void failed(Throwable cause) {
       if (names != null) {
@@ -395,7 +395,7 @@ public final class TurnContext<S> implements Context<S> {
     input.token().throwIfCancelled();
     ActorId full =
         target.system().isEmpty() ? new ActorId(self().system(), target.type(), target.key()) : target;
-    Payload payload = ValueRefusal.encode(action.input(), argument, "argument");
+    Payload payload = InvalidValueException.encode(action.input(), argument, "argument");
     CallException tooLarge = ResultLimits.ofArgument(payload, input.payloadBytesMax(), full + " " + action.name());
     if (tooLarge != null) {
       return new Sent(CompletableFuture.failedFuture(tooLarge), null, 0);
@@ -405,11 +405,11 @@ public final class TurnContext<S> implements Context<S> {
     int number = names == null ? index : names.next();
     if (names != null) {
       metadata = new HashMap<>(metadata);
-      metadata.put(CallNames.KEY_ENTRY, names.key() + "/" + number);
+      metadata.put(SagaCallIds.KEY_ENTRY, names.key() + "/" + number);
     }
-    String id = names == null ? CallNames.own(input, number) : names.id(number);
-    CallPort.TurnCallOut call =
-        new CallPort.TurnCallOut(
+    String id = names == null ? SagaCallIds.nestedCallId(input, number) : names.id(number);
+    TurnCallSender.TurnCallOut call =
+        new TurnCallSender.TurnCallOut(
             index, full, action.name(), payload, options.timeout().orElse(Duration.ZERO), metadata, id);
     return new Sent(input.calls().call(call), names, number);
   }

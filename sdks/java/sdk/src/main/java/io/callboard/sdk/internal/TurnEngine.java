@@ -9,8 +9,8 @@ import io.callboard.sdk.Codec;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.Kind;
 import io.callboard.sdk.Reply;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.sdk.internal.json.JsonCodec;
-import io.callboard.sdk.internal.json.ValueRefusal;
 import io.callboard.type.v1.CallError;
 import io.callboard.type.v1.Payload;
 import io.callboard.type.v1.Retry;
@@ -39,7 +39,7 @@ public final class TurnEngine<A, S> {
   private final ActorDefinition<A, S> definition;
   private final ActorSettings settings;
   private final Supplier<? extends Actor<S>> actors;
-  private final ReadWatch reads = new ReadWatch();
+  private final ReadOnlyChangeDetector reads = new ReadOnlyChangeDetector();
   private final TimerRules timers;
 
   private TurnEngine(
@@ -235,7 +235,7 @@ public final class TurnEngine<A, S> {
       context.end();
       Payload reply = payload(binding, input, context, answer);
       if (binding.readOnly() || input.turn().getReadOnly()) {
-        context.endWatch();
+        context.checkUnchanged();
         cell.discard();
         return new TurnOutcome.Replied(reply, null, null, null);
       }
@@ -263,7 +263,7 @@ public final class TurnEngine<A, S> {
       return context.outputs().next(answer.next(), binding.action());
     }
     O value = answer == null ? null : answer.value();
-    return value == null ? Payload.getDefaultInstance() : ValueRefusal.encode(binding.action().output(), value, "reply");
+    return value == null ? Payload.getDefaultInstance() : InvalidValueException.encode(binding.action().output(), value, "reply");
   }
 
   private TurnOutcome failed(
@@ -280,7 +280,7 @@ public final class TurnEngine<A, S> {
         && cause.getCause() != null) {
       cause = cause.getCause();
     }
-    String why = cause instanceof ValueRefusal ? cause.getMessage() : named(cause);
+    String why = cause instanceof InvalidValueException ? cause.getMessage() : named(cause);
     if (cause instanceof CallException error) {
       boolean declared = error.fromActor() && !error.crashed();
       if (declared || !error.reason().equals(BAD_ARGUMENT)) {
@@ -289,7 +289,7 @@ public final class TurnEngine<A, S> {
       // Passing this reason on would wrongly tell the caller that nothing ran and that its own argument is invalid.
       why = "a call that was rejected with " + BAD_ARGUMENT + ": " + error.getMessage();
     }
-    String missing = cause instanceof NullPointerException ? MissingMembers.in(argument) : "";
+    String missing = cause instanceof NullPointerException ? NullFields.in(argument) : "";
     CallError error =
         CallError.newBuilder()
             .setCode(ErrorCode.INTERNAL.number())

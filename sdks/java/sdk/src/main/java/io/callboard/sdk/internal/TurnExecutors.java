@@ -21,7 +21,7 @@ public final class TurnExecutors {
     // container.
     ClassLoader loader = Thread.currentThread().getContextClassLoader();
     ExecutorService virtual = virtualThreads();
-    return virtual != null ? new Loaded(virtual, loader) : new Loaded(new GrowingPool(threads, blockedMax), loader);
+    return virtual != null ? new ClassLoaderExecutor(virtual, loader) : new ClassLoaderExecutor(new GrowingPool(threads, blockedMax), loader);
   }
 
   /**
@@ -41,11 +41,11 @@ public final class TurnExecutors {
   }
 
   /** Sets the context class loader before each task, in case an earlier task changed it. */
-  private static final class Loaded extends java.util.concurrent.AbstractExecutorService {
+  private static final class ClassLoaderExecutor extends java.util.concurrent.AbstractExecutorService {
     private final ExecutorService threads;
     private final ClassLoader loader;
 
-    Loaded(ExecutorService threads, ClassLoader loader) {
+    ClassLoaderExecutor(ExecutorService threads, ClassLoader loader) {
       this.threads = threads;
       this.loader = loader;
     }

@@ -32,7 +32,7 @@ public record TurnInput(
     Supplier<Instant> deadline,
     InstantSource clock,
     TurnToken token,
-    CallPort calls,
+    TurnCallSender calls,
     Executor executor,
     Runnable alive,
     int payloadBytesMax,

@@ -12,7 +12,7 @@ import io.callboard.sdk.Channel;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.Reply;
 import io.callboard.sdk.RetryAdvice;
-import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import java.time.Duration;
 import java.time.Instant;
@@ -39,33 +39,33 @@ final class TurnOutputs {
 
   void tell(ActorCall<?, ?> call, Duration delay, Instant at) {
     Effect.Builder effect = effect(call, delay, at).setTarget(Wire.actorId(call.target(), input.self().system()));
-    some().addEffects(effect);
+    workflowBuilder().addEffects(effect);
   }
 
   void setTimer(String name, ActorCall<?, ?> call, Duration delay, Instant at) {
     timers.checkCall(name, input.self(), call);
     Effect.Builder effect = effect(call, delay, at);
-    some().addTimers(TimerChange.newBuilder().setName(name).setCall(effect));
+    workflowBuilder().addTimers(TimerChange.newBuilder().setName(name).setCall(effect));
   }
 
   void cancelTimer(String name) {
     timers.checkName(name);
-    checkRoom();
-    some().addTimers(TimerChange.newBuilder().setName(name));
+    checkCapacity();
+    workflowBuilder().addTimers(TimerChange.newBuilder().setName(name));
   }
 
   private <I> Effect.Builder effect(ActorCall<I, ?> call, Duration delay, Instant at) {
     if (delay.isNegative()) {
       throw new IllegalArgumentException("a delay must not be negative, got " + delay);
     }
-    checkRoom();
+    checkCapacity();
     Effect.Builder effect =
         Effect.newBuilder()
             .setAction(call.action().name())
             .setDelayMs(delay.toMillis())
             .setDueAtMs(at == null ? 0 : at.toEpochMilli())
             .putAllMetadata(traced(call.metadata()));
-    Payload payload = ValueRefusal.encode(call.action().input(), call.argument(), "argument");
+    Payload payload = InvalidValueException.encode(call.action().input(), call.argument(), "argument");
     if (!payload.getContentType().isEmpty()) {
       effect.setPayload(payload);
     }
@@ -73,24 +73,24 @@ final class TurnOutputs {
   }
 
   <T> void broadcast(Channel<T> channel, T message, Map<String, String> metadata) {
-    checkRoom();
-    some().addBroadcasts(
+    checkCapacity();
+    workflowBuilder().addBroadcasts(
         Broadcast.newBuilder()
             .setChannel(channel.name())
-            .setPayload(ValueRefusal.encode(channel.codec(), message, "message"))
+            .setPayload(InvalidValueException.encode(channel.codec(), message, "message"))
             .putAllMetadata(traced(metadata)));
   }
 
   void checkpoint() {
-    some().setCheckpoint(true);
+    workflowBuilder().setCheckpoint(true);
   }
 
   void deactivate() {
-    some().setDeactivate(true);
+    workflowBuilder().setDeactivate(true);
   }
 
   void delete() {
-    some().setDelete(true);
+    workflowBuilder().setDelete(true);
   }
 
   /** Records a pipe or forward. Returns the next actor's argument for a pipe, and an empty payload for a forward. */
@@ -101,15 +101,15 @@ final class TurnOutputs {
             .setAction(next.call().action().name());
     if (next.forwards()) {
       checkSameInput(next.call().action(), running);
-      some().setForward(call);
+      workflowBuilder().setForward(call);
       return Payload.getDefaultInstance();
     }
-    some().setPipe(call);
+    workflowBuilder().setPipe(call);
     return encoded(next.call());
   }
 
   private static <I> Payload encoded(ActorCall<I, ?> call) {
-    return ValueRefusal.encode(call.action().input(), call.argument(), "argument");
+    return InvalidValueException.encode(call.action().input(), call.argument(), "argument");
   }
 
   private static void checkSameInput(Action<?, ?> next, Action<?, ?> running) {
@@ -139,14 +139,14 @@ final class TurnOutputs {
     return workflow == null ? null : workflow.build();
   }
 
-  private Workflow.Builder some() {
+  private Workflow.Builder workflowBuilder() {
     if (workflow == null) {
       workflow = Workflow.newBuilder();
     }
     return workflow;
   }
 
-  private void checkRoom() {
+  private void checkCapacity() {
     if (workflow != null
         && workflow.getEffectsCount() + workflow.getBroadcastsCount() + workflow.getTimersCount() >= OUTPUTS_MAX) {
       throw new CallException(

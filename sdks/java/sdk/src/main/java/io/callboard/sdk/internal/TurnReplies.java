@@ -23,8 +23,8 @@ public final class TurnReplies {
   private volatile Map<String, String> metadata = Map.of();
   private long window;
   private volatile boolean begun;
-  private volatile boolean held;
-  private volatile long movedAt;
+  private volatile boolean blocked;
+  private volatile long lastMessageAt;
 
   /**
    * Creates the instance for one turn.
@@ -73,15 +73,15 @@ public final class TurnReplies {
   synchronized void send(Payload payload) {
     try {
       while (window <= 0 && !token.isCancelled()) {
-        held = true;
+        blocked = true;
         wait();
       }
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
       throw new CancellationException("interrupted while waiting for the reader");
     } finally {
-      movedAt = System.nanoTime();
-      held = false;
+      lastMessageAt = System.nanoTime();
+      blocked = false;
     }
     token.throwIfCancelled();
     window -= payload.getData().size() + MESSAGE_COST;
@@ -92,12 +92,12 @@ public final class TurnReplies {
       metadata = Map.of();
     }
     // In the test kit, the reader blocks inside accept().
-    held = true;
+    blocked = true;
     try {
       reader.accept(message.build());
     } finally {
-      movedAt = System.nanoTime();
-      held = false;
+      lastMessageAt = System.nanoTime();
+      blocked = false;
     }
   }
 
@@ -117,10 +117,10 @@ public final class TurnReplies {
    * @param since when it would have started without messages, by {@link System#nanoTime}
    * @return a time by the same clock
    */
-  public long countsSince(long since) {
-    if (held) {
+  public long timeoutStart(long since) {
+    if (blocked) {
       return System.nanoTime();
     }
-    return begun && movedAt - since > 0 ? movedAt : since;
+    return begun && lastMessageAt - since > 0 ? lastMessageAt : since;
   }
 }

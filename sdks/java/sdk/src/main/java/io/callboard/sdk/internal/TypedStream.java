@@ -73,9 +73,9 @@ public final class TypedStream<O> implements ActionStream<O> {
   private void take(StreamActionResponse item) {
     if (item.hasMessage()) {
       ahead = item.getMessage();
-      Replies.tell(options, ahead.getMetadataMap());
+      Replies.notifyListener(options, ahead.getMetadataMap());
     } else if (item.hasEnd()) {
-      Replies.tell(options, item.getEnd().getMetadataMap());
+      Replies.notifyListener(options, item.getEnd().getMetadataMap());
       close();
     }
   }

@@ -177,7 +177,7 @@ public final class Wire {
               .setName(binding.action().name())
               .setInputType(binding.action().input().typeName())
               .setOutputType(binding.action().output().typeName())
-              .setStreaming(binding.handler() instanceof Streaming)
+              .setStreaming(binding.handler() instanceof StreamingAdapter)
               .setReadOnly(binding.readOnly())
               .setInternal(InternalActions.isInternal(type, settings, binding.action().name()))
               .setSpeculationOff(binding.speculationOff());

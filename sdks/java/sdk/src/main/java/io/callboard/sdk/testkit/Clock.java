@@ -6,11 +6,11 @@ import java.time.InstantSource;
 
 /** The simulated clock of a test kit. It advances only when the test calls {@link #advance}. */
 public final class Clock implements InstantSource {
-  private final World world;
+  private final TestEnvironment environment;
   private Instant now = Instant.parse("2026-01-01T00:00:00Z");
 
-  Clock(World world) {
-    this.world = world;
+  Clock(TestEnvironment environment) {
+    this.environment = environment;
   }
 
   /** Returns the current simulated time, which is the time that actions see. */
@@ -33,6 +33,6 @@ public final class Clock implements InstantSource {
     if (duration.isNegative()) {
       throw new IllegalArgumentException("the clock cannot move backwards: " + duration);
     }
-    world.advance(now.plus(duration));
+    environment.advance(now.plus(duration));
   }
 }

@@ -111,14 +111,14 @@ final class NodeLimits {
 
   /** Returns the outcome, or the error with which a host or node would discard the turn. */
   static TurnOutcome checked(TurnOutcome outcome, Map<String, String> replyMetadata) {
-    TurnOutcome fitting = ResultLimits.fitting(outcome, SIZES);
+    TurnOutcome checked = ResultLimits.enforce(outcome, SIZES);
     try {
       checkMetadata(replyMetadata);
-      if (fitting instanceof TurnOutcome.Replied replied) {
+      if (checked instanceof TurnOutcome.Replied replied) {
         checkTags(replied.tags() == null ? Map.of() : replied.tags());
         checkSideEffects(replied.workflow() == null ? Workflow.getDefaultInstance() : replied.workflow());
       }
-      return fitting instanceof TurnOutcome.Failed failed ? withoutRetry(failed) : fitting;
+      return checked instanceof TurnOutcome.Failed failed ? withoutRetry(failed) : checked;
     } catch (CallException e) {
       return new TurnOutcome.Failed(Wire.refusal(e.code(), e.reason(), e.getMessage()), null);
     }

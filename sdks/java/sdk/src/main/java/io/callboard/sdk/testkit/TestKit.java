@@ -16,8 +16,8 @@ import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.TurnEngine;
 import io.callboard.sdk.internal.TypedStream;
 import io.callboard.sdk.internal.Wire;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.sdk.internal.json.MediaType;
-import io.callboard.sdk.internal.json.ValueRefusal;
 import io.callboard.type.v1.Payload;
 import java.nio.file.Path;
 import java.util.List;
@@ -39,18 +39,18 @@ import java.util.function.Supplier;
  * @param <S> the type of the actor's state
  */
 public final class TestKit<S> implements Caller {
-  private final World world;
-  private final Life<S> life;
+  private final TestEnvironment environment;
+  private final SimulatedActor<S> actor;
 
-  TestKit(World world, Life<S> life) {
-    this.world = world;
-    this.life = life;
+  TestKit(TestEnvironment environment, SimulatedActor<S> actor) {
+    this.environment = environment;
+    this.actor = actor;
   }
 
-  private static <S> TestKit<S> in(World world, TurnEngine<?, S> engine, String key) {
+  private static <S> TestKit<S> in(TestEnvironment environment, TurnEngine<?, S> engine, String key) {
     NodeLimits.checkType(engine);
     ActorId self = new ActorId(Wire.DEFAULT_SYSTEM, engine.definition().name(), key);
-    return new TestKit<>(world, world.put(new Life<>(world, engine, self)));
+    return new TestKit<>(environment, environment.put(new SimulatedActor<>(environment, engine, self)));
   }
 
   /**
@@ -62,7 +62,7 @@ public final class TestKit<S> implements Caller {
    * @return the kit
    */
   public static <S> TestKit<S> of(Supplier<? extends Actor<S>> actors, String key) {
-    return in(new World(), TurnEngine.of(actors), key);
+    return in(new TestEnvironment(), TurnEngine.of(actors), key);
   }
 
   /**
@@ -89,9 +89,9 @@ public final class TestKit<S> implements Caller {
   @SuppressWarnings("unchecked") // The environment has one actor per id, created with this type's engine.
   public <T> TestKit<T> add(Supplier<? extends Actor<T>> actors, String key) {
     TurnEngine<?, T> other = TurnEngine.of(actors);
-    world.add(other);
-    Life<T> found = (Life<T>) world.life(new ActorId(Wire.DEFAULT_SYSTEM, other.definition().name(), key));
-    return new TestKit<>(world, found);
+    environment.add(other);
+    SimulatedActor<T> found = (SimulatedActor<T>) environment.actor(new ActorId(Wire.DEFAULT_SYSTEM, other.definition().name(), key));
+    return new TestKit<>(environment, found);
   }
 
   /**
@@ -134,7 +134,7 @@ public final class TestKit<S> implements Caller {
    * @throws CallException if the action fails; if the action threw an unexpected exception, that is the cause
    */
   public <I, O> O call(Action<I, O> action, I argument, TestCall how) {
-    return Replies.decode(life.self(), action, answer(action, argument, how, Recipient.NONE, CallOptions.DEFAULT));
+    return Replies.decode(actor.self(), action, answer(action, argument, how, Recipient.NONE, CallOptions.DEFAULT));
   }
 
   /**
@@ -157,33 +157,33 @@ public final class TestKit<S> implements Caller {
   }
 
   private <I, O> ActionStream<O> read(Action<I, O> action, I argument, TestCall how, CallOptions options) {
-    return new TypedStream<>(new KitStream(reader -> answer(action, argument, how, reader, options)), life.self(), action, options);
+    return new TypedStream<>(new KitStream(reader -> answer(action, argument, how, reader, options)), actor.self(), action, options);
   }
 
   private <I> Payload answer(Action<I, ?> action, I argument, TestCall how, Recipient recipient, CallOptions options) {
     if (how.caller() == null) {
-      NodeLimits.checkPublic(life.engine(), action.name());
+      NodeLimits.checkPublic(actor.engine(), action.name());
     }
     if (recipient.windowBytes() == 0) {
-      life.refuseStream(action.name());
+      actor.rejectIfStreaming(action.name());
     }
-    Payload argumentBytes = ValueRefusal.encode(action.input(), argument, "argument");
-    String requestId = how.requestId() == null ? RequestIds.next(world.clock.millis()) : how.requestId();
-    NodeLimits.checkCall(life.self(), argumentBytes, how.metadata(), requestId);
-    Payload reply = life.answer(action.name(), argumentBytes, requestId, how, true, recipient, options.timeout().orElse(TurnRunner.DEFAULT));
-    world.stubs.throwMissing();
+    Payload argumentBytes = InvalidValueException.encode(action.input(), argument, "argument");
+    String requestId = how.requestId() == null ? RequestIds.next(environment.clock.millis()) : how.requestId();
+    NodeLimits.checkCall(actor.self(), argumentBytes, how.metadata(), requestId);
+    Payload reply = actor.answer(action.name(), argumentBytes, requestId, how, true, recipient, options.timeout().orElse(TurnRunner.DEFAULT));
+    environment.stubs.throwMissing();
     return reply;
   }
 
   @Override
   public <I, O> O call(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    Payload reply = answer(action, argument, how(target, options), entries -> Replies.tell(options, entries), options);
-    return Replies.decode(life.self(), action, reply);
+    Payload reply = answer(action, argument, how(target, options), entries -> Replies.notifyListener(options, entries), options);
+    return Replies.decode(actor.self(), action, reply);
   }
 
   private TestCall how(ActorId target, CallOptions options) {
-    if (!target.type().equals(life.self().type()) || !target.key().equals(life.self().key())) {
-      throw new IllegalArgumentException("this kit runs " + life.self() + ", not " + target);
+    if (!target.type().equals(actor.self().type()) || !target.key().equals(actor.self().key())) {
+      throw new IllegalArgumentException("this kit runs " + actor.self() + ", not " + target);
     }
     TestCall how = TestCall.plain().withMetadata(options.metadata());
     return options.idempotencyKey().map(how::withRequestId).orElse(how);
@@ -208,19 +208,19 @@ public final class TestKit<S> implements Caller {
    * @throws IllegalArgumentException if the file is not a recording, or has no turn of the kit's actor type
    */
   public Played play(Path file) {
-    return new Player(world, life.engine()).play(file);
+    return new Replayer(environment, actor.engine()).play(file);
   }
 
   // === lifecycle ===
 
   /** Deactivates the actor, as an idle timeout does. The next call activates it from the committed state. */
   public void deactivate() {
-    life.deactivate();
+    actor.deactivate();
   }
 
   /** Simulates a crash: deactivates the actor and activates it again from the committed state. */
   public void restart() {
-    life.restart();
+    actor.restart();
   }
 
   // === side effects ===
@@ -230,8 +230,8 @@ public final class TestKit<S> implements Caller {
    * {@link Clock#advance} also does this.
    */
   public void deliver() {
-    world.deliver();
-    world.stubs.throwMissing();
+    environment.deliver();
+    environment.stubs.throwMissing();
   }
 
   /**
@@ -242,9 +242,9 @@ public final class TestKit<S> implements Caller {
    * @param <T> the type of the message
    */
   public <T> void publish(Channel<T> channel, T message) {
-    Payload payload = ValueRefusal.encode(channel.codec(), message, "message");
+    Payload payload = InvalidValueException.encode(channel.codec(), message, "message");
     NodeLimits.checkMessage(channel.name(), payload, Map.of());
-    world.say(null, channel.name(), payload, Map.of());
+    environment.publish(null, channel.name(), payload, Map.of());
     deliver();
   }
 
@@ -255,7 +255,7 @@ public final class TestKit<S> implements Caller {
    * @return this kit
    */
   public TestKit<S> inject(Function<Effect, Fault> faults) {
-    world.faults = Objects.requireNonNull(faults, "faults");
+    environment.faults = Objects.requireNonNull(faults, "faults");
     return this;
   }
 
@@ -267,7 +267,7 @@ public final class TestKit<S> implements Caller {
    * @return the state, or the initial state if none is committed
    */
   public S state() {
-    return life.engine().read(life.engine().cell(life.state()));
+    return actor.engine().read(actor.engine().cell(actor.state()));
   }
 
   /**
@@ -276,7 +276,7 @@ public final class TestKit<S> implements Caller {
    * @return false for an actor that no turn has changed
    */
   public boolean hasState() {
-    return !life.state().getContentType().isEmpty();
+    return !actor.state().getContentType().isEmpty();
   }
 
   /**
@@ -287,7 +287,7 @@ public final class TestKit<S> implements Caller {
    */
   public TestKit<S> withState(S state) {
     Payload written = definition().state().encode(Objects.requireNonNull(state, "state"));
-    int version = life.engine().settings().version().number();
+    int version = actor.engine().settings().version().number();
     return withStored(
         written.toBuilder().setContentType(MediaType.versioned(written.getContentType(), version)).build());
   }
@@ -314,7 +314,7 @@ public final class TestKit<S> implements Caller {
    * @return this kit
    */
   public TestKit<S> withStored(Payload state) {
-    life.state(state);
+    actor.state(state);
     return this;
   }
 
@@ -324,7 +324,7 @@ public final class TestKit<S> implements Caller {
    * @return the bytes and their content type; the content type is empty if there is no state
    */
   public Payload stored() {
-    return life.state();
+    return actor.state();
   }
 
   /**
@@ -333,7 +333,7 @@ public final class TestKit<S> implements Caller {
    * @return an unmodifiable map
    */
   public Map<String, String> tags() {
-    return life.tags();
+    return actor.tags();
   }
 
   /**
@@ -342,7 +342,7 @@ public final class TestKit<S> implements Caller {
    * @return 0 before the first call
    */
   public int activations() {
-    return life.activations();
+    return actor.activations();
   }
 
   /**
@@ -351,7 +351,7 @@ public final class TestKit<S> implements Caller {
    * @return false before the first call and after a deactivation
    */
   public boolean isActive() {
-    return life.isActive();
+    return actor.isActive();
   }
 
   /**
@@ -361,7 +361,7 @@ public final class TestKit<S> implements Caller {
    * @return a copy of the list
    */
   public List<Effect> calls() {
-    return List.copyOf(world.calls);
+    return List.copyOf(environment.calls);
   }
 
   /**
@@ -370,7 +370,7 @@ public final class TestKit<S> implements Caller {
    * @return a copy of the list
    */
   public List<Effect> effects() {
-    return List.copyOf(world.effects);
+    return List.copyOf(environment.effects);
   }
 
   /**
@@ -379,7 +379,7 @@ public final class TestKit<S> implements Caller {
    * @return a copy of the list
    */
   public List<PendingTimer> pendingTimers() {
-    return life.namedTimers.pending();
+    return actor.namedTimers.pending();
   }
 
   /**
@@ -388,7 +388,7 @@ public final class TestKit<S> implements Caller {
    * @return a copy of the list
    */
   public List<Said> broadcasts() {
-    return List.copyOf(world.broadcasts);
+    return List.copyOf(environment.broadcasts);
   }
 
   /**
@@ -397,15 +397,15 @@ public final class TestKit<S> implements Caller {
    * @return a copy of the list
    */
   public List<Undelivered> undelivered() {
-    return List.copyOf(world.undelivered);
+    return List.copyOf(environment.undelivered);
   }
 
   /** Clears the recorded calls, effects, broadcasts and failures. Pending deliveries are not affected. */
   public void clearRecorded() {
-    world.calls.clear();
-    world.effects.clear();
-    world.broadcasts.clear();
-    world.undelivered.clear();
+    environment.calls.clear();
+    environment.effects.clear();
+    environment.broadcasts.clear();
+    environment.undelivered.clear();
   }
 
   /**
@@ -414,7 +414,7 @@ public final class TestKit<S> implements Caller {
    * @return the call, or empty if the turn replied itself
    */
   public Optional<NextCall> next() {
-    return Optional.ofNullable(life.next());
+    return Optional.ofNullable(actor.next());
   }
 
   /**
@@ -423,7 +423,7 @@ public final class TestKit<S> implements Caller {
    * @return the number
    */
   public int checkpoints() {
-    return life.checkpoints();
+    return actor.checkpoints();
   }
 
   /**
@@ -432,7 +432,7 @@ public final class TestKit<S> implements Caller {
    * @return the kit's clock
    */
   public Clock clock() {
-    return world.clock;
+    return environment.clock;
   }
 
   /**
@@ -446,7 +446,7 @@ public final class TestKit<S> implements Caller {
    * @return this kit
    */
   public <I, O> TestKit<S> stub(String type, Action<I, O> action, Stub<I, O> stub) {
-    world.stubs.put(type, action, stub);
+    environment.stubs.put(type, action, stub);
     return this;
   }
 
@@ -456,6 +456,6 @@ public final class TestKit<S> implements Caller {
    * @return the definition
    */
   public ActorDefinition<?, S> definition() {
-    return life.engine().definition();
+    return actor.engine().definition();
   }
 }

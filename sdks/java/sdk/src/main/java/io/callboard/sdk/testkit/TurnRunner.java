@@ -24,7 +24,7 @@ final class TurnRunner<S> {
   /** Marks a call without an explicit timeout. */
   static final Duration DEFAULT = Duration.ZERO;
   /** The effectively infinite timeout of a one-way call. */
-  static final Duration ENDLESS = Duration.ofDays(365_000);
+  static final Duration NO_TIMEOUT = Duration.ofDays(365_000);
 
   static final String CRASHED_HOST = "TURN_CRASHED_HOST";
 
@@ -40,13 +40,13 @@ final class TurnRunner<S> {
   /** The outcome of a turn and its reply metadata. */
   record Ended(TurnOutcome outcome, Map<String, String> replyMetadata) {}
 
-  private final World world;
+  private final TestEnvironment environment;
   private final TurnEngine<?, S> engine;
   private final ActorId self;
   private boolean running;
 
-  TurnRunner(World world, TurnEngine<?, S> engine, ActorId self) {
-    this.world = world;
+  TurnRunner(TestEnvironment environment, TurnEngine<?, S> engine, ActorId self) {
+    this.environment = environment;
     this.engine = engine;
     this.self = self;
   }
@@ -68,7 +68,7 @@ final class TurnRunner<S> {
       TurnReplies replies = recipient.replies(next, token);
       // The default timeout only limits the number of attempts, so tests of long jobs and slow readers need not set a
       // timeout.
-      Duration cutoff = timeout.isZero() ? ENDLESS : left;
+      Duration cutoff = timeout.isZero() ? NO_TIMEOUT : left;
       long began = System.nanoTime();
       TurnOutcome outcome = attempt(next, before, token, replies, cutoff);
       if (outcome != null) {
@@ -96,17 +96,17 @@ final class TurnRunner<S> {
   /** Runs one attempt. Returns null if it timed out. */
   private TurnOutcome attempt(Turn turn, Before before, TurnToken token, TurnReplies replies, Duration cutoff) {
     Duration limit = shorter(engine.turnTimeout(turn.getAction()), cutoff);
-    TurnWatch watch = new TurnWatch(token, replies, limit, cutoff);
+    TurnDeadline watch = new TurnDeadline(token, replies, limit, cutoff);
     TurnInput input =
         new TurnInput(
             self,
             turn,
             before.activation(),
             before.tags(),
-            () -> world.clock.instant().plus(limit),
-            world.clock,
+            () -> environment.clock.instant().plus(limit),
+            environment.clock,
             token,
-            call -> world.called(self, turn, call),
+            call -> environment.called(self, turn, call),
             Runnable::run,
             watch::heartbeat,
             NodeLimits.PAYLOAD_BYTES_MAX,
@@ -128,7 +128,7 @@ final class TurnRunner<S> {
       running = false;
       watch.stop();
     }
-    world.stubs.throwMissing();
+    environment.stubs.throwMissing();
     if (watch.stop()) {
       // Clear the interrupt flag: the action may interrupt itself on cancellation, and it runs on the test's thread.
       Thread.interrupted();

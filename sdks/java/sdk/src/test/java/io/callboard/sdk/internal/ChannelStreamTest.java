@@ -25,21 +25,21 @@ import org.junit.jupiter.api.Test;
 
 /** Tests the flow control, resumption and termination of subscriptions. */
 class ChannelStreamTest {
-  private static final long PATIENCE_NS = FakeNode.PATIENCE.toNanos();
+  private static final long PATIENCE_NS = FakeNode.TIMEOUT.toNanos();
 
   /** An open stream that the test controls. */
   private static final class Stream implements ChannelStream.Opened {
     final SubscribeRequest request;
-    final Consumer<SubscribeResponse> heard;
+    final Consumer<SubscribeResponse> received;
     final Consumer<CallException> ended;
     /** Accessed only on the event loop. */
     int requested;
 
     boolean cancelled;
 
-    Stream(SubscribeRequest request, Consumer<SubscribeResponse> heard, Consumer<CallException> ended) {
+    Stream(SubscribeRequest request, Consumer<SubscribeResponse> received, Consumer<CallException> ended) {
       this.request = request;
-      this.heard = heard;
+      this.received = received;
       this.ended = ended;
     }
 
@@ -54,14 +54,14 @@ class ChannelStreamTest {
     }
   }
 
-  private final Loop loop = new Loop("test");
+  private final IoLoop loop = new IoLoop("test");
   private final BlockingQueue<Stream> opened = new LinkedBlockingQueue<>();
   private final ChannelStream subscription =
       new ChannelStream(
           loop,
           SubscribeRequest.newBuilder().addChannels("a").build(),
-          (request, heard, ended) -> {
-            Stream stream = new Stream(request, heard, ended);
+          (request, received, ended) -> {
+            Stream stream = new Stream(request, received, ended);
             opened.add(stream);
             return stream;
           },
@@ -118,9 +118,9 @@ class ChannelStreamTest {
     Stream stream = open();
     onLoop(
         () -> {
-          stream.heard.accept(subscribed("t0"));
+          stream.received.accept(subscribed("t0"));
           for (int i = 0; i < ChannelStream.ITEMS_AHEAD; i++) {
-            stream.heard.accept(message("m" + i));
+            stream.received.accept(message("m" + i));
           }
         });
     requested(stream, ChannelStream.ITEMS_AHEAD + 1);
@@ -134,16 +134,16 @@ class ChannelStreamTest {
   }
 
   @Test
-  void whoWaitsForTheSubscriptionIsToldWhenItHolds() throws Exception {
+  void awaitReadyReturnsOnConfirmation() throws Exception {
     Stream stream = open();
-    assertFalse(subscription.awaitHeld(1_000_000));
-    onLoop(() -> stream.heard.accept(subscribed("t0")));
-    assertTrue(subscription.awaitHeld(PATIENCE_NS));
+    assertFalse(subscription.awaitConfirmed(1_000_000));
+    onLoop(() -> stream.received.accept(subscribed("t0")));
+    assertTrue(subscription.awaitConfirmed(PATIENCE_NS));
     assertEquals("t0", subscription.firstToken());
   }
 
   @Test
-  void closingWakesWhoeverWaitsAndEndsTheStream() throws Exception {
+  void closingWakesTheReaderAndEndsTheStream() throws Exception {
     Stream stream = open();
     CompletableFuture<SubscribeResponse> taken =
         CompletableFuture.supplyAsync(
@@ -163,11 +163,11 @@ class ChannelStreamTest {
   }
 
   @Test
-  void anErrorThatNoRetryHelpsComesAfterWhatWasHeard() throws Exception {
+  void aFinalErrorIsThrownAfterTheQueuedItems() throws Exception {
     Stream stream = open();
     onLoop(
         () -> {
-          stream.heard.accept(message("m1"));
+          stream.received.accept(message("m1"));
           stream.ended.accept(error(RetryAdvice.NEVER));
         });
     assertEquals("m1", subscription.take(PATIENCE_NS).getMessage().getId());

@@ -24,7 +24,7 @@ class ReportsTest {
   }
 
   @Test
-  void mailThatIsToldIsSentWhenTheServerIsBack() {
+  void mailIsRetriedUntilTheServerIsBack() {
     List<String> tries = new ArrayList<>();
     Reports.mailbox = address -> tries.size() == 3 || !tries.add(address);
     Action<Void, Void> send = Action.json("send", Void.class, Void.class);

@@ -19,7 +19,7 @@ import org.junit.jupiter.api.Test;
 
 class TalkTest {
   @Test
-  void ordersTellAndHear() {
+  void ordersTellPublishAndSubscribe() {
     TestKit<State> kit = TestKit.of(Orders.ORDERS, "o1");
     kit.call(Orders.PAY, new Pay(7));
     assertEquals(new Note("o1", 7), kit.effects().get(0).argument(Orders.NOTE));

@@ -34,9 +34,9 @@ import java.util.concurrent.TimeUnit;
 /** A node that a test controls. It passes host sessions and gateway calls to the test as they arrive. */
 public final class FakeNode implements AutoCloseable {
   /** How long a test waits for anything before it fails. */
-  public static final long PATIENCE_S = 120;
+  public static final long TIMEOUT_S = 120;
 
-  public static final Duration PATIENCE = Duration.ofSeconds(PATIENCE_S);
+  public static final Duration TIMEOUT = Duration.ofSeconds(TIMEOUT_S);
 
   private final BlockingQueue<FakeSession> sessions = new LinkedBlockingQueue<>();
   private final BlockingQueue<FakeCall> calls = new LinkedBlockingQueue<>();
@@ -49,11 +49,11 @@ public final class FakeNode implements AutoCloseable {
 
   /** Starts on this port. */
   public FakeNode(int port) {
-    this(port, InsecureServerCredentials.create(), new Doorkeeper());
+    this(port, InsecureServerCredentials.create(), new FakeAuthenticator());
   }
 
   /** Starts on this port with the given transport credentials and authenticator. */
-  public FakeNode(int port, ServerCredentials credentials, Doorkeeper doorkeeper) {
+  public FakeNode(int port, ServerCredentials credentials, FakeAuthenticator authenticator) {
     ServerServiceDefinition hosts =
         ServerServiceDefinition.builder("callboard.host.v1.HostService")
             .addMethod(HostServiceMethods.CONNECT, this::connect)
@@ -69,7 +69,7 @@ public final class FakeNode implements AutoCloseable {
     try {
       server =
           NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", port), credentials)
-              .intercept(doorkeeper)
+              .intercept(authenticator)
               .permitKeepAliveTime(1, TimeUnit.SECONDS)
               .permitKeepAliveWithoutCalls(true)
               .executor(Executors.newSingleThreadExecutor(FakeNode::daemon))
@@ -99,8 +99,8 @@ public final class FakeNode implements AutoCloseable {
   }
 
   /** Returns a client builder whose call timeout is the test timeout. */
-  public static Client.Builder patientClient() {
-    return Client.builder().timeout(PATIENCE);
+  public static Client.Builder clientBuilder() {
+    return Client.builder().timeout(TIMEOUT);
   }
 
   /** Accepts the next host session and its registration. */
@@ -112,13 +112,13 @@ public final class FakeNode implements AutoCloseable {
    * Responds to the Hello of the next session. Returns false if the host then closes the session without registering.
    */
   public boolean registersAfter(Welcome.Builder welcome) throws InterruptedException {
-    return patiently(sessions, "a host session").greet(welcome);
+    return takeOrFail(sessions, "a host session").greet(welcome);
   }
 
   /** Welcomes the next host session and waits for its Register. If Welcome is late, the host opens another session. */
   public FakeSession welcome(Welcome.Builder welcome) throws InterruptedException {
     while (true) {
-      FakeSession session = patiently(sessions, "a host session");
+      FakeSession session = takeOrFail(sessions, "a host session");
       if (session.greet(welcome)) {
         return session;
       }
@@ -127,7 +127,7 @@ public final class FakeNode implements AutoCloseable {
 
   /** Waits for the next call from a client. */
   public FakeCall call() throws InterruptedException {
-    return patiently(calls, "a call");
+    return takeOrFail(calls, "a call");
   }
 
   /** Returns the next call, or null if none arrives in time. */
@@ -136,8 +136,8 @@ public final class FakeNode implements AutoCloseable {
   }
 
   /** Takes the next item from a queue, or fails the test on a timeout. */
-  static <T> T patiently(BlockingQueue<T> queue, String what) throws InterruptedException {
-    T thing = queue.poll(PATIENCE_S, TimeUnit.SECONDS);
+  static <T> T takeOrFail(BlockingQueue<T> queue, String what) throws InterruptedException {
+    T thing = queue.poll(TIMEOUT_S, TimeUnit.SECONDS);
     if (thing == null) {
       throw new AssertionError("waited in vain for " + what);
     }
@@ -148,7 +148,7 @@ public final class FakeNode implements AutoCloseable {
   public void close() {
     server.shutdownNow();
     try {
-      server.awaitTermination(PATIENCE_S, TimeUnit.SECONDS);
+      server.awaitTermination(TIMEOUT_S, TimeUnit.SECONDS);
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
@@ -204,7 +204,7 @@ public final class FakeNode implements AutoCloseable {
   private ServerCall.Listener<SubscribeRequest> subscribe(
       ServerCall<SubscribeRequest, SubscribeResponse> call, Metadata headers) {
     call.sendHeaders(new Metadata());
-    calls.add(new Listening(call));
+    calls.add(new SubscribeCall(call));
     return new ServerCall.Listener<>() {};
   }
 
@@ -265,7 +265,7 @@ public final class FakeNode implements AutoCloseable {
   }
 
   /** A subscription. */
-  public record Listening(ServerCall<SubscribeRequest, SubscribeResponse> stream) implements FakeCall {
+  public record SubscribeCall(ServerCall<SubscribeRequest, SubscribeResponse> stream) implements FakeCall {
     /** Closes the subscription with a status. */
     public void end(Status status) {
       stream.close(status, new Metadata());

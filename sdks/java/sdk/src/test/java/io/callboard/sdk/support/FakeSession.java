@@ -76,14 +76,14 @@ public final class FakeSession {
 
   /** Responds to Hello and waits for Register. Returns false if the host closed the session first. */
   boolean greet(Welcome.Builder welcome) throws InterruptedException {
-    HostFrame first = FakeNode.patiently(frames, "Hello");
+    HostFrame first = FakeNode.takeOrFail(frames, "Hello");
     if (first == GIVEN_UP) {
       return false;
     }
     assertTrue(first.hasHello(), first::toString);
     hello = first.getHello();
     send(NodeFrame.newBuilder().setWelcome(welcome));
-    HostFrame second = FakeNode.patiently(frames, "Register");
+    HostFrame second = FakeNode.takeOrFail(frames, "Register");
     assertTrue(second.hasRegister() || second == GIVEN_UP, second::toString);
     register = second.getRegister();
     return second != GIVEN_UP;
@@ -112,7 +112,7 @@ public final class FakeSession {
 
   /** Waits for the host's next frame. */
   public HostFrame frame() throws InterruptedException {
-    HostFrame frame = FakeNode.patiently(frames, "a frame of the host");
+    HostFrame frame = FakeNode.takeOrFail(frames, "a frame of the host");
     assertNotSame(GIVEN_UP, frame, "the host gave the session up");
     return frame;
   }
@@ -120,7 +120,7 @@ public final class FakeSession {
   /**
    * Consumes and counts the keepalives that the host has sent so far. A ping round trip ensures that all have arrived.
    */
-  public int signsOfLife() throws InterruptedException {
+  public int drainKeepalives() throws InterruptedException {
     send(NodeFrame.newBuilder().setPing(Ping.getDefaultInstance()));
     assertTrue(frame().hasPong());
     return alive.drainTo(new ArrayList<>());
@@ -128,7 +128,7 @@ public final class FakeSession {
 
   /** Waits for the next turn keepalive. */
   public TurnsAlive alive() throws InterruptedException {
-    return FakeNode.patiently(alive, "a keepalive");
+    return FakeNode.takeOrFail(alive, "a keepalive");
   }
 
   /** Waits for the next frame, which must be a result. */
@@ -165,7 +165,7 @@ public final class FakeSession {
 
   /** Waits until the host closes its side, then closes the other. */
   public boolean awaitEnd() throws InterruptedException {
-    boolean ended = halfClosed.await(FakeNode.PATIENCE_S, TimeUnit.SECONDS);
+    boolean ended = halfClosed.await(FakeNode.TIMEOUT_S, TimeUnit.SECONDS);
     close(Status.OK);
     return ended;
   }

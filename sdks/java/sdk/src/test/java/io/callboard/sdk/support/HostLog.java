@@ -27,7 +27,7 @@ public final class HostLog extends Handler implements AutoCloseable {
 
   /** Waits for the next formatted line. */
   public String next() throws InterruptedException {
-    return FakeNode.patiently(lines, "a line of the log");
+    return FakeNode.takeOrFail(lines, "a line of the log");
   }
 
   @Override

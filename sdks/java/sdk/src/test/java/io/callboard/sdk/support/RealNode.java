@@ -15,7 +15,7 @@ import java.util.function.Supplier;
 /** A real node with a host and a client, and access to the CLI. */
 public final class RealNode implements AutoCloseable {
   /** The test timeout in seconds. It is many times what any operation takes on a busy machine. */
-  public static final int PATIENCE = 120;
+  public static final int TIMEOUT_S = 120;
 
   private static final int POLL_MS = 20;
   private static final Path ROOT = Path.of("../../..").toAbsolutePath().normalize();
@@ -31,12 +31,12 @@ public final class RealNode implements AutoCloseable {
     node = callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0").start();
     try {
       server = new ObjectMapper().readTree(node.inputReader().readLine()).get("address").asText();
-      host = actors.server(server).version("v7").drainOnSignal(false).start().awaitReady(Duration.ofSeconds(PATIENCE));
+      host = actors.server(server).version("v7").drainOnSignal(false).start().awaitReady(Duration.ofSeconds(TIMEOUT_S));
     } catch (Exception e) {
       node.destroy();
       throw e;
     }
-    client = Client.builder().server(server).timeout(Duration.ofSeconds(PATIENCE)).build();
+    client = Client.builder().server(server).timeout(Duration.ofSeconds(TIMEOUT_S)).build();
   }
 
   /** Returns a process builder for the CLI. Builds the binary first if CALLBOARD is not set. */

@@ -23,7 +23,7 @@ import java.util.concurrent.PriorityBlockingQueue;
  * ignores these properties.
  */
 final class ContainerProperties {
-  private static final String CURE = "; restore it in the constructor of the type that holds it, or use a plain collection";
+  private static final String REMEDY = "; restore it in the constructor of the type that holds it, or use a plain collection";
 
   private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
 
@@ -44,7 +44,7 @@ final class ContainerProperties {
     }
     String lost = lost(was, is);
     if (lost != null) {
-      throw new ValueRefusal(path, "the collection would be decoded without its " + lost + CURE, null);
+      throw new InvalidValueException(path, "the collection would be decoded without its " + lost + REMEDY, null);
     }
     if (was instanceof Map<?, ?> map && is instanceof Map<?, ?> other) {
       map.forEach(
@@ -78,7 +78,7 @@ final class ContainerProperties {
   }
 
   private void compareFields(Object was, Object is, String path) {
-    for (Field field : Sameness.FIELDS.get(was.getClass())) {
+    for (Field field : RoundTripCheck.FIELDS.get(was.getClass())) {
       try {
         Object value = field.getType().isPrimitive() ? null : field.get(was);
         if (!isScalar(value)) {

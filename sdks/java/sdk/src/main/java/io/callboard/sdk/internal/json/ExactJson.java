@@ -1,8 +1,8 @@
 package io.callboard.sdk.internal.json;
 
 import com.fasterxml.jackson.annotation.JsonFormat;
-import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonFactory;
+import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
@@ -44,10 +44,10 @@ public final class ExactJson {
         new SimpleModule("callboard")
             // Preserve the order of sets, so that an unchanged set is encoded to the same bytes.
             .addAbstractTypeMapping(Set.class, LinkedHashSet.class)
-            .addDeserializer(Object.class, new PlainValues())
-            .addDeserializer(Number.class, new PlainValues.Numbers())
-            .setSerializerModifier(new SteadyMaps.Modifier())
-            .setDeserializerModifier(new NamedEnumSets.Modifier());
+            .addDeserializer(Object.class, new UntypedValueDeserializer())
+            .addDeserializer(Number.class, new UntypedValueDeserializer.Numbers())
+            .setSerializerModifier(new DeterministicMapSerializer.Modifier())
+            .setDeserializerModifier(new LegacyEnumSetDeserializer.Modifier());
     if (ModuleLayer.boot().findModule("java.sql").isPresent()) {
       SqlDates.addTo(exact);
     }

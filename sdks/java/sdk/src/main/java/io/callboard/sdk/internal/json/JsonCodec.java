@@ -46,10 +46,10 @@ public final class JsonCodec<T> implements Codec<T> {
   public JsonCodec(ObjectMapper mapper, JavaType type) {
     this.mapper = mapper;
     this.type = type;
-    ObjectMapper reads = mapper == ExactJson.MAPPER ? mapper : HearsUnknown.of(mapper);
+    ObjectMapper reads = mapper == ExactJson.MAPPER ? mapper : UnknownFieldIntrospector.of(mapper);
     this.reader = reads.readerFor(type).without(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
     this.arguments = mapper == ExactJson.MAPPER ? ExactJson.ARGUMENTS.readerFor(type) : reader;
-    this.writer = isTold(mapper, type) ? mapper.writerFor(type) : mapper.writer();
+    this.writer = needsDeclaredType(mapper, type) ? mapper.writerFor(type) : mapper.writer();
     this.nothing = type.hasRawClass(Void.class);
     this.mutable = !nothing && Immutable.isNot(type.getRawClass());
   }
@@ -58,7 +58,7 @@ public final class JsonCodec<T> implements Codec<T> {
    * Returns whether Jackson needs the declared type, and not just the runtime class, to write a value. An example is a
    * list of polymorphic elements.
    */
-  private static boolean isTold(ObjectMapper mapper, JavaType type) {
+  private static boolean needsDeclaredType(ObjectMapper mapper, JavaType type) {
     if (type.isContainerType() || type.isReferenceType() || type.hasGenericTypes()) {
       return true;
     }
@@ -95,9 +95,9 @@ public final class JsonCodec<T> implements Codec<T> {
     }
     Payload written = write(value);
     try {
-      Sameness.check(value, read(written, reader), mapper, true);
-    } catch (ValueRefusal refusal) {
-      if (!onlyLeaves(refusal.getCause())) {
+      RoundTripCheck.check(value, read(written, reader), mapper, true);
+    } catch (InvalidValueException refusal) {
+      if (!isWriteOnlyType(refusal.getCause())) {
         throw refusal;
       }
     }
@@ -108,7 +108,7 @@ public final class JsonCodec<T> implements Codec<T> {
    * Returns whether the error shows a type that is write-only by design, such as a reply without a constructor that
    * Jackson can use.
    */
-  private static boolean onlyLeaves(Throwable cause) {
+  private static boolean isWriteOnlyType(Throwable cause) {
     // A map key without a deserializer is still an error: it was written with toString(), which need not identify the
     // key.
     return cause instanceof InvalidDefinitionException definition
@@ -126,7 +126,7 @@ public final class JsonCodec<T> implements Codec<T> {
       ByteString data = ByteString.copyFrom(writer.writeValueAsBytes(value));
       return Payload.newBuilder().setContentType(JSON).setData(data).build();
     } catch (JacksonException e) {
-      throw ValueRefusal.of(e);
+      throw InvalidValueException.of(e);
     }
   }
 
@@ -140,7 +140,7 @@ public final class JsonCodec<T> implements Codec<T> {
    */
   public T readBack(T value, Payload written) {
     T back = read(written, reader);
-    Sameness.check(value, back, mapper, false);
+    RoundTripCheck.check(value, back, mapper, false);
     ContainerProperties.check(value, back);
     return back;
   }
@@ -170,7 +170,7 @@ public final class JsonCodec<T> implements Codec<T> {
     }
     try {
       return read(payload, with);
-    } catch (ValueRefusal refusal) {
+    } catch (InvalidValueException refusal) {
       throw new IllegalArgumentException(
           "the bytes are not valid JSON for " + type.getRawClass().getSimpleName() + ", " + refusal.getMessage(), refusal.getCause());
     }
@@ -182,7 +182,7 @@ public final class JsonCodec<T> implements Codec<T> {
     } catch (MismatchedInputException e) {
       return readWhole(payload, with, e);
     } catch (JacksonException e) {
-      throw ValueRefusal.of(e);
+      throw InvalidValueException.of(e);
     } catch (IOException e) {
       // Thrown by a setter or a deserializer, or for a character encoding that Jackson does not support.
       throw new UncheckedIOException(e);
@@ -203,7 +203,7 @@ public final class JsonCodec<T> implements Codec<T> {
     } catch (IOException e) {
       // Report the original error, which has the path.
     }
-    throw ValueRefusal.of(refusal);
+    throw InvalidValueException.of(refusal);
   }
 
   /**
@@ -213,7 +213,7 @@ public final class JsonCodec<T> implements Codec<T> {
    * @return the field names, from any depth
    */
   public Set<String> unknown(Payload stored) {
-    Unknown unknown = new Unknown();
+    UnknownFieldCollector unknown = new UnknownFieldCollector();
     read(stored, reader.withHandler(unknown));
     return unknown.names;
   }
@@ -233,7 +233,7 @@ public final class JsonCodec<T> implements Codec<T> {
     }
     try {
       JsonNode tree = ExactJson.MAPPER.readTree(next.getData().newInput());
-      new CarriedMembers(unknown)
+      new UnknownFieldMerger(unknown)
           .carry(
               ExactJson.MAPPER.readTree(stored.getData().newInput()),
               ExactJson.MAPPER.readTree(known.getData().newInput()),
@@ -245,7 +245,7 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /** Collects the names of unknown fields during decoding. */
-  private static final class Unknown extends DeserializationProblemHandler {
+  private static final class UnknownFieldCollector extends DeserializationProblemHandler {
     private final Set<String> names = new TreeSet<>();
 
     @Override

@@ -27,10 +27,10 @@ final class SealedTypes extends JacksonAnnotationIntrospector {
 
   @Override
   public JsonTypeInfo.Value findPolymorphicTypeInfo(MapperConfig<?> config, Annotated annotated) {
-    JsonTypeInfo.Value said = super.findPolymorphicTypeInfo(config, annotated);
+    JsonTypeInfo.Value declared = super.findPolymorphicTypeInfo(config, annotated);
     // Add a type name only if the declared type is the sealed one. A value that is declared as a subtype needs none.
-    if (said != null || !isSealed(annotated)) {
-      return said;
+    if (declared != null || !isSealed(annotated)) {
+      return declared;
     }
     Class<?> sealed = annotated.getRawType();
     Class<?> unnamed = Modifier.isAbstract(sealed.getModifiers()) ? null : sealed;
@@ -39,9 +39,9 @@ final class SealedTypes extends JacksonAnnotationIntrospector {
 
   @Override
   public List<NamedType> findSubtypes(Annotated annotated) {
-    List<NamedType> said = super.findSubtypes(annotated);
-    if (said != null || !isSealed(annotated)) {
-      return said;
+    List<NamedType> declared = super.findSubtypes(annotated);
+    if (declared != null || !isSealed(annotated)) {
+      return declared;
     }
     List<NamedType> subtypes = new ArrayList<>();
     collect(annotated.getRawType(), subtypes);

@@ -1,0 +1,176 @@
+package io.callboard.sdk.internal;
+
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/**
+ * Decides which addresses a host keeps sessions with: the configured ones and, in cluster mode, the ones that nodes
+ * advertise. {@link HostRunner} opens and closes the sessions. A node with several addresses is served only through the
+ * first one that connects. This also works when the advertised addresses are unreachable from the host.
+ */
+public final class SessionPlanner {
+  /**
+   * A node as listed in Welcome and Topology frames.
+   *
+   * @param nodeId the node's id
+   * @param address host:port
+   */
+  public record Member(long nodeId, String address) {}
+
+  private final List<String> configured;
+  private final boolean discovers;
+  private final Map<Long, String> members = new LinkedHashMap<>();
+  /** Nodes that a Topology frame has removed. An older Welcome must not add them again. */
+  private final Set<Long> departed = new HashSet<>();
+  /** The id of the node that last responded at each address. */
+  private final Map<String, Long> nodeIdAt = new HashMap<>();
+  /** The address of the current session with each node. */
+  private final Map<Long, String> connectedAt = new HashMap<>();
+  /** The address of the most recent session with each node. It is tried first after the session is lost. */
+  private final Map<Long, String> lastConnectedAt = new HashMap<>();
+  /** The addresses at which the last connection attempt failed. */
+  private final Set<String> failing = new HashSet<>();
+  private int live;
+  private long version;
+
+  /**
+   * Creates a roster that contains only the configured addresses.
+   *
+   * @param configured the configured addresses
+   * @param discovers false to ignore advertised addresses
+   */
+  public SessionPlanner(List<String> configured, boolean discovers) {
+    this.configured = List.copyOf(configured);
+    this.discovers = discovers;
+  }
+
+  /**
+   * Records a Welcome frame.
+   *
+   * @param address the address of the session
+   * @param nodeId the id of the node
+   * @param nodes the cluster members that the node listed
+   * @return false if the node is already served through another address
+   */
+  public boolean welcomed(String address, long nodeId, List<Member> nodes) {
+    failing.remove(address);
+    Long before = nodeIdAt.put(address, nodeId);
+    if (before != null && before != nodeId) {
+      lastConnectedAt.remove(before, address);
+    }
+    if (discovers && nodeId != 0 && !connectedAt.getOrDefault(nodeId, address).equals(address)) {
+      return false;
+    }
+    if (live == 0 && !nodes.isEmpty()) {
+      // All sessions were lost, so the known membership may be stale.
+      members.clear();
+    }
+    live++;
+    if (nodeId != 0) {
+      connectedAt.put(nodeId, address);
+      lastConnectedAt.put(nodeId, address);
+    }
+    for (Member node : nodes) {
+      if (version == 0 || !(members.containsKey(node.nodeId()) || departed.contains(node.nodeId()))) {
+        join(node);
+      }
+    }
+    return true;
+  }
+
+  /**
+   * Records the membership at a version of the cluster view. Versions older than the latest known one are ignored.
+   *
+   * @param version the view's version
+   * @param nodes all nodes
+   */
+  public void topology(long version, List<Member> nodes) {
+    if (Long.compareUnsigned(version, this.version) < 0 || nodes.isEmpty()) {
+      return;
+    }
+    this.version = version;
+    Set<Long> gone = new HashSet<>(members.keySet());
+    for (Member node : nodes) {
+      gone.remove(node.nodeId());
+      departed.remove(node.nodeId());
+      join(node);
+    }
+    members.keySet().removeAll(gone);
+    departed.addAll(gone);
+  }
+
+  /**
+   * Records the end of a session that had received Welcome.
+   *
+   * @param address the address of the session
+   */
+  public void closed(String address) {
+    live--;
+    Long nodeId = nodeIdAt.get(address);
+    if (nodeId != null) {
+      connectedAt.remove(nodeId, address);
+    }
+    if (live == 0) {
+      // The next node may belong to a new cluster, whose view versions start again from zero.
+      version = 0;
+      departed.clear();
+    }
+  }
+
+  /**
+   * Records a failed connection attempt.
+   *
+   * @param address the address that did not respond
+   */
+  public void failed(String address) {
+    failing.add(address);
+  }
+
+  /**
+   * Returns the addresses to keep sessions with.
+   *
+   * @return the distinct addresses
+   */
+  public Set<String> wanted() {
+    if (!discovers) {
+      return new LinkedHashSet<>(configured);
+    }
+    Set<String> wanted = new LinkedHashSet<>();
+    for (String address : configured) {
+      String server = server(nodeIdAt.getOrDefault(address, 0L));
+      if (server == null || server.equals(address)) {
+        wanted.add(address);
+      }
+    }
+    members.forEach(
+        (nodeId, address) -> {
+          String server = server(nodeId);
+          wanted.add(server == null ? address : server);
+        });
+    return wanted;
+  }
+
+  /** Returns the address through which a node should be served, or null if any of its addresses may be tried. */
+  private String server(long nodeId) {
+    String holder = connectedAt.get(nodeId);
+    if (holder != null) {
+      return holder;
+    }
+    String tried = lastConnectedAt.get(nodeId);
+    if (tried == null || failing.contains(tried)) {
+      return null;
+    }
+    return configured.contains(tried) || members.containsValue(tried) ? tried : null;
+  }
+
+  private void join(Member node) {
+    if (!node.address().isEmpty()) {
+      members.put(node.nodeId(), node.address());
+    }
+  }
+}

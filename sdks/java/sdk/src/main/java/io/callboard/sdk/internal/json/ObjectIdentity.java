@@ -1,0 +1,80 @@
+package io.callboard.sdk.internal.json;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ArrayNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import java.util.Map;
+import java.util.regex.Pattern;
+
+/** Guesses from the known fields whether a turn modified a JSON object or replaced it with a different one. */
+final class ObjectIdentity {
+  private static final String TYPE = "@type";
+  private static final Pattern ID_LIKE = Pattern.compile("@type|id|key|uuid|.*([a-z0-9]I[dD]|[_-]id)");
+
+  private ObjectIdentity() {}
+
+  /**
+   * Returns true if some non-default part of the value is unchanged and no id field has changed.
+   *
+   * @param before the value before the turn
+   * @param after the value after the turn
+   */
+  static boolean is(JsonNode before, JsonNode after) {
+    if (before.equals(after)) {
+      return true;
+    }
+    if (before instanceof ObjectNode one && after instanceof ObjectNode other) {
+      return isObject(one, other);
+    }
+    return before instanceof ArrayNode one && after instanceof ArrayNode other && isArray(one, other);
+  }
+
+  /**
+   * Returns whether a field's value was modified instead of replaced. An object with a single known field has nothing
+   * else that could stay equal, so that field may change unless it is an id.
+   */
+  static boolean isMember(JsonNode before, JsonNode after) {
+    return is(before, after)
+        || before.size() == 1
+            && after.size() == 1
+            && before.fieldNames().next().equals(after.fieldNames().next())
+            && !ID_LIKE.matcher(before.fieldNames().next()).matches();
+  }
+
+  private static boolean isObject(ObjectNode before, ObjectNode after) {
+    boolean kept = false;
+    for (Map.Entry<String, JsonNode> member : before.properties()) {
+      JsonNode was = member.getValue();
+      JsonNode is = after.get(member.getKey());
+      if (ID_LIKE.matcher(member.getKey()).matches() && !was.equals(is)) {
+        return false;
+      }
+      // Many objects share a type, so an equal "@type" is no evidence that this is the same object.
+      kept = kept || is != null && !isDefault(was) && !member.getKey().equals(TYPE) && is(was, is);
+    }
+    return kept;
+  }
+
+  private static boolean isArray(ArrayNode before, ArrayNode after) {
+    if (!UnknownFieldMerger.hasObjects(before)) {
+      return false;
+    }
+    int[] origins = UnknownFieldMerger.origins(before, after);
+    for (int i = 0; i < origins.length; i++) {
+      if (origins[i] >= 0 && !isDefault(after.get(i)) && is(before.get(origins[i]), after.get(i))) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** Returns whether the value is so common that two equal occurrences are no evidence of identity. */
+  private static boolean isDefault(JsonNode value) {
+    return switch (value.getNodeType()) {
+      case NULL, MISSING, BOOLEAN -> true;
+      case NUMBER -> value.decimalValue().signum() == 0;
+      case STRING -> value.textValue().isEmpty();
+      default -> value.isContainerNode() && value.isEmpty();
+    };
+  }
+}
