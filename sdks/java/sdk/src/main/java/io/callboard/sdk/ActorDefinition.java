@@ -385,7 +385,7 @@ public final class ActorDefinition<A, S> {
     /**
      * Sets the kind of the actor type.
      *
-     * @param kind the kind; keyed ({@link Kind#UNNAMED}) by default
+     * @param kind the kind; {@link Kind#KEYED} by default
      * @return this builder
      */
     public Builder<A, S> kind(Kind kind) {

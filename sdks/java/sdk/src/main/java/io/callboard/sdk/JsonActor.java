@@ -231,7 +231,7 @@ public final class JsonActor<S> implements Actor<S> {
     /**
      * Sets the kind of the actor type.
      *
-     * @param kind the kind; keyed ({@link Kind#UNNAMED}) by default
+     * @param kind the kind; {@link Kind#KEYED} by default
      * @return this builder
      */
     public Builder<S> kind(Kind kind) {
