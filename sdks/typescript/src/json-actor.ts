@@ -162,7 +162,9 @@ type NameIn<Actions, Reads> = [keyof Actions | keyof Reads] extends [never]
   : Extract<keyof Actions | keyof Reads, string>;
 
 /** Causes a compile error for `perAction` entries that name no action. Inference would otherwise accept extra names. */
-type ActionNameCheck<PerAction, Names extends string> = { readonly [K in Exclude<keyof PerAction, Names>]: { readonly "there is no such action": K } };
+type ActionNameCheck<PerAction, Names extends string> = {
+  readonly [K in Exclude<keyof PerAction, Names>]: { readonly "there is no such action": K };
+};
 
 /** The type of a timer's interval. Causes a compile error if the timer's action requires an argument. */
 type IntervalOf<Handlers, Name> = Name extends keyof Handlers

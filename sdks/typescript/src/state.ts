@@ -183,7 +183,7 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
   read(stored: Payload): ReadState<Written> {
     const version = versionOf(stored);
     if (version > this.#version) {
-      throw new Error(`it has version ${version}, and this code knows states up to version ${this.#version}`);
+      throw new Error(`it has version ${version}, but this code supports only states up to version ${this.#version}`);
     }
     const form = version < this.#version ? this.#migrated(stored, version) : this.#form.open(stored);
     const value = this.#form.read(form);
@@ -251,7 +251,7 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
       throw new Error(`${name} failed on its version ${version}: ${String(error)}`, { cause: error });
     }
     if (written === undefined) {
-      throw new Error(`${name} made no state of version ${version}`);
+      throw new Error(`${name} returned nothing for a state of version ${version}`);
     }
     return written;
   }

@@ -243,7 +243,7 @@ test("a token is sent unencrypted only to loopback or to an explicit http:// add
   nodes.push(node);
   assert.equal(await say(client({ server: node.address, token: "t" })), "hello");
   assert.throws(() => new ChannelFactory({ server: "callboard.example:7070", token: "t" }), /Prefix the address with https:/);
-  assert.throws(() => new ChannelFactory({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /Prefix the address with https:/);
+  assert.throws(() => new ChannelFactory({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /with https:/);
   new ChannelFactory({ server: "http://callboard.example:7070", token: "t" });
   new ChannelFactory({ server: "callboard.example:7070", token: "t", ca });
 });

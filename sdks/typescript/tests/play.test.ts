@@ -113,7 +113,7 @@ test("a turn whose host was lost is not played", async () => {
 test("a file that is not a recording of the type is rejected", async () => {
   const kit = TestKit.of(till);
   await assert.rejects(kit.playRecording(edited([lines[0], "{", lines[1]].join("\n"))), /Line 2 of .*edited.jsonl is not a turn/);
-  await assert.rejects(kit.playRecording(edited(`${lines[0]}\n{"kind":"Actor"}`)), /Line 2 of .* no "Turn"/);
+  await assert.rejects(kit.playRecording(edited(`${lines[0]}\n{"kind":"Actor"}`)), /Line 2 of .* not a "Turn"/);
   await assert.rejects(kit.playRecording(edited("")), /has no turn of "Till"/);
   await assert.rejects(TestKit.of(Page).playRecording(file), /has no turn of "Page"/);
 });

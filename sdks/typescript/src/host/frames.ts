@@ -159,12 +159,12 @@ export function turnCall(turnId: bigint, call: CallRequest): Uint8Array {
  * @throws CallboardError if the message exceeds the node's limits.
  */
 export function message(turnId: bigint, out: MessageOut, limits: Limits | undefined): Uint8Array {
-  const { payload: encodedPayload = nothing(), replyMetadata = {} } = out;
+  const { payload: body = nothing(), replyMetadata = {} } = out;
   const frame = encodeFrame({
     case: "message",
-    value: { $typeName: "callboard.host.v1.TurnMessage", turnId, payload: encodedPayload, replyMetadata },
+    value: { $typeName: "callboard.host.v1.TurnMessage", turnId, payload: body, replyMetadata },
   });
-  for (const [bytes, limit = 0] of [[encodedPayload.data.length, limits?.payloadBytesMax], [frame.length, limits?.messageBytesMax]] as const) {
+  for (const [bytes, limit = 0] of [[body.data.length, limits?.payloadBytesMax], [frame.length, limits?.messageBytesMax]] as const) {
     if (limit > 0 && bytes > limit) {
       throw overLimit("PAYLOAD_TOO_LARGE", "message", bytes, limit);
     }

@@ -56,8 +56,7 @@ export interface SessionEvents {
 /** How long to wait for Welcome. */
 const WELCOME_TIMEOUT_MS = 10_000;
 /**
- * How long after a turn's deadline the host aborts it. The node should time out first, because it decides the call's
- * fate.
+ * How long after a turn's deadline the host aborts it. The node must time out first: it decides on retries.
  */
 const TIMEOUT_GRACE_MS = 100;
 /** How long the node may take to close the stream after the host has closed its side. */

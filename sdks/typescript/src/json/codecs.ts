@@ -60,7 +60,9 @@ export const codecs = {
       if (Number.isNaN(date.getTime())) {
         return invalid(json, "a valid timestamp");
       }
-      return ZONED.test(json as string) ? date : invalid(json, 'a valid timestamp: it has no time zone; append "Z" or an offset such as "+01:00"');
+      return ZONED.test(json as string)
+        ? date
+        : invalid(json, 'a valid timestamp: it has no time zone; append "Z" or an offset such as "+01:00"');
     },
   },
   /** Encodes a `Uint8Array` as base64. */
