@@ -32,7 +32,7 @@ final class ContainerProperties {
   /**
    * Compares a value with the result of encoding and decoding it.
    *
-   * @throws ValueRefusal if a collection in it would behave differently
+   * @throws InvalidValueException if a collection in it would behave differently
    */
   static void check(Object was, Object is) {
     new ContainerProperties().compare(was, is, "");

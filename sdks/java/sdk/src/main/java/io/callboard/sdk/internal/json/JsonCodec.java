@@ -136,7 +136,7 @@ public final class JsonCodec<T> implements Codec<T> {
    * @param value the original value
    * @param written the encoded value
    * @return an equal value
-   * @throws ValueRefusal if the decoded value differs from the original
+   * @throws InvalidValueException if the decoded value differs from the original
    */
   public T readBack(T value, Payload written) {
     T back = read(written, reader);

@@ -51,7 +51,7 @@ final class RoundTripCheck {
    * @param mapper the mapper that encoded the value, which determines the ignored fields
    * @param outgoing whether the value is sent to another program; if so, a record declared as Object may be decoded as a
    *     map
-   * @throws ValueRefusal if part of the value would be lost or changed
+   * @throws InvalidValueException if part of the value would be lost or changed
    */
   static void check(Object was, Object is, ObjectMapper mapper, boolean outgoing) {
     if (was != is && (was == null || !was.equals(is))) {
