@@ -90,8 +90,8 @@ async def a_call_that_fails_for_want_of_tls_says_what_to_change(
     async with FakeNode(made.node()) as node, FakeNode() as plain:
         for server, ca, said in (
             (f"https://{node.address}", "shop.pem", "CERTIFICATE_VERIFY_FAILED"),
-            (f"http://{node.address}", None, "if the node has TLS, write https://"),
-            (f"https://{plain.address}", "ca.pem", "if it has none, http://"),
+            (f"http://{node.address}", None, "https:// address if the node has TLS"),
+            (f"https://{plain.address}", "ca.pem", "http:// if it does not"),
         ):
             async with Client(server, ca=ca and made.path(ca)) as client:
                 with pytest.raises(CallError, match=said):
@@ -212,14 +212,14 @@ async def a_token_does_not_go_in_the_clear_to_a_node_that_another_one_tells(
             await host.ready()
             session.run("Cart", "c", ("items", b""))
             assert (await session.result()).reply.data == b"{}"
-            assert f"go to {told.address} in the clear" in caplog.text
+            assert f"sent to {told.address} without TLS" in caplog.text
             assert other.callers == []
             session.end()
 
 
 def a_token_goes_in_the_clear_only_where_nobody_listens_or_somebody_said_so() -> None:
     for server in ("node1:7070", "node1:7070,http://node2:7070", "10.0.0.1:7070,127.0.0.1:7070"):
-        with pytest.raises(ValueError, match=r"write https://.* or give the CA .* write http://"):
+        with pytest.raises(ValueError, match=r"use https://.* or set the CA .* use http://"):
             Client(server, token=SECRET)
     for server in ("localhost:1", "[::1]:1", "dns:///127.0.0.1:1", "http://node1:7070"):
         Access(server, token=SECRET)
@@ -229,11 +229,11 @@ def a_token_goes_in_the_clear_only_where_nobody_listens_or_somebody_said_so() ->
 def all_servers_are_reached_in_the_same_way(made: Certificates) -> None:
     ca = made.path("ca.pem")
     for server, given in (("https://a:1,http://b:1", ca), ("https://a:1,b:1", None)):
-        with pytest.raises(ValueError, match="some of the servers"):
+        with pytest.raises(ValueError, match="mix TLS and plain text"):
             Client(server, ca=given)
-    with pytest.raises(ValueError, match="some of the servers"):
+    with pytest.raises(ValueError, match="mix TLS and plain text"):
         Client("http://a:1,b:1", ca=ca)
-    with pytest.raises(ValueError, match="nothing else in it") as refused:
+    with pytest.raises(ValueError, match="without a path") as refused:
         Client(f"https://me:{SECRET}@a:1")
     assert SECRET not in str(refused.value)
 
@@ -273,7 +273,7 @@ def a_file_that_cannot_do_is_named_with_its_option(
         ({"ca": tmp_path / "bad.pem"}, "^ca: .*bad.pem is damaged"),
         ({"ca": key}, "^ca: there is no PEM certificate in .*shop.key"),
         ({"cert": shop}, "needs both"),
-        ({"cert": shop, "cert_key": made.path("node.key")}, "do not belong together"),
+        ({"cert": shop, "cert_key": made.path("node.key")}, "do not match"),
         ({"cert": shop, "cert_key": shop}, "^cert_key: there is no private key in .*shop.pem"),
         ({"cert": shop, "cert_key": Path(key).read_text()}, "^cert_key is the path of a PEM file,"),
     ]
@@ -294,6 +294,8 @@ async def a_token_that_no_header_can_have_is_refused_and_not_shown(token: str) -
             client.subscribe("c").__aenter__,
         ]
         for ask in asked:
-            with pytest.raises(ValueError, match="token gives a") as refused:
+            with pytest.raises(
+                ValueError, match="token from the token option (is|contains)"
+            ) as refused:
                 await ask()  # type: ignore[misc]
             assert SECRET not in repr(refused.value)

@@ -32,6 +32,6 @@ async def a_blocked_event_loop_is_told_with_the_line_that_blocks_it() -> None:
     finally:
         watch.stop()
         log.removeHandler(heard)
-    assert "the event loop is blocked, at " in heard.texts[0]
+    assert "the event loop is blocked at " in heard.texts[0]
     assert "blocked_tests.py:" in heard.texts[0]
     assert "in a_blocked_event_loop_is_told" in heard.texts[0]

@@ -43,7 +43,7 @@ async def all_letters_that_match_are_retried_or_dropped_over_several_batches(ser
         await until(count, lambda found: found == 220)
         assert await count(action="take", target_type="Sink", died_since=EPOCH) == 110
         misspelt: Any = {"acton": "spoil"}
-        with pytest.raises(TypeError, match="not acton"):
+        with pytest.raises(TypeError, match="filter acton"):
             await letters.drop_all(**misspelt)
         others: list[Any] = [{"died_before": EPOCH}, {"reason": "OTHER"}, {"channel": "other"}]
         for matching in others:

@@ -262,7 +262,7 @@ def an_actor_without_all_actions_is_refused_by_name() -> None:
     class Nothing:
         pass
 
-    with pytest.raises(TypeError, match="Nothing is no actor"):
+    with pytest.raises(TypeError, match="Nothing is not an actor"):
         TestKit(Nothing)  # type: ignore[arg-type]
 
 

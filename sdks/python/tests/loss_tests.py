@@ -68,7 +68,7 @@ class Keeper(JsonActor[Loose]):
 
     @action
     async def spoil(self, ctx: Context[Loose], how: int) -> None:
-        """Puts in what would come back as something else."""
+        """Puts in what would be read back as something else."""
         _LOOSE[how][1](ctx.state)
 
     @action
@@ -186,7 +186,7 @@ async def a_task_that_outlives_its_turn_reads_a_copy_and_is_told_that_its_change
             async def later() -> list[str]:
                 await ended.wait()
                 ctx.state.lines.append("late")
-                with pytest.raises(RuntimeError, match="let it call an action"):
+                with pytest.raises(RuntimeError, match="have it call an action"):
                     ctx.state = Log()
                 return ctx.state.lines
 

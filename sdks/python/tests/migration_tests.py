@@ -25,7 +25,10 @@ def _message(*fields: str, rest: str = "") -> Any:
             + ("oneof_index: 0 " if label == ["oneof"] else "")
             + ("type_name: '.shop.State' }" if kind == "message" else "}")
         )
-    text = f"name: 'shop.proto' package: 'shop' syntax: 'proto3' message_type {{ name: 'State' {' '.join(declared)} {rest} }}"  # noqa: E501
+    text = (
+        "name: 'shop.proto' package: 'shop' syntax: 'proto3' message_type "
+        f"{{ name: 'State' {' '.join(declared)} {rest} }}"
+    )
     pool = descriptor_pool.DescriptorPool()
     pool.Add(text_format.Parse(text, descriptor_pb2.FileDescriptorProto()))
     return message_factory.GetMessageClass(pool.FindMessageTypeByName("shop.State"))

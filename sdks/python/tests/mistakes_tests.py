@@ -101,11 +101,11 @@ def _named_in_brackets() -> object:
 @pytest.mark.parametrize(
     ("define", "advice"),
     [
-        (_generator, "streaming action with async def"),
+        (_generator, "streaming action must use async def"),
         (_no_context, "def add"),
-        (_by_name, "without the"),
-        (_two_arguments, "make one, two the members of one dataclass"),
-        (_init_with_argument, "runs by itself .* name an action that you call otherwise"),
+        (_by_name, "keyword-only parameter"),
+        (_two_arguments, "make one, two the fields of one dataclass"),
+        (_init_with_argument, "runs automatically .* rename the action"),
         (_needs_service, "provide"),
         (_migrate_alone, "state_version=1"),
         (_named_in_brackets, "type_name = "),
@@ -146,7 +146,7 @@ async def what_a_turn_cannot_store_or_set_going_is_told_with_what_to_write() -> 
     kit = TestKit(Diary)
     with pytest.raises(CallError, match=r"state.mood: .* validate_default=True"):
         await kit.call("turn_page")
-    with pytest.raises(CallError, match="a time is a datetime with a time zone, not"):
+    with pytest.raises(CallError, match="a time must be a datetime with a time zone, not"):
         await kit.call("remind", date(2030, 1, 1))
 
 
@@ -160,7 +160,7 @@ async def an_idempotency_key_that_is_no_text_is_refused_with_what_to_write() -> 
     key: Any = UUID(int=7)
     async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
-            with pytest.raises(TypeError, match=r"write str\(00000000-"):
+            with pytest.raises(TypeError, match=r"use str\(00000000-"):
                 await caller.call("sit", idempotency_key=key)
 
 
@@ -168,7 +168,9 @@ async def an_option_that_no_call_has_is_refused_and_not_passed_over() -> None:
     options: Any = {"request_id": "order-17"}
     async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
-            with pytest.raises(TypeError, match="no option 'request_id' here; known are idem"):
+            with pytest.raises(
+                TypeError, match="no option 'request_id' here; the options are idem"
+            ):
                 await caller.call("sit", **options)
 
 
@@ -189,7 +191,7 @@ async def a_delay_is_refused_where_calls_are_made_at_once() -> None:
 async def an_empty_idempotency_key_is_refused_and_not_taken_for_none() -> None:
     async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
-            with pytest.raises(ValueError, match="leave an empty one out"):
+            with pytest.raises(ValueError, match="omit it to generate one"):
                 await caller.call("sit", idempotency_key="")
 
 
@@ -213,7 +215,9 @@ async def the_log_says_of_an_action_named_setup_that_it_runs_by_itself(
         async def init(self, ctx: Context[dict[str, str]], title: str | None) -> None: ...
 
     async with Host(Hall, House, server=NOBODY):
-        told = [one.getMessage() for one in caplog.records if "runs by itself" in one.getMessage()]
+        told = [
+            one.getMessage() for one in caplog.records if "runs automatically" in one.getMessage()
+        ]
     assert len(told) == 1
     assert "Hall: the action setup" in told[0]
 

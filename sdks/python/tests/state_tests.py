@@ -159,16 +159,16 @@ def _put(name: str, value: Any) -> Callable[[Any], None]:
 
 _BROKEN: list[tuple[str, Callable[[Any], None]]] = [
     (
-        r"state.anything.cart.items\[1\].price: JSON has no nan",
+        r"state.anything.cart.items\[1\].price: JSON cannot represent nan",
         _put("anything", {"cart": {"items": [{}, {"price": float("nan")}]}}),
     ),
     (
-        r"state.anything.at: a datetime would come back .* isoformat\(\)",
+        r"state.anything.at: a datetime in untyped data .* isoformat\(\)",
         _put("anything", {"at": datetime(2030, 1, 1)}),
     ),
-    ("state.anything: the key 7 is no text", _put("anything", {7: 1})),
+    ("state.anything: the key 7 is not a str", _put("anything", {7: 1})),
     (r"state.anything: a tuple .* list\(...\)", _put("anything", (1, 2))),
-    ("state.anything.cat: a Cat would come back", _put("anything", {"cat": Cat("tom")})),
+    ("state.anything.cat: a Cat in untyped data", _put("anything", {"cat": Cat("tom")})),
     ("state.votes: expected a dict", _put("votes", [1])),
     ("state.votes.x: expected a whole number", _put("votes", {"x": 1})),
     ("state.price: expected a Decimal, got 1.5", _put("price", 1.5)),

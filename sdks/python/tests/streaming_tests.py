@@ -73,7 +73,7 @@ async def an_error_has_its_reply_metadata_unless_that_is_too_large() -> None:
 
 async def a_stream_can_be_told_and_is_neither_awaited_nor_read_in_a_turn() -> None:
     kit = TestKit(Ticker)
-    with pytest.raises(CallError, match="count streams"):
+    with pytest.raises(CallError, match="count is a streaming action"):
         await kit.call("count", 1)
     with pytest.raises(TypeError, match="async for"):
         await kit.ref.stream("count", 1)

@@ -343,5 +343,5 @@ def _renamed(one: Any) -> Any:
 
 
 async def a_call_that_nobody_awaits_or_tells_warns() -> None:
-    with pytest.warns(RuntimeWarning, match="never awaited and never told"):
+    with pytest.warns(RuntimeWarning, match="never awaited or passed to ctx.tell"):
         _kit().ref.call("tell", ["x"])

@@ -1,8 +1,7 @@
 """Callboard for Python: durable actors, the host that runs them, and the client that calls them.
 
-An actor is a class. Derive it from a generated `…Actor` class, or from `JsonActor` without any
-proto; run it with
-`serve`; call it through `Client`; test it with `callboard.testing.TestKit`.
+An actor is a class. Derive it from `JsonActor`, or from a `…Actor` class that was generated from a
+proto. Run it with `serve`, call it through `Client`, and test it with `callboard.testing.TestKit`.
 """
 
 from .actor import Actor, Answer, JsonActor, MaybeAwaitable, action, provide, timer

@@ -1,4 +1,4 @@
-"""How a client or a host reaches the nodes: in the clear or by TLS, and what it says of itself."""
+"""Connection settings of a client or host: node addresses, TLS and the authentication token."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ from .pem import FilePath, certificates, check_pair, private_key, system_certifi
 
 LOG = logs.logger("callboard")
 
-#: A text, or a function that answers one.
+#: A token, or a function that returns one.
 Token = str | Callable[[], str]
 
 
 class Access:
-    """The way to the nodes. What is not given comes from the environment. Raises ValueError for
-    what cannot work, without tokens and keys in it.
+    """Opens channels to nodes and supplies the credentials for each RPC.
+
+    Options that are omitted are read from the environment. Invalid options raise ValueError, whose
+    message never contains a token or key.
     """
 
     def __init__(
@@ -36,50 +38,52 @@ class Access:
     ) -> None:
         servers = server_addresses(server)
         files = _Files(ca, cert, cert_key)
-        #: host:port of the nodes that were given.
+        #: The host:port of each configured node.
         self.addresses = list(dict.fromkeys(one.at for one in servers))
-        #: Those that may hear a token in the clear, because whoever wrote them said http://.
+        #: Addresses written with http://, which permits sending a token without TLS.
         self._closed = {one.at for one in servers if one.scheme == "http"}
         self._files: _Files | None = None
         self._credentials = credentials
         if credentials is None and is_tls(servers, default=files.given):
             self._files = files
             self._credentials = files.credentials()
-        #: True if the token is asked for anew each time, so that another one may do.
+        #: True if the token comes from a function, so a retry may get a fresh token.
         self.renews = callable(token)
         self._token = _token(token)
         for address in self.addresses:
             self.check_clear(address)
 
     def check_clear(self, address: str) -> None:
-        """Raises ValueError if whoever listens on the way to a node would learn the token."""
+        """Raises ValueError if the token would cross the network unencrypted without an explicit
+        http:// address.
+        """
         if self._token is None or self._credentials is not None or is_loopback(address):
             return
-        # Addresses that nodes tell are reached as those that were given.
+        # A discovered address inherits the http:// opt-in of the configured addresses.
         if address in self._closed or (self._closed and address not in self.addresses):
             return
         raise ValueError(
-            f"the token would go to {address} in the clear: write https://{address}, or give the "
-            f"CA (ca, CALLBOARD_CA); if the network is closed, write http://{address}"
+            f"the token would be sent to {address} without TLS: use https://{address}, or set the "
+            f"CA (ca, CALLBOARD_CA); on a trusted network, use http://{address}"
         )
 
     def open(self, address: str, *, failover: bool = False) -> grpc.aio.Channel:
-        """A channel to a node; see `open_channel`."""
+        """Opens a channel to a node; see `open_channel`."""
         if self._files is not None:
             try:
-                # Certificates are renewed while programs run.
+                # Reload the files, because certificates may be renewed while the program runs.
                 self._credentials = self._files.credentials()
             except ValueError as error:
-                LOG.warning("%s; what it held before is used", error)
+                LOG.warning("%s; using the previously loaded certificates", error)
         return open_channel(address, self._credentials, failover=failover)
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
-        """What goes with an rpc. Raises what the token's function raises."""
+        """Returns the gRPC metadata for an RPC. Propagates errors of the token function."""
         return () if self._token is None else (("authorization", f"Bearer {self._token()}"),)
 
 
 class _Files:
-    """The PEM files of one access."""
+    """The PEM files for TLS: the CA, the client certificate and its private key."""
 
     def __init__(
         self, ca: FilePath | None, cert: FilePath | None, cert_key: FilePath | None
@@ -87,18 +91,18 @@ class _Files:
         self._ca = _given(ca, "ca", "CALLBOARD_CA")
         self._cert = _given(cert, "cert", "CALLBOARD_CERT")
         self._key = _given(cert_key, "cert_key", "CALLBOARD_CERT_KEY")
-        #: True if there is any of them.
+        #: True if at least one file is configured.
         self.given = any((self._ca, self._cert, self._key))
 
     def credentials(self) -> grpc.ChannelCredentials:
-        """What they hold now."""
+        """Reads the files and returns credentials for their current content."""
         roots = certificates(*self._ca) if self._ca else system_certificates()
         if self._cert is None and self._key is None:
             return grpc.ssl_channel_credentials(roots)
         if self._cert is None or self._key is None:
             raise ValueError(
                 "a client certificate needs both cert (CALLBOARD_CERT) and its key, cert_key "
-                "(CALLBOARD_CERT_KEY); one file may hold both"
+                "(CALLBOARD_CERT_KEY); one file may contain both"
             )
         key, cert = private_key(*self._key), certificates(*self._cert)
         check_pair(cert, key)
@@ -106,7 +110,7 @@ class _Files:
 
 
 def _given(path: FilePath | None, option: str, variable: str) -> tuple[FilePath, str] | None:
-    """A file, and what named it."""
+    """Returns the file's path and the name of the option or variable that set it."""
     if path:
         return path, option
     found = environment.variable(variable)
@@ -114,11 +118,11 @@ def _given(path: FilePath | None, option: str, variable: str) -> tuple[FilePath,
 
 
 def _token(token: Token | None) -> Callable[[], str] | None:
-    """Answers the token as it travels."""
+    """Returns a function that supplies the normalized token, or None without a token."""
     if callable(token):
         ask = token
-        return lambda: _cleaned(ask(), "the function token")
-    name = "token" if token else "CALLBOARD_TOKEN"
+        return lambda: _cleaned(ask(), "the token function")
+    name = "the token option" if token else "CALLBOARD_TOKEN"
     given = token or environment.variable("CALLBOARD_TOKEN")
     if not given:
         return None
@@ -127,14 +131,15 @@ def _token(token: Token | None) -> Callable[[], str] | None:
 
 
 def _cleaned(token: object, name: str) -> str:
-    """The token without what is pasted with it. No message shows it."""
+    """Strips white space and a "Bearer" prefix from a token. Errors never include the token."""
     if not isinstance(token, str):
-        raise TypeError(f"{name} gives a token as text, not as {type(token).__name__}")
+        raise TypeError(f"the token from {name} must be a str, not {type(token).__name__}")
     cleaned = re.sub(r"^bearer(\s+|$)", "", token.strip(), flags=re.IGNORECASE)
     if not cleaned:
-        raise ValueError(f"{name} gives an empty token")
+        raise ValueError(f"the token from {name} is empty")
     if re.search(r"[^ -~]", cleaned):
         raise ValueError(
-            f"{name} gives a token with a line end, or another character that no header can have"
+            f"the token from {name} contains a line break or another character that is not "
+            "allowed in a header"
         )
     return cleaned

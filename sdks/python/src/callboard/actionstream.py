@@ -1,5 +1,7 @@
-"""Reads a streaming action. Up to its first item it is a call like others, with retries; after it
-another attempt would repeat messages, so every error is the reader's.
+"""Reads the messages of a streaming action.
+
+The call is retried like any other until its first item arrives. After that, a retry would repeat
+messages, so every error is raised to the reader.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ async def read_action(
     options: CallOptions,
     default_timeout: float,
 ) -> AsyncGenerator[Rep, None]:
-    """The messages of one call, until its turn has committed."""
+    """Yields the messages of one call until its turn has committed."""
     timeout = timeout_millis(options.get("timeout")) / 1000 or default_timeout
 
     async def attempt(_: float, remaining: float) -> tuple[ServerStream, StreamActionResponse]:
@@ -59,12 +61,12 @@ async def read_action(
 
 
 async def _item(stream: ServerStream) -> StreamActionResponse:
-    """The next message, or the end."""
+    """Returns the next message or the end-of-stream item."""
     while True:
         item: StreamActionResponse | None = await stream.read()
         if item is None:
             raise connection_lost(
-                "the node closed the stream before its end; the call may have run"
+                "the node closed the stream before it was complete; the call may have run"
             )
         if item.WhichOneof("item"):
             return item

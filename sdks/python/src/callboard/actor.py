@@ -1,4 +1,4 @@
-"""The base classes of actors, and what the host learns from them."""
+"""Base classes for actors, and the binding of an actor class to a host."""
 
 from __future__ import annotations
 
@@ -34,36 +34,37 @@ R = TypeVar("R", bound=ActorRef)
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
-#: What an action returns: its reply, or an awaitable of it (`async def`). Plain functions run in a
-#: thread pool.
+#: The return type of an action: its reply, or an awaitable of the reply (`async def`). Plain
+#: functions run in a thread pool.
 MaybeAwaitable = Union[T, Awaitable[T]]
 
 Req = TypeVar("Req")
 Rep = TypeVar("Rep")
 
-#: What an action returns that may leave the answer to another actor: its reply, or what
-#: `ctx.forward` or `ctx.pipe` returned.
+#: The return type of an action that may delegate its reply to another actor: the reply itself, or
+#: the result of `ctx.forward` or `ctx.pipe`.
 Answer = Union[Forward[Req, Rep], Pipe[Rep], Rep]
 
 _FACTORY = "__callboard_factory__"
 _MIGRATIONS = ("migrate", "migrate_bytes")
 
-#: A read-only action is watched for changes of the state in so many turns: each costs as much as
-#: writing it.
+#: The number of turns in which a read-only action is checked for state changes. The check is
+#: limited because it costs as much as encoding the state.
 READS_CHECKED = 100
 
 
 class Actor(ABC, Generic[S, R]):
-    """One actor, for the length of one turn: a new object is made for each turn, so whatever must
-    last belongs into the state. `R` is the type of its references.
+    """The base class of actors. `S` is the state type and `R` is the reference type.
 
-    The class statement may say what the type listens to, keeps and is:
-    `class Room(RoomActor, channels=["news"], history=History(revisions=10))`.
+    The host creates a new instance for each turn, so keep persistent data in `ctx.state`.
+
+    Class keywords set the type's `channels`, `pooled`, `history`, `outcomes` and `state_version`
+    (see `Settings`): `class Room(RoomActor, channels=["news"], history=History(revisions=10))`.
     """
 
-    #: What the type is. The generator and `JsonActor` set it.
+    #: The definition of the actor type. Generated code or `JsonActor` sets it.
     definition: ClassVar[ActorDef[Any]]
-    #: Makes the test kit's reference.
+    #: The factory that the test kit uses to create a reference to an actor of this type.
     reference: ClassVar[Any]
 
     def __init_subclass__(
@@ -83,8 +84,9 @@ class Actor(ABC, Generic[S, R]):
                 raise
             raise TypeError(
                 f"class {cls.__name__}(..., {', '.join(f'{name}=' for name in kwargs)}): {error}; "
-                "an actor's class takes channels, pooled, history, outcomes and state_version, and "
-                "its name and other settings stand in it, as type_name = ... and settings = ..."
+                "the class keywords of an actor are channels, pooled, history, outcomes and "
+                "state_version; set the name and other settings in the class body, with "
+                "type_name = ... and settings = ..."
             ) from error
         base = cls._declared()
         if base is not None:
@@ -111,28 +113,32 @@ class Actor(ABC, Generic[S, R]):
 
     @classmethod
     def _declared(cls) -> ActorDef[Any] | None:
-        """The definition that the class statement adds to; None where it says all itself."""
+        """Returns the definition that the class keywords extend, or None if the class sets its own
+        `definition`.
+        """
         return None if "definition" in cls.__dict__ else getattr(cls, "definition", None)
 
     @abstractmethod
     def initial(self) -> S:
-        """The state of an actor that has none yet. Its first turn that may change it stores it."""
+        """Returns the initial state of a new actor. The first turn that is not
+        read-only stores it.
+        """
 
 
 class JsonActor(Actor[S, JsonRef]):
     """An actor without protos: its state, arguments and replies are JSON.
 
-    The state is what the class statement names, as `JsonActor[Cart]`, or `state_type`: a dataclass,
-    a typed container or a Pydantic model that can be made without arguments; override `initial`
-    otherwise. A protobuf message is stored as itself. Arguments are read as the method's annotation
-    says.
+    Declare the state type as `JsonActor[Cart]` or with `state_type`. It can be a dataclass, a typed
+    container or a Pydantic model. If the type cannot be constructed without arguments, override
+    `initial`. A protobuf message is stored in its binary encoding. Each argument is decoded
+    according to the method's annotation.
     """
 
-    #: The actor type's name; the class's own name if empty.
+    #: The name of the actor type. Default: the name of the class.
     type_name: ClassVar[str] = ""
-    #: What the state is; by default what stands in the brackets of `JsonActor[...]`.
+    #: The state type. Default: the type argument of `JsonActor[...]`.
     state_type: ClassVar[Any] = dict
-    #: Writes and reads the state in a way of its own, in place of that of its type.
+    #: A custom codec for the state, which replaces the default encoding.
     state_codec: ClassVar[Codec[Any] | None] = None
     #: Settings of the type.
     settings: ClassVar[Settings] = Settings()
@@ -143,7 +149,8 @@ class JsonActor(Actor[S, JsonRef]):
             return None
         name = cls.__dict__.get("type_name") or cls.__name__
         cls.reference = lambda caller, key: JsonRef(caller, name, key)
-        # What the settings say of actions is checked once those of the timers are among them.
+        # Timers and channels refer to actions, so add them only after the `@timer` methods have
+        # been registered as actions.
         settings = dataclasses.replace(cls.settings, timers=(), channels=())
         named = _state_type(cls)
         if named is not None:
@@ -158,21 +165,23 @@ class JsonActor(Actor[S, JsonRef]):
             made: S = make()
         except (TypeError, ValueError) as error:
             raise TypeError(
-                f"the state of a new {type(self).__name__} cannot be made without arguments; give "
-                f"its members defaults, or define initial(self): {error}"
+                f"the state of a new {type(self).__name__} cannot be created without arguments; "
+                f"give its fields defaults, or define initial(self): {error}"
             ) from error
         return made
 
 
 def _codec(state_type: Any) -> Codec[Any]:
-    """Protobuf messages as themselves, everything else as JSON."""
+    """Returns the default state codec: protobuf for messages, JSON for other types."""
     if isinstance(state_type, type) and issubclass(state_type, Message):
         return ProtoCodec(state_type)
     return JsonCodec(state_type)
 
 
 def _state_type(cls: type[Any]) -> Any:
-    """What the class statement names as the state; None if nothing, or if `state_type` does."""
+    """Returns the type argument of `JsonActor[...]`, or None if there is none or the class sets
+    `state_type`.
+    """
     if "state_type" in cls.__dict__:
         return None
     for base in cls.__dict__.get("__orig_bases__", ()):
@@ -182,7 +191,8 @@ def _state_type(cls: type[Any]) -> Any:
         named = typing.get_args(base)[0]
         if isinstance(named, (str, typing.ForwardRef)):
             raise TypeError(
-                f"{cls.__name__}: the state is named in quotes; write state_type = ... in the class"
+                f"{cls.__name__}: the state type cannot be a quoted name; set state_type = ... in "
+                "the class body"
             )
         if named not in (None, type(None), Any) and not isinstance(named, typing.TypeVar):
             return named
@@ -190,27 +200,27 @@ def _state_type(cls: type[Any]) -> Any:
 
 
 def _migrate(cls: type[Any], name: str) -> Migrate | None:
-    """The class's own migration of that name, a static or class method."""
+    """Returns the class's migration with this name, which must be a static or class method."""
     found = getattr(cls, name, None)
     if found is None:
         return None
     if not callable(found) or len(inspect.signature(found).parameters) != 2:
         raise TypeError(
             f"{cls.__name__}.{name} must be a static method that takes the old state and its "
-            "version, and answers the new state"
+            "version, and returns the new state"
         )
     return cast("Migrate", found)
 
 
 def _migrates(cls: type[Any], name: str) -> bool:
-    """True if the class has a migration of states, and not a method of an actor by that name."""
+    """Returns whether `name` is a state migration, as opposed to an ordinary instance method."""
     found = getattr(cls, name, None)
     names = list(inspect.signature(found).parameters) if callable(found) else []
     return len(names) == 2 and names[0] != "self"
 
 
 class BoundAction:
-    """An action together with how its method is run."""
+    """An action's definition and the details needed to invoke its method."""
 
     __slots__ = (
         "argument",
@@ -232,10 +242,10 @@ class BoundAction:
             inspect.unwrap(function)
         )
         self.read_only = definition.read_only
-        #: How many more of its turns are looked at for changes of the state, which are dropped.
+        #: The number of turns still to be checked for state changes, if the action is read-only.
         self.reads_to_check = READS_CHECKED
         self.takes_argument = definition.takes_argument
-        #: True if the method says itself what a missing argument is.
+        #: True if the method's argument has a default value.
         self.has_default = any(
             one.default is not one.empty for one in inspect.signature(function).parameters.values()
         )
@@ -250,17 +260,18 @@ class BoundActor:
         definition = getattr(cls, "definition", None)
         if not isinstance(definition, ActorDef):
             raise TypeError(
-                f"{cls.__name__} is no actor: derive it from a generated class or from JsonActor"
+                f"{cls.__name__} is not an actor class: derive it from a generated class or from "
+                "JsonActor"
             )
         missing = sorted(getattr(cls, "__abstractmethods__", ()))
         if missing:
-            raise TypeError(f"{cls.__name__} lacks the actions {', '.join(missing)}")
+            raise TypeError(f"{cls.__name__} does not implement the actions {', '.join(missing)}")
         methods = {one.method for one in definition.actions}
         for name in () if definition.settings.state_version else _MIGRATIONS:
             if name not in methods and _migrates(cls, name):
                 raise TypeError(
-                    f"{cls.__name__}.{name} would never run; say the version that it leads to, as "
-                    f"in class {cls.__name__}(..., state_version=1)"
+                    f"{cls.__name__}.{name} would never run; declare the version that it migrates "
+                    f"to, as in class {cls.__name__}(..., state_version=1)"
                 )
         self.definition: ActorDef[Any] = definition
         self.factory = factory
@@ -271,15 +282,16 @@ class BoundActor:
 
 
 def provide(actor: type[Actor[S, R]], factory: Callable[[], Actor[S, R]]) -> type[Actor[S, R]]:
-    """An actor class whose objects `factory` makes, for actors that need something to work with:
-    `serve(provide(Mailer, lambda: Mailer(smtp)))`.
+    """Returns an actor class whose instances are created by `factory`.
+
+    Use it to inject dependencies: `serve(provide(Mailer, lambda: Mailer(smtp)))`.
     """
     facts = {"definition": actor.definition, "reference": actor.reference, _FACTORY: factory}
     return type(actor.__name__, (actor,), facts)
 
 
 def bind(actor: type[Actor[Any, Any]]) -> BoundActor:
-    """What a host needs to run an actor class. Raises TypeError with what is wrong with it."""
+    """Prepares an actor class for a host to run. Raises TypeError if the class is invalid."""
     bound = BoundActor(actor, vars(actor).get(_FACTORY, actor))
     if bound.factory is actor:
         try:
@@ -287,8 +299,8 @@ def bind(actor: type[Actor[Any, Any]]) -> BoundActor:
         except TypeError as error:
             name = actor.__name__
             raise TypeError(
-                f"{name} cannot be made without arguments ({error}); "
-                f"write provide({name}, lambda: {name}(...))"
+                f"{name} cannot be created without arguments ({error}); "
+                f"use provide({name}, lambda: {name}(...))"
             ) from None
     return bound
 

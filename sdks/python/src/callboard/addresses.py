@@ -1,4 +1,4 @@
-"""The addresses of nodes as people write them."""
+"""Parses node addresses."""
 
 from __future__ import annotations
 
@@ -15,18 +15,21 @@ _Scheme = Literal["http", "https", ""]
 
 
 class Address(NamedTuple):
-    """One node."""
+    """The address of one node."""
 
-    #: host:port, as gRPC takes it.
+    #: The gRPC target, usually host:port.
     at: str
-    #: What was written before it; gRPC would look up a host of a URL's name.
+    #: The URL scheme, if any. It is kept separate because gRPC would treat a whole URL as a host
+    #: name.
     scheme: _Scheme
 
 
 def server_addresses(server: str | Iterable[str] | None) -> list[Address]:
-    """The nodes to connect to, each once and in their order: a list, or one text with commas; by
-    default what CALLBOARD_SERVER says, else 127.0.0.1:7070. Raises ValueError for URLs with more
-    than a host and a port.
+    """Parses a list or comma-separated string of addresses, keeping the order and removing
+    duplicates.
+
+    The default is CALLBOARD_SERVER, or else 127.0.0.1:7070. Raises ValueError for a URL that has
+    more than a host and a port.
     """
     given = server or environment.variable("CALLBOARD_SERVER") or DEFAULT_SERVER
     texts = [given] if isinstance(given, str) else list(given)
@@ -37,29 +40,31 @@ def server_addresses(server: str | Iterable[str] | None) -> list[Address]:
 def _address(given: str) -> Address:
     scheme, separator, rest = given.partition("://")
     if not separator or scheme.lower() not in ("http", "https"):
-        return Address(given, "")  # gRPC has forms of its own, such as dns:///name:7070
+        return Address(given, "")  # a gRPC target, such as dns:///name:7070
     at = rest.rstrip("/")
     if not at or set(at) & set("/?#@"):
-        # Not shown: there may be a password in it.
-        raise ValueError("the URL of a server is https://host:port, with nothing else in it")
+        # Omit the URL from the message, because it may contain a password.
+        raise ValueError(
+            "a server URL must have the form https://host:port, without a path, query or user name"
+        )
     return Address(at, cast("_Scheme", scheme.lower()))
 
 
 def is_tls(addresses: Iterable[Address], default: bool) -> bool:
-    """Whether nodes are reached by TLS; `default` holds for addresses that do not say. Raises
-    ValueError if they do not agree.
+    """Returns whether to connect with TLS. `default` applies to addresses without a scheme. Raises
+    ValueError if only some addresses use TLS.
     """
     found = {one.scheme == "https" or (not one.scheme and default) for one in addresses}
     if len(found) > 1:
         raise ValueError(
-            "some of the servers would be reached by TLS and others in the clear: write https:// "
-            "before each of them, or http://"
+            "the server addresses mix TLS and plain text: start all of them with https://, or "
+            "all with http://"
         )
     return found.pop()
 
 
 def is_loopback(at: str) -> bool:
-    """True if what is sent there does not leave this machine."""
+    """Returns whether the target is a loopback address or a Unix socket."""
     if at.startswith(("unix:", "unix-abstract:")):
         return True
     name = re.sub(r"^(dns|ipv4|ipv6):/*", "", at)

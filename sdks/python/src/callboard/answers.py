@@ -1,4 +1,4 @@
-"""What a host answers for turns: the output of an action, and the errors that it makes itself."""
+"""Decodes a turn's argument, encodes its output, and builds the errors that a host reports."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from .workflow import Forward, Pipe, too_large
 
 LOG = logs.logger("callboard.host")
 
-#: The argument of a call that has none, to a method with a default for it.
+#: Marks an omitted argument, so that the method's default value applies.
 LEFT_OUT = object()
 
-#: What a result needs beside reply, state and workflow: ids, headers, tags.
+#: The space reserved in a result for ids, headers and tags.
 RESULT_BYTES_EXTRA = 64 * 1024
 
-#: The reasons with which a host answers a turn that it could not run.
+#: The error reasons for a turn that the host could not start.
 NOT_RUN = frozenset({"UNKNOWN_ACTION", "INVALID_ARGUMENT_PAYLOAD", "STATE_UNREADABLE"})
 
 
 def argument(action: BoundAction, turn: Turn) -> object:
-    """What the action is called with. Raises `PayloadError`."""
+    """Decodes the argument of a turn. Raises `PayloadError`."""
     if not action.takes_argument:
         return None
     payload = turn.payload
@@ -44,7 +44,7 @@ def argument(action: BoundAction, turn: Turn) -> object:
 
 
 def output(action: BoundAction, reply: object) -> Payload:
-    """What the turn answers, or hands to the actor that answers in its place."""
+    """Encodes the turn's reply or, for a pipe, the argument for the next actor."""
     payload = Payload()
     codec: Codec[Any] = action.reply
     if isinstance(reply, Pipe):
@@ -61,8 +61,8 @@ def output(action: BoundAction, reply: object) -> Payload:
 
 
 def check_reading(action: BoundAction, actor: ActorId, cell: StateCell[Any]) -> None:
-    """Says once of a read-only action that it changes the state. It may do so for its reply alone,
-    so it is no error.
+    """Logs a warning, once per action, if a read-only action changed the state. This is not an
+    error, because the action may change the state only to compute its reply.
     """
     if action.reads_to_check <= 0:
         return
@@ -71,8 +71,8 @@ def check_reading(action: BoundAction, actor: ActorId, cell: StateCell[Any]) -> 
     if path is not None:
         action.reads_to_check = 0
         LOG.warning(
-            "%s/%s: action %s is read-only, so its change of state%s is dropped; declare it "
-            "without read_only to keep it, or change a copy",
+            "%s/%s: action %s is read-only, so its change of state%s is discarded; remove "
+            "read_only to keep the change, or modify a copy",
             actor.type,
             actor.key,
             action.definition.name,
@@ -81,7 +81,7 @@ def check_reading(action: BoundAction, actor: ActorId, cell: StateCell[Any]) -> 
 
 
 def over_limit(link: Link, reply: bytes, state: bytes | None, whole: int) -> CallError | None:
-    """The error of a result that the node would not take."""
+    """Returns an error if the result exceeds one of the node's size limits."""
     if link.payload_bytes_max and len(reply) > link.payload_bytes_max:
         return too_large("PAYLOAD_TOO_LARGE", "reply", len(reply), link.payload_bytes_max)
     if state is not None and link.state_bytes_max and len(state) > link.state_bytes_max:
@@ -94,7 +94,7 @@ def over_limit(link: Link, reply: bytes, state: bytes | None, whole: int) -> Cal
 
 
 def unknown(turn: Turn, actor_type: str, bound: BoundActor | None) -> CallError:
-    """There is no such type or action here."""
+    """Returns the error for an actor type or action that this host does not have."""
     if bound is None:
         text = f"this host does not run actor type {actor_type}"
     else:
@@ -106,10 +106,12 @@ def unknown(turn: Turn, actor_type: str, bound: BoundActor | None) -> CallError:
 
 
 def bad_argument(action: str, error: PayloadError) -> CallError:
-    """The argument is not what the action takes. A node shows this message to every caller."""
-    advice = "nothing was run, send another argument"
+    """Returns the error for an argument that cannot be decoded. The node passes this message to any
+    caller, so it must not contain secrets.
+    """
+    advice = "nothing was run; correct the argument"
     if error._unexpected is not None:
-        advice = "nothing was run, and the host's log has the details"
+        advice = "nothing was run; see the host's log for details"
     return CallError(
         Code.INVALID_ARGUMENT,
         "INVALID_ARGUMENT_PAYLOAD",
@@ -118,29 +120,32 @@ def bad_argument(action: str, error: PayloadError) -> CallError:
 
 
 def unreadable(error: Exception) -> CallError:
-    """The stored state is not what this version of the type takes."""
+    """Returns the error for a stored state that this version of the type cannot decode."""
     return CallError(
         Code.INTERNAL,
         "STATE_UNREADABLE",
-        f"the stored state cannot be read: {error}; nothing was run, the state is as it was",
+        f"the stored state cannot be read: {error}; nothing was run and the state is unchanged",
     )
 
 
 def too_late() -> CallError:
-    """The turn's time is over."""
+    """Returns the error for a turn that exceeded its timeout."""
     return CallError(
         Code.DEADLINE_EXCEEDED,
         "DEADLINE_EXCEEDED",
-        "the turn took longer than it may; its changes are discarded",
+        "the turn exceeded its timeout; its changes are discarded",
     )
 
 
 def uncaught(error: CallError) -> CallError:
-    """The turn's answer for an undeclared error that its action did not catch, such as the refusal
-    of a call that the action made. It must not read as a refusal of the turn's own call.
+    """Converts a `CallError` that an action did not catch into the turn's error.
+
+    If a nested call was rejected, the result must not look as if the turn's own call was rejected.
     """
     if error.reason == "INVALID_ARGUMENT_PAYLOAD":
-        return _crash(Code.INTERNAL, "ACTION_ERROR", f"a call of the action was refused ({error})")
+        return _crash(
+            Code.INTERNAL, "ACTION_ERROR", f"a call made by the action was rejected ({error})"
+        )
     # A node reports every oversized payload as INVALID_ARGUMENT, and does not retry it.
     invalid = error.code == Code.INVALID_ARGUMENT and error.reason != "PAYLOAD_TOO_LARGE"
     if not invalid and error.reason not in NOT_RUN:
@@ -150,7 +155,7 @@ def uncaught(error: CallError) -> CallError:
 
 
 def crashed(error: BaseException) -> CallError:
-    """The action ended by an exception that it does not declare."""
+    """Returns the error for an action that raised an unexpected exception."""
     text = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
     return _crash(Code.INTERNAL, "ACTION_ERROR", f"{text}; the turn is discarded")
 

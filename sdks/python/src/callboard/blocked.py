@@ -1,5 +1,7 @@
-"""Says who blocks the event loop of a host. A node leaves a host that does not answer, so that its
-turns run again elsewhere, and block that one.
+"""Detects a blocked event loop in a host and logs the code that blocks it.
+
+A node disconnects an unresponsive host and reruns its turns on another host, which the same code
+then blocks too.
 """
 
 from __future__ import annotations
@@ -15,14 +17,15 @@ from . import logs
 
 LOG = logs.logger("callboard.host")
 
-#: How long the event loop may be blocked before the log says so: less than a node waits.
+#: How long the event loop may be blocked before a warning is logged. This is shorter than the
+#: node's timeout for an unresponsive host.
 BLOCKED_SECONDS = 5.0
 
 _HERE = os.path.dirname(__file__) + os.sep
 
 
 class Watch:
-    """Looks at an event loop from a thread of its own, until it is stopped. Made on the loop."""
+    """Monitors the running event loop from a separate thread. Create it on that loop."""
 
     def __init__(self, limit: float = BLOCKED_SECONDS) -> None:
         self._loop = asyncio.get_running_loop()
@@ -32,7 +35,7 @@ class Watch:
         threading.Thread(target=self._run, name="callboard-watch", daemon=True).start()
 
     def stop(self) -> None:
-        """Ends the thread soon."""
+        """Signals the thread to stop, without waiting for it."""
         self._stopped.set()
 
     def _run(self) -> None:
@@ -43,13 +46,13 @@ class Watch:
                 self._loop.call_soon_threadsafe(heard.set)
             except RuntimeError:
                 return  # the loop was closed
-            # A loop that nobody runs any more, after its host, blocks nobody.
+            # The loop may have stopped because the host shut down. Do not report that as blocking.
             if heard.wait(self._limit) or self._stopped.is_set():
                 continue
             LOG.warning(
-                "the event loop is blocked, at %s; no actor of this host gets on, and the node "
-                "will run its turns again elsewhere. Write the action as a plain def, or await "
-                "loop.run_in_executor(...)",
+                "the event loop is blocked at %s; no actor on this host can make progress, and "
+                "the node will rerun their turns on another host. Make the action a plain def, "
+                "or await loop.run_in_executor(...)",
                 _place(sys._current_frames().get(self._watched)),
             )
             while not heard.wait(self._limit):
@@ -59,9 +62,7 @@ class Watch:
 
 
 def _place(frame: FrameType | None) -> str:
-    """Where the program's own code is: what an action called last, without the SDK and Python's
-    library.
-    """
+    """Returns the location of the innermost frame outside the SDK and the standard library."""
     library = os.path.dirname(os.__file__) + os.sep
     found = innermost = frame
     while found is not None and found.f_code.co_filename.startswith((_HERE, library, "<frozen")):

@@ -21,21 +21,21 @@ T = TypeVar("T")
 
 
 class BlockingClient:
-    """A client for programs without an event loop: it runs one on a thread of its own.
+    """A synchronous client for programs without an event loop. It runs a loop on its own thread.
 
-    `blocking.wait(...)` takes whatever the async API returns:
-    `blocking.wait(Counter(blocking.client, "k").add(...))`.
+    Pass any coroutine of the async API to `wait`: `blocking.wait(Counter(blocking.client,
+    "k").add(...))`.
     """
 
     def __init__(self, server: str | Iterable[str] | None = None, **options: Any) -> None:
-        #: The client to make references with. Await its calls only through `wait`.
+        #: The underlying async client, for creating references. Run its calls only through `wait`.
         self.client = Client(server, **options)
         self._process = os.getpid()
         self._lock = threading.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._closed = False
-        #: Calls in flight.
+        #: The number of calls in flight.
         self._busy = 0
         _CLIENTS.add(self)
 
@@ -51,7 +51,7 @@ class BlockingClient:
         self.close()
 
     def wait(self, call: Coroutine[Any, Any, T]) -> T:
-        """Runs a call and answers its result. Raises what the call raises."""
+        """Runs a call and returns its result, or raises its exception."""
         try:
             loop = self._begin()
         except BaseException:
@@ -61,15 +61,15 @@ class BlockingClient:
         try:
             return running.result()
         except BaseException:
-            running.cancel()  # whoever pressed Ctrl-C does not wait any more
+            running.cancel()  # for example, after Ctrl-C
             raise
         finally:
             with self._lock:
                 self._busy -= 1
 
     def each(self, items: AsyncIterable[T]) -> Iterator[T]:
-        """The items of an async iterator, such as a subscription or a streaming call, one by
-        one. Raises what the iterator raises.
+        """Iterates synchronously over an async iterator, such as a subscription or a streaming
+        call. Propagates the iterator's exceptions.
         """
         iterator = aiter(items)
         while True:
@@ -86,7 +86,9 @@ class BlockingClient:
         argument: Any = None,
         **options: Unpack[CallOptions],
     ) -> Any:
-        """Runs an action by name, with JSON values. Raises `CallError`."""
+        """Calls an action by name with a JSON argument and returns its reply. Raises
+        `CallError`.
+        """
         return self.wait(self.client.call(actor_type, key, action, argument, **options))
 
     def send(
@@ -97,26 +99,26 @@ class BlockingClient:
         argument: Any = None,
         **options: Unpack[SendOptions],
     ) -> Accepted:
-        """Hands an action over by name and does not wait for it to run. Raises `CallError`."""
+        """Sends a one-way call by name, without waiting for it to run. Raises `CallError`."""
         return self.wait(self.client.send(actor_type, key, action, argument, **options))
 
     def close(self) -> None:
-        """Ends the connection and the thread."""
+        """Closes the connection and stops the thread."""
         with self._lock:
             self._closed = True
             self._end()
 
     def _end(self) -> None:
-        """Ends the thread; the next call starts another one."""
+        """Stops the thread. The next call starts a new one."""
         loop, self._loop = self._loop, None
         if loop is None or self._thread is None or self._process != os.getpid():
-            return  # never used, ended before, or another process's
+            return  # not running, or owned by the parent process
         asyncio.run_coroutine_threadsafe(self.client.disconnect(), loop).result()
         loop.call_soon_threadsafe(loop.stop)
         self._thread.join()
 
     def _begin(self) -> asyncio.AbstractEventLoop:
-        """The loop for one more call."""
+        """Counts a new call and returns the event loop, starting it if necessary."""
         with self._lock:
             if self._closed:
                 raise RuntimeError("the client is closed")
@@ -129,15 +131,17 @@ class BlockingClient:
                 self._thread.start()
             elif self._process != os.getpid():
                 raise RuntimeError(
-                    f"process {self._process} was in a call of this client when it forked this "
-                    "one; start processes while no call is under way, or with the method spawn"
+                    f"this process was forked while process {self._process} had a call in flight "
+                    "on this client; fork while no call is in flight, or use the start method "
+                    "spawn"
                 )
             self._busy += 1
             return self._loop
 
 
-#: Those of this process. Their connections end before a fork, which gRPC does not survive, and come
-#: back with the next call, on both sides: servers load a program, and then fork their workers.
+#: All blocking clients in this process. gRPC connections do not survive a fork, so they are closed
+#: before one and reopened by the next call, in both parent and child. This supports web servers
+#: that load the application and then fork their workers.
 _CLIENTS: weakref.WeakSet[BlockingClient] = weakref.WeakSet()
 _forking: list[BlockingClient] = []
 
@@ -151,7 +155,7 @@ def _before_fork() -> None:
             client._end()
             ended = True
     if ended:
-        gc.collect()  # gRPC ends its threads when the last connection is forgotten
+        gc.collect()  # gRPC stops its threads when the last channel is collected
 
 
 def _after_fork() -> None:
@@ -167,7 +171,7 @@ if hasattr(os, "register_at_fork"):
 
 
 def _run(loop: asyncio.AbstractEventLoop) -> None:
-    """Runs a loop until it is stopped, and what is left on it to its end."""
+    """Runs a loop until it is stopped, then cancels and awaits its remaining tasks."""
     asyncio.set_event_loop(loop)
     loop.run_forever()
     left = asyncio.all_tasks(loop)

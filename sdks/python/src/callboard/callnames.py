@@ -1,7 +1,7 @@
-"""Names of calls that more than one turn may make.
+"""Generates request ids for calls that several turns may repeat.
 
-A turn that is run again makes its calls under the same ids, which the node sees to. The step of a
-saga is tried in turns of its own, so its calls are named by the step.
+When a turn is rerun, the node gives its calls the same ids as before. Each attempt of a saga step
+is a separate turn, so the ids of its calls are derived from the step instead.
 """
 
 from __future__ import annotations
@@ -12,24 +12,25 @@ from collections.abc import Mapping
 from .errors import ActorError, CallError, Retry
 from .ids import ActorId
 
-#: Metadata of a call: the key that it has under each of its ids.
+#: The metadata entry for a call's idempotency key, which stays the same when the call gets a new
+#: request id.
 KEY_ENTRY = "callboard-key"
 
 _CRASHES = frozenset({"ACTION_ERROR", "TURN_CRASHED_HOST"})
 
 
 def is_crash(error: CallError) -> bool:
-    """True if an action, or its host, ended without an answer; older hosts say so by the reason
-    alone.
+    """Returns whether the action or its host crashed. Older hosts report a crash only through the
+    reason.
     """
     return error.crashed or error.reason in _CRASHES
 
 
 class CallNames:
-    """The names of one try of a step: `KEY/I` for its I-th call.
+    """The request ids for one attempt of a saga step: `KEY/I` for its I-th call.
 
-    A crash is an outcome too, and the same id would only get it again. So such a call goes under
-    `KEY/I/R` once there were R of them.
+    A crash is stored as the call's outcome, so a retry with the same id would return the same
+    error. After R such failures, the call uses the id `KEY/I/R`.
     """
 
     def __init__(self, key: str, again: Mapping[str, int], compensates: bool) -> None:
@@ -40,23 +41,23 @@ class CallNames:
         self._next = 0
 
     def next(self) -> int:
-        """The number of the next call."""
+        """Allocates the number of the next call."""
         self._next += 1
         return self._next - 1
 
     def id(self, number: int) -> str:
-        """What a call goes under in this try."""
+        """Returns the request id of a call in this attempt."""
         times = self._again.get(str(number), 0)
         return f"{self.key}/{number}" + (f"/{times}" if times else "")
 
     def failed(self, number: int, error: CallError) -> None:
-        """A call ended with an error."""
+        """Records a failed call, and whether its next attempt needs a new id."""
         refused = isinstance(error, ActorError) and error.retry in (Retry.NEVER, Retry.UNSPECIFIED)
         if is_crash(error) or (self._compensates and refused):
             self._useless.add(number)
 
     def again(self) -> dict[str, int]:
-        """How often each call needs a new id after this try."""
+        """Returns, per call number, how many ids have been used up after this attempt."""
         more = dict(self._again)
         for number in self._useless:
             more[str(number)] = more.get(str(number), 0) + 1
@@ -64,8 +65,8 @@ class CallNames:
 
 
 def own_name(key: str, caller: ActorId, number: int) -> str:
-    """The name of a call of a turn that itself runs under several ids in turn, which have `key` in
-    common.
+    """Returns the id for a call made by a turn whose own request id may change between attempts.
+    `key` is the idempotency key that those attempts share.
     """
     text = f"{caller.system}/{caller.type}/{caller.key}"
     return f"{key}/{number}-{hashlib.sha256(text.encode()).hexdigest()[:8]}"

@@ -28,7 +28,7 @@ class CallOrder:
 
 
 class Place:
-    """A call's place among the calls to its actor."""
+    """A call's position in the queue of calls to its actor."""
 
     __slots__ = ("_call", "_may_send", "_name", "_order", "_queue", "_request", "_waiter")
 
@@ -45,7 +45,7 @@ class Place:
                 Code.RESOURCE_EXHAUSTED,
                 "TOO_MANY_CALLS",
                 f"this client has {QUEUED_CALLS_MAX} unanswered calls to {name}; the call was not "
-                "sent, wait for some of them",
+                "sent, wait for some of them to complete",
                 metadata={"limit": str(QUEUED_CALLS_MAX)},
                 retry=Retry.SAFE,
             )
@@ -55,8 +55,8 @@ class Place:
         self._call = queue.add(request.request_id, self._release)
 
     async def wait(self, deadline: float) -> bool:
-        """Waits until the call may be sent; False if the deadline comes first. Raises `CallError`
-        if the client is closed.
+        """Waits until the call may be sent. Returns False if the deadline passes first. Raises
+        `CallError` if the client is closed.
         """
         order = self._order
         if not self._may_send and not order.closed:
@@ -82,7 +82,7 @@ class Place:
         self._queue.out_of_order(self._call)
 
     def leave(self, *, answered: bool) -> None:
-        """Lets later calls go on. Does nothing the second time."""
+        """Removes the call from the queue so that later calls can proceed. Idempotent."""
         queue, queues = self._queue, self._order.queues
         (queue.answered if answered else queue.abandoned)(self._call)
         self._request.ClearField("after_request_id")

@@ -1,9 +1,9 @@
 """Keeps the unanswered calls of one client to one actor in order.
 
 The queue decides when each call is sent, and which earlier call the node must have accepted first.
-It does no I/O. Calls are sent at once until one is refused. Then sending resumes in order, after
-the backoff of the oldest refused call, with a window that starts at one call and grows with each
-answer.
+It does no I/O. Calls are sent immediately until one is rejected. Sending then resumes in order
+after the backoff of the oldest rejected call, with a window that starts at one call and grows with
+each reply.
 """
 
 from __future__ import annotations
@@ -13,34 +13,34 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-#: The most unanswered calls to one actor. No mailbox is larger.
+#: The maximum number of unanswered calls to one actor. Equal to the largest mailbox limit.
 QUEUED_CALLS_MAX = 100_000
-#: The calls that fill the window are assumed to be accepted and merely slow when no refusal comes
-#: in several times as long as the last one took, within these bounds.
+#: A full window is widened if no rejection arrives within the stall timeout, because its calls were
+#: probably accepted and are just slow. The timeout is STALL_FACTOR times the latency of the last
+#: rejection, clamped to the two bounds.
 STALL_FACTOR = 4
 STALL_SECONDS_MIN = 0.05
 STALL_SECONDS_MAX = 1.0
-#: The first and the longest pause before a call is sent again although its predecessor is still in
-#: flight.
+#: The initial and maximum delay before a call is resent while its predecessor is still in flight.
 PROBE_SECONDS = 0.01
 PROBE_SECONDS_MAX = 1.0
 
 
 class Cancellable(Protocol):
-    """A task that is scheduled."""
+    """A scheduled callback."""
 
     def cancel(self) -> None:
-        """Keeps it from running."""
+        """Prevents the callback from running."""
 
 
 class Clock(Protocol):
     """The part of an event loop that a queue needs."""
 
     def time(self) -> float:
-        """The time in seconds."""
+        """Returns the time in seconds."""
 
     def call_later(self, delay: float, callback: Callable[[], object], /) -> Cancellable:
-        """Schedules a task."""
+        """Schedules a callback."""
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -52,14 +52,14 @@ class QueuedCall:
     number: int
     previous: QueuedCall | None
     next: QueuedCall | None = None
-    #: The round in which it was sent; None while it waits.
+    #: The round in which the call was sent, or None while it waits.
     round: int | None = None
     sends: int = 0
-    #: The number of the predecessor that its last send named, and how often that one had been sent.
+    #: The number and send count of the predecessor, as of this call's last send.
     after: tuple[int, int] | None = None
     sent_at: float = 0.0
     not_before: float = 0.0
-    #: Its current pause after OUT_OF_ORDER; 0 if its last refusal was another one.
+    #: The current delay after OUT_OF_ORDER, or 0 if the last rejection had another reason.
     probe: float = 0.0
     removed: bool = False
 
@@ -76,8 +76,8 @@ class CallQueue:
         #: The oldest call that is not in flight.
         self._waiting: QueuedCall | None = None
         self._added = 0
-        #: A refusal begins a new round. Calls of earlier rounds are either accepted or about to be
-        #: refused, and fill no window.
+        #: A rejection starts a new round. Calls from earlier rounds are either accepted or about to
+        #: be rejected, so they do not count against the window.
         self._round = 0
         self._in_flight = 0
         self._window = math.inf
@@ -85,8 +85,8 @@ class CallQueue:
         self._timer: Cancellable | None = None
 
     def add(self, request_id: str, send: Callable[[str], None]) -> QueuedCall:
-        """Appends a call. `send` gets the request id of its predecessor for each attempt, possibly
-        at once, and must not call back into the queue.
+        """Appends a call. For each attempt, `send` is invoked with the request id of the
+        predecessor, possibly before this method returns. It must not call back into the queue.
         """
         call = QueuedCall(request_id, send, self._added, self._last)
         if self._last is not None:
@@ -101,28 +101,29 @@ class CallQueue:
         return call
 
     def refused(self, call: QueuedCall, delay: float) -> None:
-        """The call was refused, and is sent again after a delay. Later calls wait for that."""
+        """Schedules a rejected call to be resent after `delay`. Later calls wait for it."""
         call.probe = 0.0
         self._requeue(call, delay)
 
     def out_of_order(self, call: QueuedCall) -> None:
-        """The node has not accepted the call's predecessor. The call is sent again when that one
-        was sent again or has ended. It is also sent after a growing pause, because it may only
-        have overtaken a slow predecessor on the network.
+        """Requeues a call whose predecessor the node has not accepted.
+
+        The call is resent once the predecessor is resent or completes. It is also resent after a
+        growing delay, because it may just have overtaken the predecessor on the network.
         """
         call.probe = min(PROBE_SECONDS_MAX, 2 * call.probe or PROBE_SECONDS)
         self._requeue(call, call.probe)
 
     def answered(self, call: QueuedCall) -> None:
-        """Removes a call that has its final answer."""
+        """Removes a call that has received its final response."""
         if self._remove(call):
             self._window += 1
             self._send_ready()
 
     def abandoned(self, call: QueuedCall) -> None:
-        """Removes a call that was given up. Does nothing if it is removed already."""
+        """Removes a call that was cancelled, timed out or failed. Idempotent."""
         if self._remove(call):
-            # Not at once: the same cancellation or timeout may be about to end the next calls too.
+            # Defer sending: the same cancellation or timeout may be about to end the next calls.
             self._set_timer(None if self._waiting is None else self._send_ready)
 
     def _requeue(self, call: QueuedCall, delay: float) -> None:
@@ -180,8 +181,9 @@ class CallQueue:
         self._send_ready()
 
     def _predecessor(self, call: QueuedCall) -> QueuedCall | None:
-        """Skips repetitions of an earlier call: the node accepts them with their original,
-        whatever became of the calls in between.
+        """Returns the previous call, skipping duplicates of earlier calls. The node accepts a
+        duplicate together with its original, so a duplicate proves nothing about the calls between
+        the two.
         """
         found = call.previous
         while found is not None and self._by_id.get(found.request_id, found).number < found.number:

@@ -1,6 +1,4 @@
-"""Connections to a node: keepalive, forks, and batches that leave once per cycle of the event
-loop.
-"""
+"""gRPC channels to nodes: keepalive, fork safety, and batching of outgoing messages."""
 
 from __future__ import annotations
 
@@ -29,14 +27,14 @@ _OPTIONS = [
     # The node announces and enforces its own limits.
     ("grpc.max_receive_message_length", -1),
     ("grpc.max_send_message_length", -1),
-    # A new channel must not inherit the backoff of the one before: reconnecting has its own.
+    # The SDK has its own reconnect backoff, so a new channel must not inherit gRPC's.
     ("grpc.use_local_subchannel_pool", 1),
-    # In spite of its name: how long an attempt to connect may take.
+    # Despite its name, this is the timeout of a connection attempt.
     ("grpc.min_reconnect_backoff_ms", 5_000),
     ("grpc.initial_reconnect_backoff_ms", 50),
-    # Unary calls keep their channel, and fail at once while it waits to reconnect.
+    # Unary calls reuse their channel and fail immediately during its backoff, so keep it short.
     ("grpc.max_reconnect_backoff_ms", 200),
-    # A node may come back at another IP address. The default is 30 s.
+    # A node may restart with another IP address. The default is 30 s.
     ("grpc.dns_min_time_between_resolutions_ms", 500),
 ]
 
@@ -45,29 +43,29 @@ def _keepalive(seconds: int, timeout_ms: int) -> list[tuple[str, int]]:
     return [
         ("grpc.keepalive_time_ms", 1000 * seconds),
         ("grpc.keepalive_timeout_ms", timeout_ms),
-        # The one that ends a connection whose node no longer answers; otherwise it is a minute.
+        # This timeout closes the connection to an unresponsive node. The default is one minute.
         ("grpc.http2.ping_timeout_ms", timeout_ms),
     ]
 
 
-#: gRPC gives them to its sockets as TCP_USER_TIMEOUT, by which a forked process knows them. Nobody
-#: else takes such numbers.
+#: Keepalive timeouts. gRPC sets them on its sockets as TCP_USER_TIMEOUT. The values are unusual on
+#: purpose: a forked process uses them to recognize the SDK's sockets.
 _TIMEOUTS_MS = (10_007, 5_007)
 
-# A silent half-open connection would otherwise hang for ever.
+# Without keepalive, a half-open connection would hang forever.
 _PATIENT_OPTIONS = _keepalive(20, _TIMEOUTS_MS[0])
-# Early enough for the calls on it to be answered elsewhere inside the default timeout.
+# Detects a dead node early enough to retry calls on another node within the default timeout.
 _FAILOVER_OPTIONS = _keepalive(10, _TIMEOUTS_MS[1])
 
 
 def open_channel(
     server: str, credentials: grpc.ChannelCredentials | None = None, *, failover: bool = False
 ) -> grpc.aio.Channel:
-    """A channel to a node; plain text without credentials. With `failover` others can answer in
-    place of the node, so that a silent one is left sooner.
+    """Opens a channel to a node, in plain text if there are no credentials. Set `failover` if other
+    nodes are available, to detect an unresponsive node sooner.
     """
     options = [*_OPTIONS, *(_FAILOVER_OPTIONS if failover else _PATIENT_OPTIONS)]
-    if is_loopback(server):  # no proxy of the environment leads there
+    if is_loopback(server):  # an HTTP proxy cannot reach a loopback address
         options.append(("grpc.enable_http_proxy", 0))
     check_fork()
     with _no_grpc_in_forks():
@@ -80,24 +78,24 @@ def open_channel(
 
 
 def check_fork() -> None:
-    """Raises `ForkedError` in a process that gRPC does not work in, where calls would only end with
-    their time.
+    """Raises `ForkedError` if a fork has made gRPC unusable in this process. Calls would otherwise
+    hang until they time out.
     """
     if _poisoned == os.getpid():
         raise ForkedError(
             "this process was forked while its parent had connections to Callboard, and gRPC does "
-            "not survive that; start it with the method spawn or forkserver, or connect only after "
+            "not survive a fork; use the start method spawn or forkserver, or connect only after "
             "the fork"
         )
 
 
 class ForkedError(RuntimeError):
-    """A process that was forked at the wrong time wants to connect."""
+    """This process cannot connect, because it was forked while its parent had open channels."""
 
 
-#: Those that gRPC has not forgotten yet.
+#: The channels that have not been garbage collected yet.
 _channels: weakref.WeakSet[Any] = weakref.WeakSet()
-#: The process that cannot connect.
+#: The id of the forked process in which gRPC is unusable, or 0.
 _poisoned = 0
 
 
@@ -109,8 +107,10 @@ def _forked() -> None:
 
 
 def _let_go() -> None:
-    """Takes the connections out of a forked process. A node hears that a host was killed only when
-    nobody has its connection any more, and the workers of a process pool may outlive the host.
+    """Releases the SDK's inherited sockets in a forked process.
+
+    A node notices that a host was killed only when no process holds the host's connection, and the
+    workers of a process pool may outlive the host.
     """
     try:
         numbers = [int(name) for name in os.listdir("/proc/self/fd")]
@@ -118,7 +118,7 @@ def _let_go() -> None:
         return  # not Linux
     null = os.open(os.devnull, os.O_RDWR)
     for number in filter(_is_connection, numbers):
-        # Not closed: gRPC would take whatever got the number next for its socket.
+        # Do not close the descriptor: it could be reused, and gRPC would still write to it.
         os.dup2(null, number, inheritable=False)
     os.close(null)
 
@@ -144,9 +144,11 @@ if hasattr(os, "register_at_fork"):
 
 @contextmanager
 def _no_grpc_in_forks() -> Iterator[None]:
-    """Has gRPC, which reads its settings when the first channel is made, leave processes alone that
-    are forked from this one. By default it starts its threads there anew, on connections that are
-    this process's: a process pool for heavy work would steal what the nodes send.
+    """Disables gRPC's fork support while a channel is created.
+
+    gRPC reads the setting when it creates its first channel. By default it restarts its threads in
+    a forked child, on the parent's connections, so the workers of a process pool would consume
+    messages meant for the parent.
     """
     if _FORKS in os.environ:
         yield
@@ -159,10 +161,10 @@ def _no_grpc_in_forks() -> Iterator[None]:
 
 
 class Outbox(Generic[B]):
-    """Gathers what is to be sent into batches; a batch leaves when the loop has handled what was
-    ready.
+    """Collects outgoing entries into batches. A batch is sent after the event loop has run the
+    callbacks that were ready.
 
-    While one batch is being written the next one fills, so batches grow with the load.
+    The next batch fills while one is being written, so batches grow with the load.
     """
 
     def __init__(self, new_batch: Callable[[], B]) -> None:
@@ -172,11 +174,11 @@ class Outbox(Generic[B]):
         self._full: deque[B] = deque()
         self._wake: asyncio.Future[None] | None = None
         self._closed = False
-        #: Largest batch in bytes, roughly; one entry alone may be larger.
+        #: The approximate size limit of a batch in bytes. A single entry may exceed it.
         self.bytes_max = 1 << 20
 
     def batch(self, size: int) -> B:
-        """The batch to add an entry of about `size` bytes to."""
+        """Returns the batch to which to add an entry of about `size` bytes."""
         size += 48  # ids and field headers
         batch = self._batch
         if batch is not None and self._bytes + size > self.bytes_max:
@@ -196,7 +198,7 @@ class Outbox(Generic[B]):
         return self._closed
 
     def close(self) -> None:
-        """Lets `pump` end once everything is sent."""
+        """Makes `pump` return once all batches are sent."""
         self._closed = True
         if self._wake is not None and not self._wake.done():
             self._wake.set_result(None)

@@ -1,4 +1,4 @@
-"""The client: calls actors from outside, with request ids, deadlines and safe retries."""
+"""The client, which calls actors with request ids, deadlines and safe retries."""
 
 from __future__ import annotations
 
@@ -82,22 +82,22 @@ DEFAULT_TIMEOUT = 30.0
 class Stored(Generic[S]):
     """The committed state of an actor."""
 
-    #: None if the actor has none.
+    #: The state, or None if the actor has no stored state.
     state: S | None
     revision: int
     tags: dict[str, str]
 
 
 class Client(Insight):
-    """Calls actors of one system. Use it as `async with Client() as client`, on one event loop.
+    """Calls the actors of one system. Use it as `async with Client() as client`, on one event loop.
 
-    All calls share one stream unless `transport` is "unary". Failed attempts are repeated with the
-    same request id where the node says that this is safe, or the connection broke, until the call's
-    timeout. `server` names one node or several; with several, what one cannot answer goes on to the
-    next.
+    All calls share one stream unless `transport` is "unary". If the connection breaks or the node
+    reports that a retry is safe, the client retries with the same request id until the call's
+    timeout. `server` is one address or several; with several, the client fails over to the next
+    node.
 
-    `ca`, `cert` and `cert_key` are PEM files for TLS. `token` is an API key or a JWT, or a function
-    that answers one.
+    `ca`, `cert` and `cert_key` are PEM files for TLS. `token` is an API key, a JWT, or a function
+    that returns one.
     """
 
     def __init__(
@@ -124,11 +124,11 @@ class Client(Insight):
         self._queries: UnaryTransport | None = None
         self._order: CallOrder | None = None
         self._closed = False
-        #: Calls that are made by the clock.
+        #: Manages schedules.
         self.schedules = Schedules(self._unary, system)
-        #: Tools for actors: list, look at one, save, leave memory, delete, look into the past.
+        #: Manages actors: list, inspect, checkpoint, deactivate, delete, and read history.
         self.actors = ActorTools(self._unary, system, self._refuse_own)
-        #: Effects that could not be delivered.
+        #: Manages dead letters: effects that could not be delivered.
         self.dead_letters = DeadLetters(self._unary, system)
 
     async def __aenter__(self) -> Client:
@@ -143,12 +143,12 @@ class Client(Insight):
         await self.close()
 
     async def close(self) -> None:
-        """Ends the connection; calls in flight fail with CANCELLED."""
+        """Closes the client. Calls in flight fail with CANCELLED."""
         self._closed = True
         await self.disconnect()
 
     async def disconnect(self) -> None:
-        """Ends the connection until the next call; calls in flight fail with CANCELLED."""
+        """Closes the connection; the next call reconnects. Calls in flight fail with CANCELLED."""
         transport, self._transport = self._transport, None
         queries, self._queries = self._queries, None
         order, self._order = self._order, None
@@ -160,11 +160,11 @@ class Client(Insight):
             await queries.close()
 
     def actor_id(self, actor_type: str, key: str) -> ActorId:
-        """An actor in this client's system."""
+        """Returns the id of an actor in this client's system."""
         return ActorId(actor_type, key, self._system)
 
     def ref(self, actor_type: str, key: str = "") -> JsonRef:
-        """A reference by name, for actors without generated code. Those of a pool have no key."""
+        """Returns an untyped reference to an actor. Omit the key for a pool."""
         return JsonRef(self, actor_type, key)
 
     def call(
@@ -175,7 +175,7 @@ class Client(Insight):
         argument: Any = None,
         **options: Unpack[CallOptions],
     ) -> Call[Any]:
-        """Runs an action by name, with JSON values. Raises `CallError`."""
+        """Calls an action by name with a JSON argument. Await the result. Raises `CallError`."""
         return self.ref(actor_type, key).call(action, argument, **options)
 
     async def send(
@@ -186,9 +186,9 @@ class Client(Insight):
         argument: Any = None,
         **options: Unpack[SendOptions],
     ) -> Accepted:
-        """Hands an action over by name and does not wait for it to run. Raises `CallError`.
+        """Sends a one-way call by name, without waiting for it to run. Raises `CallError`.
 
-        `delay` or `at` have it run later.
+        Pass `delay` or `at` to run the call later.
         """
         target = self.actor_id(actor_type, key)
         return await self.submit(target, json_action(action), argument, options)
@@ -200,7 +200,7 @@ class Client(Insight):
         argument: Req | None,
         options: CallOptions,
     ) -> Rep:
-        """Runs an action and answers its reply; typed references use it. Raises `CallError`."""
+        """Calls an action and returns its reply. Used by references. Raises `CallError`."""
         self._refuse_own(target, "the method itself, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
@@ -214,7 +214,9 @@ class Client(Insight):
         argument: Req | None,
         options: CallOptions,
     ) -> AsyncGenerator[Rep, None]:
-        """Runs an action and yields its messages; references use it. Raises `CallError`."""
+        """Calls a streaming action and yields its messages. Used by references. Raises
+        `CallError`.
+        """
         self._refuse_own(target, "the method itself, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
@@ -227,7 +229,7 @@ class Client(Insight):
         argument: object,
         options: SendOptions,
     ) -> Accepted:
-        """Hands an action over; returns when it is accepted. Raises `CallError`."""
+        """Sends a one-way call and returns when the node has accepted it. Raises `CallError`."""
         request = self._request(target, action.name, options, SEND_OPTIONS)
         request.mode = InvokeMode.INVOKE_MODE_ASYNC
         request.delay_ms, request.due_at_ms = later(options.get("delay"), options.get("at"))
@@ -238,8 +240,9 @@ class Client(Insight):
     async def publish(
         self, channel: str, message: object = None, **options: Unpack[CallOptions]
     ) -> Published:
-        """Says something on a channel: a protobuf message, or any value as JSON. Returns when
-        everybody who gets it exactly once is sure to get it. Raises `CallError`.
+        """Publishes a protobuf message or JSON value to a channel.
+
+        Returns once delivery to all exactly-once subscribers is guaranteed. Raises `CallError`.
         """
         request = PublishRequest(
             system=self._system,
@@ -255,8 +258,10 @@ class Client(Insight):
         return Published(response.request_id or request.request_id, response.types)
 
     def subscribe(self, *channels: str, resume_token: str = "") -> Subscription:
-        """Hears what is said on channels: `async with client.subscribe("news") as news`, then
-        `async for item in news`. `resume_token` goes on where another subscription was.
+        """Subscribes to channels.
+
+        Use `async with client.subscribe("news") as news`, then `async for item in
+        news`. Pass `resume_token` to continue from the position of an earlier subscription.
         """
         if not channels:
             raise TypeError("subscribe needs at least one channel")
@@ -276,9 +281,9 @@ class Client(Insight):
         argument: Any = None,
         **options: Unpack[CallOptions],
     ) -> Any:
-        """Runs an action that takes protobuf, by name and without its proto. Raises `CallError`.
+        """Calls a protobuf action by name, without its generated code. Raises `CallError`.
 
-        The node converts argument and reply by the rules of ProtoJSON.
+        The node converts the argument and the reply according to ProtoJSON.
         """
         request = self._request(self.actor_id(actor_type, key), action, options)
         argument = {} if argument is None else argument
@@ -305,8 +310,8 @@ class Client(Insight):
     ) -> Stored[Any]:
         """Reads the committed state of an actor, without activating it. Raises `CallError`.
 
-        With the `definition` of an actor class the state is what its actions see; by the name of a
-        type it is a JSON value, or a protobuf message that this process knows.
+        Pass an actor class's `definition` to get the state as its actions see it. Pass a type name
+        to get a JSON value, or a protobuf message if its type is imported in this process.
         """
         request = GetStateRequest()
         name = definition if isinstance(definition, str) else definition.name
@@ -320,8 +325,8 @@ class Client(Insight):
     async def spawn(
         self, actor_type: str, *keys: str, timeout: float | None = None
     ) -> dict[str, CallError | None]:
-        """Activates actors without calling an action; the result says for each key why it failed,
-        or None.
+        """Activates actors without calling an action. Returns each key's error, or None if it
+        succeeded.
         """
         request = SpawnRequest()
         for key in keys:
@@ -372,7 +377,9 @@ class Client(Insight):
         return response
 
     async def _unary(self, rpc: Any, request: Any, timeout: float | None) -> Any:
-        """A call that may be repeated freely, unless it could have a request id and has none."""
+        """Makes a unary RPC with retries. If the request has an empty `request_id` field, it is not
+        idempotent and is retried only when the node did not act on it.
+        """
         queries = self._plain()
 
         def attempt(deadline: float, remaining: float) -> Awaitable[Any]:
@@ -387,7 +394,7 @@ class Client(Insight):
         return await retried(attempt, timeout or self._timeout, request_id or "", again)
 
     def _plain(self) -> UnaryTransport:
-        """The transport of everything that is no call."""
+        """Returns the transport for all RPCs other than ordinary actor calls."""
         if self._closed:
             raise RuntimeError("the client is closed")
         check_fork()

@@ -1,4 +1,4 @@
-"""How values become payloads: protobuf messages by their type, everything else as JSON."""
+"""Codecs that convert between values and payloads, as protobuf or as JSON."""
 
 from __future__ import annotations
 
@@ -20,14 +20,12 @@ JSON = "application/json"
 
 
 def media_type(content_type: str) -> str:
-    """A content type without its parameters, such as the version of a state."""
+    """Returns a content type without its parameters, such as the state version."""
     return content_type.partition(";")[0].strip() if ";" in content_type else content_type
 
 
 class Codec(Protocol[T]):
-    """Turns values of one type into payloads and back. Codecs hold no state of a call and may be
-    shared.
-    """
+    """Encodes and decodes values of one type. A codec has no per-call state and may be shared."""
 
     @property
     def content_type(self) -> str:
@@ -42,18 +40,18 @@ class Codec(Protocol[T]):
         """The descriptor of the file that declares the message; None for JSON."""
 
     def encode(self, value: T) -> bytes:
-        """The value's bytes. Raises TypeError if it is not a `T`."""
+        """Encodes a value. Raises TypeError if it is not a `T`."""
 
     def decode(self, payload: Payload) -> T:
-        """The value in a payload. Raises `PayloadError` if there is none of this type."""
+        """Decodes a payload. Raises `PayloadError` if it does not contain a `T`."""
 
     def missing(self) -> T:
-        """What a missing argument or reply means."""
+        """Returns the value to use for a missing argument or reply."""
 
 
 class ProtoCodec(Generic[M]):
-    """Protobuf messages of one type. Reads the message's JSON form too, for callers without its
-    proto.
+    """The codec for one protobuf message type. It also decodes ProtoJSON, for callers that do not
+    have the proto.
     """
 
     content_type = PROTOBUF
@@ -66,8 +64,7 @@ class ProtoCodec(Generic[M]):
     def encode(self, value: M) -> bytes:
         if not isinstance(value, self.message_type):
             raise TypeError(f"expected {self.type_url}, got {type(value).__name__}")
-        # Deterministic, so that a state that did not change encodes to the same bytes even if it
-        # holds maps.
+        # Serialize deterministically, so that an unchanged state with maps keeps the same bytes.
         return value.SerializeToString(deterministic=True)
 
     def decode(self, payload: Payload) -> M:
@@ -93,8 +90,8 @@ class ProtoCodec(Generic[M]):
 
 
 class JsonCodec(Generic[T]):
-    """JSON values, read as `value_type`: a dataclass, a typed container, a Pydantic model, or
-    anything (None).
+    """The codec for JSON. It decodes to `value_type`: a dataclass, a typed container or a Pydantic
+    model. If `value_type` is None, it returns plain JSON values.
     """
 
     content_type = JSON
@@ -111,7 +108,7 @@ class JsonCodec(Generic[T]):
         if self._records_in_unions:
             try:
                 back = self._read(jsonvalue.loads(data))
-            except Exception:  # The host refuses the value, with the error that callers expect.
+            except Exception:  # Let the host reject the value with the usual error.
                 return data
             lookalikes.check(value, back, self._records_in_unions)
         return data
@@ -124,8 +121,8 @@ class JsonCodec(Generic[T]):
             return frozenset()
 
     def encode_exactly(self, value: T) -> bytes:
-        """The value's bytes, if it is read from them as it is. Raises `UnfitError`, a TypeError,
-        with the path of what is not.
+        """Encodes a value that must decode to an equal value. Otherwise raises `UnfitError`, a
+        TypeError, with the path of the offending part.
         """
         return jsontext.text(self._form.write(value))
 
@@ -141,21 +138,21 @@ class JsonCodec(Generic[T]):
 
 
 class ReplyCodec(JsonCodec[T]):
-    """What an action answers, as its annotation says."""
+    """The JSON codec for an action's reply, based on its return annotation."""
 
     def encode(self, value: T) -> bytes:
         return jsonvalue.dumps_reply(value, self.value_type)
 
 
 def fill_payload(payload: Payload, codec: Codec[T], value: T) -> None:
-    """Encodes a value into `payload`, a message that is part of a larger one."""
+    """Encodes a value into an existing `payload` message."""
     payload.data = codec.encode(value)
     payload.content_type = codec.content_type
     payload.type_url = codec.type_url
 
 
 def any_payload(value: Any) -> Payload:
-    """A protobuf message as itself and any other value as JSON; an empty payload for None."""
+    """Encodes a message as protobuf, None as an empty payload, and any other value as JSON."""
     if value is None:
         return Payload()
     if isinstance(value, Message):
@@ -165,14 +162,14 @@ def any_payload(value: Any) -> Payload:
 
 
 def message_payload(message: Any) -> Payload:
-    """What is said on a channel: a protobuf message as itself and any other value as JSON."""
+    """Encodes a channel message: a protobuf message as protobuf, any other value as JSON."""
     if message is None:
         return Payload(content_type=JSON, data=jsonvalue.dumps(None))
     return any_payload(message)
 
 
 def struct_value(message: Message) -> Any:
-    """The JSON in a `google.protobuf.Value`, which has doubles where there were whole numbers."""
+    """Converts a `google.protobuf.Value` to a JSON value, turning whole doubles back into ints."""
     return _whole(json_format.MessageToDict(message))
 
 
@@ -187,8 +184,10 @@ def _whole(value: Any) -> Any:
 
 
 def any_value(payload: Payload | None) -> Any:
-    """What `any_payload` was given: a message of a type that this process knows, a JSON value, or
-    None. Other content comes as bytes.
+    """Decodes a payload of unknown type; the inverse of `any_payload`.
+
+    Returns a JSON value, a protobuf message whose type is imported in this process, or None for an
+    empty payload. Returns any other content as bytes.
     """
     if payload is None or not payload.content_type:
         return None

@@ -17,8 +17,8 @@ _CONTAINERS = (dict, list, tuple, deque, set)
 
 
 def check(before: Any, after: Any) -> None:
-    """Raises `UnfitError` with the path of the first container in `before` that would behave
-    differently as it was read back in `after`.
+    """Compares a value (`before`) with its decoded copy (`after`). Raises `UnfitError` with the
+    path of the first container that would behave differently.
     """
     if isinstance(before, _CONTAINERS):
         loss = _loss(before, after)
@@ -39,18 +39,18 @@ def _loss(before: Any, after: Any) -> str | None:
     if kind is not type(after) and kind not in _CONTAINERS:
         plain = type(after).__name__
         return (
-            f"a {kind.__name__} would come back as a {plain}; declare the field with its own type, "
-            f"or store {plain}(value)"
+            f"a {kind.__name__} would be read back as a {plain}; declare the field with its own "
+            f"type, or store {plain}(value)"
         )
     if isinstance(before, deque) and before.maxlen not in (None, getattr(after, "maxlen", None)):
         return (
-            f"a deque would come back without its maxlen of {before.maxlen}; keep a deque without "
-            "one and call popleft() when it is too long, or restore the maxlen in a validator"
+            f"a deque would be read back without its maxlen of {before.maxlen}; use an unbounded "
+            "deque and call popleft() when it is too long, or restore the maxlen in a validator"
         )
     if isinstance(before, defaultdict) and not _same_default(before, after):
         return (
-            "a defaultdict would come back without its default_factory; let the factory be the "
-            "declared type of the values, as in defaultdict[str, int], or use dict.setdefault"
+            "a defaultdict would be read back without its default_factory; use the declared "
+            "value type as the factory, as in defaultdict[str, int], or use dict.setdefault"
         )
     return None
 
@@ -61,13 +61,13 @@ def _same_default(before: defaultdict[Any, Any], after: Any) -> bool:
         return True
     if read is None:
         return False
-    # A lambda cannot be compared, but what it returns can.
+    # Lambdas cannot be compared, so compare their results.
     one, other = own(), read()
     return bool(one == other) and (not isinstance(one, _CONTAINERS) or _loss(one, other) is None)
 
 
 def parts(before: Any, after: Any) -> Iterable[tuple[Any, Any, Any]]:
-    """The parts of a value: name or index, the part, and what it is read back as."""
+    """Returns the name or index, the original and the decoded copy of each child of a value."""
     if isinstance(before, dict) and isinstance(after, dict):
         if not _SCALARS.issuperset(map(type, before.values())):
             return ((name, one, after[name]) for name, one in before.items() if name in after)

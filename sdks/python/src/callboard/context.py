@@ -1,6 +1,4 @@
-"""What an action sees of its turn: state, caller, metadata, time, identity, and calls to other
-actors.
-"""
+"""The context that an action receives: state, caller, metadata, time, and calls to other actors."""
 
 from __future__ import annotations
 
@@ -28,9 +26,9 @@ if TYPE_CHECKING:
 
 LOG = logs.logger("callboard.host")
 
-#: Metadata of a turn that only nodes set: who outside made the call that it serves.
+#: The metadata entry for the principal that made the original call. Only nodes set it.
 PRINCIPAL_ENTRY = "callboard-principal"
-#: What a node that lets them in calls those who said nothing.
+#: The principal of an unauthenticated caller, on a node that admits such callers.
 _ANONYMOUS = "anonymous"
 
 S = TypeVar("S")
@@ -46,7 +44,9 @@ else:
 
 
 class _Log(_Adapter):
-    """Adds the turn's facts to the `extra` of a record, which the plain adapter would replace."""
+    """Merges the turn's fields into a record's `extra`, which the standard adapter
+    would replace.
+    """
 
     def process(
         self, msg: Any, kwargs: MutableMapping[str, Any]
@@ -55,12 +55,12 @@ class _Log(_Adapter):
 
 
 def actor_id(message: type_pb2.ActorId) -> ActorId:
-    """A received actor name."""
+    """Converts a protobuf actor id, filling in the default key and system."""
     return ActorId(message.type, message.key or message.type, message.system or "default")
 
 
 class ReadContext(Generic[S]):
-    """The context of a read-only action: whatever it does to the state is dropped."""
+    """The context of a read-only action. Changes to the state are discarded."""
 
     __slots__ = ("_cell", "_copy", "_log", "_run", "_running", "_turn")
 
@@ -74,16 +74,18 @@ class ReadContext(Generic[S]):
 
     @property
     def state(self) -> S:
-        """The actor's state; after the turn a copy."""
+        """The actor's state. After the turn has ended, this is a copy."""
         return self._cell.get() if not self._running.ended else self._late()
 
     def _late(self) -> S:
-        """The state for a task that outlives its turn. The actor's own may be the next turn's."""
+        """Returns a copy of the state for a task that outlives its turn, because the next turn may
+        already be using the original.
+        """
         if self._copy is None:
             self._copy = (self._cell.copy(),)
             LOG.warning(
                 "%s: ctx.state was used after the turn of %s had ended, so it is a copy, and "
-                "changes of it are lost; await the task in the action, or let it call an action",
+                "changes to it are lost; await the task in the action, or have it call an action",
                 self.self,
                 self.action,
             )
@@ -91,18 +93,18 @@ class ReadContext(Generic[S]):
 
     @property
     def self(self) -> ActorId:
-        """The actor that runs this action."""
+        """The id of the actor that runs this action."""
         return actor_id(self._run.actor)
 
     @property
     def caller(self) -> ActorId | None:
-        """The actor that made the call; None for calls from outside."""
+        """The actor that made the call, or None for a call from a client."""
         return actor_id(self._turn.caller) if self._turn.HasField("caller") else None
 
     @property
     def principal(self) -> str | None:
-        """Who outside made the call that this turn serves, also through other actors: `key:web`,
-        `cert:CN` or `jwt:alice`. None if nobody is known.
+        """The authenticated identity that made the original call, such as `key:web`, `cert:CN` or
+        `jwt:alice`. It is passed on through calls between actors. None if unknown.
         """
         name = self._turn.metadata.get(PRINCIPAL_ENTRY)
         return name if name and name != _ANONYMOUS else None
@@ -132,28 +134,28 @@ class ReadContext(Generic[S]):
 
     @property
     def request_id(self) -> str:
-        """Identifies the logical call; the same when the turn is run again. In the step of a saga,
-        the same for all turns that try the step.
+        """The id of the logical call, which stays the same when the turn is rerun. In a saga step,
+        it is the same for all attempts of the step.
         """
         names = self._running.names
         return self._turn.request_id if names is None else names.key
 
     @property
     def idempotency_key(self) -> str:
-        """A key for systems outside Callboard: the same however often what this turn does is tried,
-        also by the steps of a saga that call this actor.
+        """An idempotency key for external systems. It is the same for every retry of this call,
+        including retries by a saga step that calls this actor.
         """
         return self._running.key
 
     @property
     def attempt(self) -> int:
-        """How often this call has been handed to a host, counted from 1."""
+        """The number of times that this call has been dispatched to a host, starting at 1."""
         return self._turn.attempt
 
     @property
     def fence(self) -> FencingToken:
-        """A token that rises with each commit of this actor, for systems outside Callboard that can
-        refuse old writers.
+        """A fencing token that increases with each commit of this actor. External systems can use
+        it to reject stale writers.
         """
         return FencingToken(self._run.epoch, self._turn.revision)
 
@@ -164,34 +166,40 @@ class ReadContext(Generic[S]):
 
     @property
     def deadline(self) -> datetime:
-        """When the turn is ended, in UTC."""
+        """The time at which the turn times out, in UTC."""
         return self.now() + timedelta(seconds=self.remaining())
 
     def remaining(self) -> float:
-        """How long the turn may still take, in seconds."""
+        """Returns the number of seconds until the turn times out."""
         return self._running.remaining()
 
     def now(self) -> datetime:
-        """The time, in UTC; in tests the test kit's. Use it in place of datetime.now()."""
+        """Returns the current time in UTC. Prefer it to `datetime.now()`, because the test kit
+        controls it.
+        """
         return datetime.fromtimestamp(self._running.now(), timezone.utc)
 
     @property
     def cancelled(self) -> bool:
-        """True once nobody waits for the turn, or its time is over. Actions in a thread may look at
-        it, and end: what they return then does not count. Async ones are cancelled instead.
+        """True once the turn was cancelled or has timed out.
+
+        A plain `def` action can poll this and stop early; its return value is then ignored. An
+        async action gets `CancelledError` instead.
         """
         self._running.told = self._running.cancelling
         return self._running.told
 
     def heartbeat(self) -> None:
-        """Says that the action is at work, so that its time limit begins anew. Call it as often as
-        you like; the node hears of it at most once a second.
+        """Restarts the turn's timeout. You can call this as often as you like: the host sends at
+        most one heartbeat per second to the node.
         """
         self._running.heartbeat()
 
     def set_reply_metadata(self, name: str, value: str) -> None:
-        """Attaches text for the caller, beside the reply or the error. Over HTTP it is a header, or
-        a trailer if its name begins with `trailer-`. At most 64 entries and 8 KiB in all.
+        """Attaches a metadata entry to the reply or error.
+
+        Over HTTP the entry is a header, or a trailer if its name begins with `trailer-`. The limit
+        is 64 entries and 8 KiB in total.
         """
         self._running.attach(name, value)
 
@@ -206,7 +214,7 @@ class ReadContext(Generic[S]):
         return self._log
 
     def actor_id(self, actor_type: str, key: str) -> ActorId:
-        """An actor in this actor's system."""
+        """Returns the id of an actor in this actor's system."""
         return ActorId(actor_type, key, self._run.actor.system or "default")
 
     async def invoke(
@@ -216,17 +224,20 @@ class ReadContext(Generic[S]):
         argument: Req | None,
         options: CallOptions,
     ) -> Rep:
-        """Calls another actor inside this turn; typed references use it. Raises `CallError`.
+        """Calls another actor within this turn. Used by references. Raises `CallError`.
 
-        The node deduplicates such calls by their place in the turn: make them in the same order
-        when a turn runs again.
+        The node deduplicates these calls by their position in the turn, so an action must make them
+        in the same order each time it runs.
         """
         if "idempotency_key" in options:
             raise ValueError(
-                "a call inside a turn has no idempotency key: its place in the turn identifies it"
+                "a call inside a turn cannot have an idempotency key: its position in the turn "
+                "identifies it"
             )
         if "on_reply_metadata" in options:
-            raise ValueError("a call inside a turn gets no reply metadata; leave the option out")
+            raise ValueError(
+                "a call inside a turn gets no reply metadata; remove on_reply_metadata"
+            )
         payload = await self._running.call(target, action, argument, options)
         return read_reply(action, payload)
 
@@ -237,16 +248,16 @@ class ReadContext(Generic[S]):
         argument: Any = None,
         **options: Unpack[CallOptions],
     ) -> Call[Any]:
-        """Calls an action of another actor by name, with JSON values. Raises `CallError`."""
+        """Calls an action of another actor by name, with a JSON argument. Raises `CallError`."""
         return Call(self, target, json_action(action), argument, options)
 
     def ref(self, actor_type: str, key: str = "") -> JsonRef:
-        """A reference by name, to an actor of this actor's system without generated code."""
+        """Returns an untyped reference to an actor in this actor's system."""
         return JsonRef(self, actor_type, key)
 
     def wait(self, awaitable: Awaitable[T]) -> T:
-        """For actions that are plain functions and run in a thread: waits for a call to another
-        actor.
+        """Blocks until a call to another actor completes. Use it in plain `def` actions, which run
+        in a thread and cannot await.
         """
         return self._running.wait(awaitable)
 
@@ -261,16 +272,16 @@ class ReadContext(Generic[S]):
 
 
 class Context(ReadContext[S]):
-    """The context of an action that may change state: mutate `state`, or replace it.
+    """The context of an action that may change the state, by mutating or replacing `state`.
 
-    It is committed when the action returns, and discarded when it raises.
+    Changes are committed when the action returns, and discarded when it raises.
     """
 
     __slots__ = ()
 
     @property
     def state(self) -> S:
-        """The actor's state, to mutate or to assign anew; after the turn a copy."""
+        """The actor's state, which you can mutate or assign. After the turn, this is a copy."""
         return self._cell.get() if not self._running.ended else self._late()
 
     @state.setter
@@ -290,10 +301,10 @@ class Context(ReadContext[S]):
         delay: timedelta | float | None = None,
         at: datetime | None = None,
     ) -> None:
-        """Has a call made once this turn is committed, and not at all if it is not:
-        `ctx.tell(AuditRef(ctx, "main").overflow(request))`. Nobody waits for its reply.
+        """Sends a one-way call after this turn commits. If the turn fails, the call is not sent.
 
-        `delay` puts it off by a timedelta or seconds, `at` to a time.
+        Example: `ctx.tell(AuditRef(ctx, "main").overflow(request))`.
+        To run the call later, pass `delay` (a timedelta or seconds) or `at`.
         """
         self._running.going().tell(call, delay, at)
 
@@ -305,18 +316,18 @@ class Context(ReadContext[S]):
         delay: timedelta | float | None = None,
         at: datetime | None = None,
     ) -> None:
-        """Sets a named timer, which makes a call to this actor once:
-        `ctx.set_timer("close", LotRef(ctx, ctx.self.key).close(request), at=end)`.
+        """Sets a named timer, which calls this actor once: `ctx.set_timer("close", LotRef(ctx,
+        ctx.self.key).close(request), at=end)`.
 
-        It replaces the timer of the same name, and is committed with the turn. Raises ValueError
-        for a call to another actor, and in types that are not durable.
+        The timer replaces any timer of the same name, and is committed with the turn. Raises
+        ValueError if the call is to another actor or the type is not durable.
         """
         check_timer(self._running.definition, self.self, name, call.describe())
         self._running.going().set_timer(name, call, delay, at)
 
     def cancel_timer(self, name: str) -> None:
-        """Cancels a named timer with this turn's commit, even if it is already due. Does nothing
-        if there is none.
+        """Cancels a named timer when this turn commits, even if the timer is already due. Does
+        nothing if the timer does not exist.
         """
         check_timer(self._running.definition, self.self, name, None)
         self._running.going().cancel_timer(name)
@@ -324,40 +335,44 @@ class Context(ReadContext[S]):
     def broadcast(
         self, channel: str, message: object = None, *, metadata: Mapping[str, str] | None = None
     ) -> None:
-        """Says something to everybody who listens to a channel, once this turn is committed: a
-        protobuf message, or any value as JSON.
-        """
+        """Publishes a protobuf message or JSON value to a channel after this turn commits."""
         self._running.going().broadcast(channel, message, metadata)
 
     def pipe(self, call: Call[Rep]) -> Pipe[Rep]:
-        """`return ctx.pipe(OtherRef(ctx, "x").add(request))` hands `request` to another actor,
-        which answers the caller in this one's place once this turn is committed.
+        """Delegates the reply to another actor, with a new argument.
+
+        Return the result from the action: `return ctx.pipe(OtherRef(ctx, "x").add(request))`. The
+        call is made after this turn commits, and its reply goes to the original caller.
         """
         return Pipe(call)
 
     def forward(self, target: Callable[[Req], Call[Rep]]) -> Forward[Req, Rep]:
-        """`return ctx.forward(OtherRef(ctx, "x").add)` hands this turn's own argument to another
-        actor, which answers the caller in this one's place once this turn is committed.
+        """Delegates the reply to another actor, with this turn's own argument.
+
+        Return the result from the action: `return ctx.forward(OtherRef(ctx, "x").add)`. The call is
+        made after this turn commits, and its reply goes to the original caller.
         """
         nothing: Any = None
         return Forward(target(nothing))
 
     def checkpoint(self) -> None:
-        """Saves a SNAPSHOT actor with this turn, not only at its interval."""
+        """Saves a SNAPSHOT actor's state with this turn, without waiting for its interval."""
         self._running.going().workflow.checkpoint = True
 
     def deactivate(self) -> None:
-        """Takes the actor out of memory once this turn is committed and nothing else waits."""
+        """Deactivates the actor once this turn has committed and no calls are waiting."""
         self._running.going().workflow.deactivate = True
 
     def delete(self) -> None:
-        """Deletes the actor once this turn is committed: its state, tags and history are gone. The
-        reply is still given, and what else the turn sets going still goes.
+        """Deletes the actor's state, tags and history when this turn commits. The reply and the
+        turn's side effects are still delivered.
         """
         self._running.going().workflow.delete = True
 
     def _begin_step(self, names: CallNames) -> dict[str, str]:
-        """The step of a saga begins, which names its calls. Answers what `_undo_step` needs."""
+        """Starts a saga step, whose calls take their ids from `names`. Returns the current tags for
+        `_undo_step`.
+        """
         self._running.names = names
         return dict(self._running.tags)
 
@@ -365,7 +380,7 @@ class Context(ReadContext[S]):
         self._running.names = None
 
     def _undo_step(self, tags: dict[str, str]) -> None:
-        """Drops everything that the turn did to the actor so far and set going."""
+        """Discards the turn's changes to state and tags, and its side effects."""
         self._running.names = None
         self._running.tags = tags
         self._running.outputs = None

@@ -1,4 +1,4 @@
-"""Tools for dead letters: calls and messages that could not be delivered."""
+"""Manages dead letters: calls and channel messages that could not be delivered."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ if TYPE_CHECKING:
 class DeadLetter:
     """An effect, or a message to a channel, that could not be delivered."""
 
-    #: Names it, for `retry` and `drop`.
+    #: The id to pass to `retry` and `drop`.
     id: str
     source: ActorId
-    #: Without type and key for messages.
+    #: The target actor. Its type and key are empty for a channel message.
     target: ActorId
-    #: Empty for messages.
+    #: The target action. Empty for a channel message.
     action: str
-    #: The argument, or what was said: a JSON value, or a protobuf message of a type that this
-    #: process knows; None for none.
+    #: The call's argument or the published message: a JSON value, a protobuf message whose type is
+    #: imported in this process, or None.
     argument: Any
     request_id: str
-    #: The channel that the message was for; empty for effects.
+    #: The channel of a message. Empty for a call.
     channel: str
-    #: Why it could not be delivered.
+    #: The error that prevented delivery.
     error: CallError
     attempts: int
     created_at: datetime | None
@@ -44,7 +44,7 @@ class DeadLetter:
 
 
 class DeadLetterFilter(TypedDict, total=False):
-    """Selects dead letters. A letter must match every field that is set."""
+    """Selects dead letters. A dead letter must match every field that is set."""
 
     #: The type of the actor that the call was for.
     target_type: str
@@ -53,9 +53,9 @@ class DeadLetterFilter(TypedDict, total=False):
     channel: str
     #: The reason of the error, such as UNKNOWN_ACTION.
     reason: str
-    #: Given up at or after this time.
+    #: Selects entries that became dead letters at or after this time.
     died_since: datetime
-    #: Given up before this time.
+    #: Selects entries that became dead letters before this time.
     died_before: datetime
 
 
@@ -84,8 +84,8 @@ class DroppedLetters:
 
 
 class DeadLetters:
-    """Effects of the client's system that could not be delivered: `client.dead_letters`. All
-    methods raise `CallError`.
+    """Manages the dead letters of a system: `client.dead_letters`. All methods raise
+    `CallError`.
     """
 
     def __init__(self, unary: Unary, system: str) -> None:
@@ -95,7 +95,9 @@ class DeadLetters:
     async def list(
         self, source_type: str = "", **matching: Unpack[DeadLetterFilter]
     ) -> AsyncIterator[DeadLetter]:
-        """The dead letters that match, of a source type or of all, the oldest first."""
+        """Yields the matching dead letters, oldest first. An empty `source_type`
+        matches all types.
+        """
         request = letters_pb.ListDeadLettersRequest(
             source_type=source_type, filter=_filter(matching)
         )
@@ -104,19 +106,19 @@ class DeadLetters:
                 yield _letter(one)
 
     async def retry(self, letter: DeadLetter | str) -> None:
-        """Delivers a dead letter again, with its own request id."""
+        """Delivers a dead letter again, with its original request id."""
         request = letters_pb.RetryDeadLetterRequest(id=_name(letter))
         await self._unary(DeadLettersService.RETRY_DEAD_LETTER, request, None)
 
     async def drop(self, letter: DeadLetter | str) -> None:
-        """Forgets a dead letter."""
+        """Deletes a dead letter."""
         request = letters_pb.DropDeadLetterRequest(id=_name(letter))
         await self._unary(DeadLettersService.DROP_DEAD_LETTER, request, None)
 
     async def retry_all(
         self, source_type: str = "", **matching: Unpack[DeadLetterFilter]
     ) -> RetriedLetters:
-        """Retries the dead letters that match, the oldest first; without arguments all."""
+        """Retries the matching dead letters, oldest first. Without arguments, retries all."""
         request = letters_pb.RetryDeadLettersRequest(
             source_type=source_type, filter=_filter(matching)
         )
@@ -126,7 +128,7 @@ class DeadLetters:
     async def drop_all(
         self, source_type: str = "", **matching: Unpack[DeadLetterFilter]
     ) -> DroppedLetters:
-        """Deletes the dead letters that match; without arguments all."""
+        """Deletes the matching dead letters. Without arguments, deletes all."""
         request = letters_pb.DropDeadLettersRequest(
             source_type=source_type, filter=_filter(matching)
         )
@@ -144,10 +146,12 @@ class DeadLetters:
 
 
 def _filter(matching: DeadLetterFilter) -> letters_pb.DeadLetterFilter:
-    """Raises TypeError for an unknown field. Ignoring a misspelt one would select every letter."""
+    """Converts a filter to protobuf. Raises TypeError for an unknown field, because ignoring a
+    misspelled field would select every dead letter.
+    """
     known = DeadLetterFilter.__annotations__
     for name in matching.keys() - known.keys():
-        raise TypeError(f"a filter of dead letters takes {', '.join(known)}; not {name}")
+        raise TypeError(f"unknown dead letter filter {name}; the filters are {', '.join(known)}")
     before = matching.get("died_before")
     return letters_pb.DeadLetterFilter(
         target_type=matching.get("target_type", ""),

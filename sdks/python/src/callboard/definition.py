@@ -1,5 +1,5 @@
-"""What an actor type is: its name, its settings and its actions. Generated code and `JsonActor`
-make these.
+"""Definitions of actor types: name, settings and actions. Generated code and `JsonActor` create
+them.
 """
 
 from __future__ import annotations
@@ -29,51 +29,51 @@ RepM = TypeVar("RepM", bound=Message)
 
 #: Shortest interval of a timer, in milliseconds.
 TIMER_MILLIS_MIN = 10
-#: Names that make an action its type's initialisation: nodes run it first in each life of an actor,
-#: without an argument.
+#: The names of initialization actions. A node runs such an action, without an argument, at the
+#: start of each activation.
 INIT_ACTIONS = ("init", "Init", "setup", "Setup")
 
 
 class Kind(enum.IntEnum):
-    """What kind of life the actors of a type lead."""
+    """How the actors of a type are addressed and activated."""
 
     #: Exactly one actor, whose key is the type name, active as soon as a host offers the type.
     NAMED = 1
     #: One actor per key, activated by its first call.
     UNNAMED = 2
-    #: Equal instances without state or key, as `Pooled` says; a call goes to any of them.
+    #: A pool of interchangeable instances without state or key; see `Pooled`.
     POOLED = 3
 
 
 class Durability(enum.IntEnum):
-    """What happens to the state of an actor, and when."""
+    """When an actor's state is saved."""
 
-    #: A reply leaves only after the state that it reports is committed.
+    #: The state is committed before the reply is sent.
     DURABLE = 1
-    #: Replies leave at once; the state is saved on an interval.
+    #: Replies are sent immediately, and the state is saved periodically.
     SNAPSHOT = 2
-    #: The state lives only as long as the activation.
+    #: The state is kept only in memory, and is lost when the actor is deactivated.
     VOLATILE = 3
 
 
 class Deliver(enum.IntEnum):
-    """Which actors of a type get what is said on a channel."""
+    """Which actors of a type receive the messages of a channel."""
 
-    #: Those that are in memory, at most once. The default, except for NAMED types.
+    #: Active actors receive each message at most once. The default, except for NAMED types.
     ACTIVE = 1
-    #: Every actor with a stored state, from its first commit until it is deleted, and the one of a
-    #: NAMED type at any time, exactly once.
-    #: Durable types only; the default for NAMED ones.
+    #: Every actor with a stored state receives each message exactly once, from its first commit
+    #: until it is deleted. The actor of a NAMED type does so even without a stored state. Requires
+    #: a durable type. The default for NAMED types.
     EVERY = 2
 
 
 @dataclass(frozen=True, slots=True)
 class Channel:
-    """A channel that the actors of a type listen to."""
+    """A subscription of an actor type to a channel."""
 
     name: str
-    #: The action that gets the message as its argument, by its name on the wire or that of its
-    #: method; its metadata names the channel as `callboard-channel`.
+    #: The wire name or method name of the action that receives each message as its argument. The
+    #: metadata entry `callboard-channel` holds the channel's name.
     action: str = "receive"
     deliver: Deliver | None = None
 
@@ -82,50 +82,53 @@ class Channel:
 class Timer:
     """An action that an actor runs at a fixed interval while it is in memory."""
 
-    #: It gets no argument; its metadata names the timer as `callboard-timer`.
+    #: The action, which gets no argument. The metadata entry `callboard-timer` identifies the
+    #: timer.
     action: str
-    #: At least 10 ms. Intervals that pass while an earlier one is late count as one.
+    #: The interval, at least 10 ms. Ticks that are missed while one is delayed are merged into one.
     every: timedelta
 
 
 @dataclass(frozen=True, slots=True)
 class Pooled:
-    """Makes a type POOLED: how many instances there are in the whole cluster."""
+    """Makes a type POOLED, and sets the number of instances in the whole cluster."""
 
-    #: Instances that are always in memory.
+    #: The number of instances that always stay in memory.
     min: int = 0
-    #: Instances that run at a time; 0 stands for the server's default (16).
+    #: The maximum number of concurrent instances. 0 selects the server's default (16).
     max: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """How much of an actor's past is kept to be read and restored."""
+    """How many past revisions of an actor are kept for reading and restoring."""
 
-    #: How many committed revisions; 0 sets no limit, if `age` does.
+    #: The number of committed revisions to keep. 0 means no limit on the count, if `age` is set.
     revisions: int = 0
-    #: How long; None sets no limit of age.
+    #: How long to keep revisions. None means no age limit.
     age: timedelta | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """How a call that nobody waits for is made again when its action crashes, or asks for it with
-    `ActorError(..., try_again=True)`. Used up, it becomes a dead letter. What is 0 or None takes
-    the server's default.
+    """The retry policy for one-way calls to an action.
+
+    A call is retried if the action crashes or raises `ActorError(..., try_again=True)`. After the
+    last attempt, the call becomes a dead letter. Fields that are 0 or None use the server's
+    default.
     """
 
-    #: How often it is tried in all (default 10); 1 never tries again.
+    #: The total number of attempts (default 10). 1 disables retries.
     attempts: int = 0
-    #: The pause after the first attempt (default 1 s); each further one is twice as long.
+    #: The delay after the first attempt (default 1 s). It doubles after each further attempt.
     pause: timedelta | float | None = None
-    #: The longest pause (default 1 min).
+    #: The maximum delay (default 1 min).
     max_pause: timedelta | float | None = None
-    #: Reasons of `ActorError`s that are tried again too.
+    #: The `ActorError` reasons that are also retried.
     reasons: Sequence[str] = ()
 
     def to_proto(self) -> type_pb2.RetryPolicy:
-        """The policy as it travels."""
+        """Converts the policy to protobuf."""
         return type_pb2.RetryPolicy(
             attempts_max=self.attempts,
             pause_ms=millis(self.pause or 0),
@@ -136,7 +139,7 @@ class RetryPolicy:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Settings of an actor type. What is unset takes the server's default."""
+    """Settings of an actor type. Unset fields use the server's default."""
 
     kind: Kind = Kind.UNNAMED
     durability: Durability = Durability.DURABLE
@@ -148,29 +151,29 @@ class Settings:
     turn_timeout: timedelta | None = None
     #: How many calls may wait for one actor (default 1,000).
     mailbox_limit: int = 0
-    #: How many shards the keys are spread over; only the first registration counts (default 64;
-    #: NAMED 1).
+    #: The number of shards (default 64, or 1 for NAMED). It is fixed when the type is first
+    #: registered.
     shards: int = 0
     #: True to keep actions from running on state that is not yet committed.
     speculation_off: bool = False
-    #: Timers; `@timer` on a method adds one.
+    #: Interval timers. `@timer` on a method adds one.
     timers: tuple[Timer, ...] = ()
-    #: Channels that the actors listen to.
+    #: The channels that the actors subscribe to.
     channels: Sequence[Channel | str] = ()
     #: Makes the type POOLED.
     pooled: Pooled | None = None
-    #: How much of the past is kept. None keeps nothing.
+    #: How many past revisions are kept. None disables history.
     history: History | None = None
-    #: How long the outcomes of calls are remembered, so that a repeated one is applied once
-    #: (default 10 min, which is the least; at most 7 days).
+    #: How long the outcomes of calls are kept for deduplication (default and minimum 10 min,
+    #: maximum 7 days).
     outcomes: timedelta | None = None
-    #: The version of the state's shape. Raise it when `migrate` has something to do.
+    #: The version of the state's schema. Increase it when stored states need `migrate`.
     state_version: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class ActionDef(Generic[Req, Rep]):
-    """One action: its name on the wire, the method that runs it, and what goes in and comes out."""
+    """An action: its wire name, its method, and the codecs of its argument and reply."""
 
     name: str
     method: str
@@ -178,13 +181,13 @@ class ActionDef(Generic[Req, Rep]):
     reply: Codec[Rep]
     read_only: bool = False
     speculation_off: bool = False
-    #: False if the method takes the context alone.
+    #: False if the method takes only the context.
     takes_argument: bool = True
-    #: How calls that nobody waits for are tried again; None stands for the server's default.
+    #: The retry policy for one-way calls. None selects the server's default.
     retry: RetryPolicy | None = None
-    #: How long a turn of it may take; None stands for the type's limit.
+    #: The timeout of one turn. None selects the type's timeout.
     turn_timeout: timedelta | None = None
-    #: True if it answers with any number of messages, each a `Rep`.
+    #: True if the action replies with a stream of `Rep` messages.
     streaming: bool = False
     #: True if only actors, timers, schedules and channel subscriptions may call it.
     internal: bool = False
@@ -200,7 +203,7 @@ def proto_action(
     speculation_off: bool = False,
     streaming: bool = False,
 ) -> ActionDef[ReqM, RepM]:
-    """An action whose argument and reply are protobuf messages."""
+    """Defines an action whose argument and reply are protobuf messages."""
     return ActionDef(
         name,
         method,
@@ -222,13 +225,14 @@ class ActorDef(Generic[S]):
     settings: Settings = field(default_factory=Settings)
     #: Full name of the proto service; empty for actors without protos.
     service: str = ""
-    #: Brings a state of an earlier version into the present shape.
+    #: Converts a state from an earlier version to the current one.
     migrate: Migrate | None = None
-    #: The descriptor of the service's file, which may declare none of its messages.
+    #: The descriptor of the service's file. It is listed separately because the messages may all be
+    #: declared in other files.
     file: Any = None
-    #: The comments of its proto by full name, for reflection and OpenAPI.
+    #: The proto's comments by fully qualified name, for reflection and OpenAPI.
     comments: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
-    #: Like `migrate`, from the bytes as they were stored.
+    #: Like `migrate`, but takes the raw stored bytes.
     migrate_bytes: MigrateBytes | None = None
 
     def __post_init__(self) -> None:
@@ -240,13 +244,16 @@ class ActorDef(Generic[S]):
         self._check(seen)
 
     def _check(self, actions: set[str]) -> None:
-        """Raises ValueError for settings that name no action of the type, or contradict it."""
+        """Raises ValueError if the settings refer to an unknown action or conflict with
+        each other.
+        """
         settings = self.settings
         known = ", ".join(sorted(actions))
         for timer in settings.timers:
             if timer.action not in actions:
                 raise ValueError(
-                    f"actor type {self.name}: a timer names {timer.action}, the actions are {known}"
+                    f"actor type {self.name}: a timer refers to the unknown action "
+                    f"{timer.action}; the actions are {known}"
                 )
             if _millis(timer.every) < TIMER_MILLIS_MIN:
                 raise ValueError(
@@ -256,41 +263,43 @@ class ActorDef(Generic[S]):
         for channel in self.channels:
             if channel.action not in actions:
                 raise ValueError(
-                    f"actor type {self.name}: channel {channel.name} goes to {channel.action}, "
-                    f"the actions are {known}"
+                    f"actor type {self.name}: channel {channel.name} refers to the unknown action "
+                    f"{channel.action}; the actions are {known}"
                 )
             if channel.deliver == Deliver.EVERY and not self.durable:
                 raise ValueError(
-                    f"actor type {self.name}: EVERY actor of channel {channel.name} is those with "
-                    "a stored state; only durable types have them"
+                    f"actor type {self.name}: channel {channel.name} uses Deliver.EVERY, which "
+                    "delivers to actors with a stored state; only durable types support it"
                 )
         if self.kind == Kind.POOLED and settings.history is not None:
             raise ValueError(f"actor type {self.name}: a pool has no state, so it has no history")
         if settings.pooled is not None and settings.kind == Kind.NAMED:
-            raise ValueError(f"actor type {self.name}: a NAMED type has one actor and is no pool")
+            raise ValueError(
+                f"actor type {self.name}: a NAMED type has exactly one actor and cannot be a pool"
+            )
 
     @functools.cached_property
     def stored(self) -> StateForm[S]:
-        """How its actors' states are stored."""
+        """The codec for stored states, including versioning and migration."""
         return StateForm(self.state, self.settings.state_version, self.migrate, self.migrate_bytes)
 
     @property
     def durable(self) -> bool:
-        """True if its actors' states are committed before their replies leave."""
+        """True if the state is committed before each reply is sent."""
         return self.kind != Kind.POOLED and self.settings.durability == Durability.DURABLE
 
     @property
     def kind(self) -> Kind:
-        """What kind of life its actors lead."""
+        """The effective kind: POOLED if `settings.pooled` is set."""
         return Kind.POOLED if self.settings.pooled is not None else self.settings.kind
 
     @property
     def channels(self) -> list[Channel]:
-        """The channels that its actors listen to."""
+        """The channels that the actors subscribe to."""
         return [Channel(one) if isinstance(one, str) else one for one in self.settings.channels]
 
     def to_proto(self) -> type_pb2.ActorTypeDefinition:
-        """The definition as it travels."""
+        """Converts the definition to protobuf."""
         settings = self.settings
         pooled = settings.pooled or Pooled()
         history = settings.history or History()
@@ -329,7 +338,7 @@ class ActorDef(Generic[S]):
         )
 
     def files(self) -> list[Any]:
-        """The files that declare this type and its messages, without their dependencies."""
+        """Returns the files that declare this type and its messages, without their dependencies."""
         codecs: list[Codec[Any]] = [self.state]
         for action in self.actions:
             codecs += (action.argument, action.reply)
@@ -360,8 +369,8 @@ def _millis(value: timedelta | None) -> int:
 
 
 def descriptor_set(definitions: Iterable[ActorDef[Any]]) -> bytes:
-    """A serialised FileDescriptorSet of every message that the types name, dependencies first;
-    empty without protos.
+    """Returns a serialized FileDescriptorSet for all messages that the types use, with dependencies
+    first. It is empty if no type uses protos.
     """
     files: dict[str, Any] = {}
 

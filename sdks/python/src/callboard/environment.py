@@ -9,7 +9,7 @@ _PADDING = re.compile(r"^[\s\ufeff]+|[\s\ufeff]+$")
 
 
 def variable(name: str) -> str | None:
-    """The value of a variable, or None if it is unset or blank.
+    """Returns the trimmed, unquoted value of a variable, or None if it is unset or blank.
 
     Env files leave line ends, blanks and quotes in values: `docker --env-file` keeps the quotes,
     and a shell keeps the carriage return and the byte order mark of a Windows file.

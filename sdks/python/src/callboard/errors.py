@@ -1,7 +1,7 @@
-"""Errors of calls: what a caller catches, and what an actor raises.
+"""The SDK's exceptions.
 
-`CallError` is any failed call. `ActorError` is the part of them that an actor's own code decided;
-raise it in an action to refuse a call with a stable reason. Both carry the facts of
+Any failed call raises `CallError`. Its subclass `ActorError` is an error that the actor's own code
+raised, to reject a call with a stable reason. Both have the fields of
 `callboard.type.v1.CallError`.
 """
 
@@ -44,7 +44,7 @@ class Code(enum.IntEnum):
 
     @classmethod
     def of(cls, number: int) -> Code:
-        """The code with this number; UNKNOWN for numbers that gRPC does not define."""
+        """Returns the code with this number, or UNKNOWN if gRPC does not define it."""
         try:
             return cls(number)
         except ValueError:
@@ -61,10 +61,10 @@ class Retry(enum.IntEnum):
 
 
 class CallError(Exception):
-    """A call failed. `reason` is stable and machine readable; `retry` says whether sending it again
-    is safe.
+    """A call failed. `reason` is a stable, machine-readable identifier. `retry` indicates whether
+    it is safe to send the call again.
 
-    The client has already retried what was safe to retry inside the call's deadline.
+    The client has already made all safe retries that fit within the call's deadline.
     """
 
     def __init__(
@@ -83,27 +83,27 @@ class CallError(Exception):
         self.reason = reason
         self.message = message
         self.metadata: dict[str, str] = dict(metadata or {})
-        #: Typed facts; those of a received error are `google.protobuf.Any`, read them with
-        #: `detail`.
+        #: Structured error details. In a received error they are `google.protobuf.Any` messages;
+        #: read them with `detail`.
         self.details: tuple[Message, ...] = tuple(details)
         self.retry = Retry(retry) if retry in (0, 1, 2, 3) else Retry.NEVER
-        #: How long to wait before a retry, in seconds. 0 means that there is no advice.
+        #: The suggested delay before a retry, in seconds, or 0 for no suggestion.
         self.retry_after = retry_after
-        #: The request id of the failed call; empty where there was none yet.
+        #: The request id of the failed call. Empty if the call failed before it had an id.
         self.request_id = ""
-        #: True if the action ended by an exception that it does not declare, so that nobody can say
-        #: what it did outside Callboard.
+        #: True if the action raised an unexpected exception, so its effects on external systems are
+        #: unknown.
         self.crashed = False
-        #: What the action had attached for its caller when it failed.
+        #: The reply metadata that the action had set before it failed.
         self.reply_metadata: dict[str, str] = {}
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # `args` is the text alone, which the constructor would not take. Process pools send errors
-        # by this, and a pool that cannot read one is broken for good.
+        # By default, pickle would call the constructor with `args`, which holds only the message.
+        # Process pools pickle errors, and a pool that fails to unpickle one stays broken.
         return _restored, (type(self), self.args), self.__dict__
 
     def detail(self, message_type: type[M]) -> M | None:
-        """The first detail of this type, or None."""
+        """Returns the first detail of this type, or None."""
         for item in self.details:
             if isinstance(item, message_type):
                 return item
@@ -114,20 +114,20 @@ class CallError(Exception):
 
     @property
     def from_actor(self) -> bool:
-        """True if an actor's own code returned the error, which makes it a stored outcome."""
+        """True if the actor's own code raised the error. Such an error is a stored outcome."""
         return isinstance(self, ActorError)
 
     def to_proto(self) -> type_pb2.CallError:
-        """The error as it travels."""
+        """Converts the error to protobuf."""
         error = type_pb2.CallError()
         self.fill(error)
         return error
 
     def fill(self, error: type_pb2.CallError) -> None:
-        """Writes the error into `error`, a message that is part of a larger one."""
+        """Writes the error into an existing protobuf message."""
         error.code = int(self.code or Code.UNKNOWN)
         error.reason = self.reason
-        # Texts of exceptions may hold lone surrogates, which no protobuf string can.
+        # Exception messages may contain lone surrogates, which protobuf strings do not allow.
         error.message = self.message.encode("utf-8", "replace").decode()
         error.retry = int(self.retry)
         error.retry_after_ms = max(0, round(self.retry_after * 1000))
@@ -143,7 +143,7 @@ class CallError(Exception):
 
     @staticmethod
     def from_proto(error: type_pb2.CallError, request_id: str = "") -> CallError:
-        """The exception for a received error: an `ActorError` if the actor's code returned it."""
+        """Converts a received error to an exception: `ActorError` if the actor's code raised it."""
         made = (ActorError if error.from_actor else CallError)(
             error.code,
             error.reason,
@@ -160,15 +160,13 @@ class CallError(Exception):
 
 
 class ActorError(CallError):
-    """An action failed on purpose. Raise it to discard the turn and to tell the caller why.
+    """An application error. Raise it in an action to discard the turn and report why to the caller.
 
-    The state stays as it was before the turn, and the error is stored as the call's outcome: a
-    retry of the same call gets the same error. Use UPPER_SNAKE_CASE reasons; callers decide by
-    them.
+    The state stays unchanged. The error is stored as the call's outcome, so a retry of the same
+    call gets the same error. Use an UPPER_SNAKE_CASE reason that callers can match on.
 
-    `try_again=True`, or how long to wait before that, says that the call may well work later: it is
-    made again, by the caller's client until its timeout, or by the action's retry policy if nobody
-    waits for it.
+    To mark the error as temporary, set `try_again` to True or to a delay. The caller's client then
+    retries until its timeout. A one-way call is retried according to the action's retry policy.
     """
 
     def __init__(
@@ -200,20 +198,20 @@ class ActorError(CallError):
 
 
 def _restored(kind: type[CallError], args: tuple[Any, ...]) -> CallError:
-    """An error without what it holds, whatever its constructor takes."""
+    """Creates an error for unpickling, without calling its constructor."""
     return kind.__new__(kind, *args)
 
 
 class _Placed(Exception):
-    """An error that says where in a value it is."""
+    """An error that carries the path of the offending part of a value."""
 
     def __init__(self, text: str = "") -> None:
         super().__init__(text)
-        #: From the outermost value on: `.items[2].price`.
+        #: The path from the outermost value, such as `.items[2].price`.
         self.path = ""
 
     def within(self: P, step: str) -> P:
-        """The same error, seen from the value that holds this one."""
+        """Prepends `step` to the path and returns this error."""
         self.path = step + self.path
         return self
 
@@ -225,25 +223,23 @@ class _Placed(Exception):
 
 
 class PayloadError(_Placed, ValueError):
-    """A value cannot be read as the type that was asked for."""
+    """A value cannot be decoded as the requested type."""
 
-    #: An exception of the program's own code that is not a conventional way to reject a value. Its
-    #: text may contain addresses or secrets.
+    #: An unexpected exception that application code raised during decoding. Its text may contain
+    #: addresses or secrets.
     _unexpected: Exception | None = None
     _redacted_text = ""
 
     def _redacted(self) -> str:
-        """The message without the text of unexpected exceptions."""
+        """Returns the message without the text of an unexpected exception."""
         return str(self) if self._unexpected is None else self._with_path(self._redacted_text)
 
 
 class UnfitError(_Placed, TypeError):
-    """A value cannot be written so that it comes back as it is. The message says where it stands
-    and what to write instead.
-    """
+    """A value cannot be encoded without loss. The message gives its path and suggests a fix."""
 
 
 class HostError(Exception):
-    """The node refused the host or its actor types; reconnecting cannot help. The message says what
-    to change.
+    """The node rejected the host or its actor types, and reconnecting cannot help. The message
+    explains what to change.
     """

@@ -1,5 +1,5 @@
-"""Features that need protocol 1.1. An older node ignores their fields, so the host refuses to use
-them there.
+"""Checks for features that need protocol 1.1. An older node would silently ignore their fields, so
+the host raises an error instead.
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from .protocol.callboard.host.v1.host_pb2 import Register, Workflow
 
 #: The minor version that added internal actions and named timers.
 MINOR_NEEDED = 1
-#: The reason with which a turn fails on an older node.
+#: The error reason of a turn that uses such a feature on an older node.
 TOO_OLD = "PROTOCOL_VERSION"
 
 
 def check_types(register: Register, node_minor: int) -> None:
-    """Raises `HostError` for internal actions that this node would let anybody call."""
+    """Raises `HostError` if there are internal actions and the node is too old to restrict them."""
     names = [
         f"{one.name}.{action.name}"
         for one in register.types

@@ -1,5 +1,5 @@
-"""The sessions of one host: one to every node of the cluster, or in sidecar mode to the one that it
-was given. What happens to one node disturbs no session with another.
+"""Manages a host's sessions: one per node of the cluster, or just one in sidecar mode. The failure
+of one node does not affect the sessions with other nodes.
 """
 
 from __future__ import annotations
@@ -22,26 +22,24 @@ LOG = logs.logger("callboard.host")
 
 
 class Link:
-    """Keeps one session to one node: the next one follows when one ends, for as long as the fleet
-    wants the node.
-    """
+    """Maintains a session with one node, reconnecting until the node is no longer wanted."""
 
     def __init__(self, fleet: Fleet, address: str) -> None:
         self.address = address
-        #: Why there is no session; None while the node may send turns.
+        #: The reason why there is no session, or None while the node may send turns.
         self.problem: str | None = "not connected yet"
         self._fleet = fleet
         self._sessions: dict[Session, asyncio.Task[None]] = {}
         self._session: Session | None = None
         self._answered = False
         self._stopping = False
-        #: Kinds of trouble that the log names already.
+        #: The exception types that have already been logged as warnings.
         self._complained: set[type[Exception]] = set()
         self._task = asyncio.create_task(self._keep_connected())
 
     @property
     def live(self) -> bool:
-        """True while the node has greeted the host and none of both is leaving."""
+        """True after the node's Welcome, until the host or the node starts to shut down."""
         session = self._session
         return session is not None and session.welcomed and not self._stopping
 
@@ -51,23 +49,25 @@ class Link:
             self._session.set_credits(credits)
 
     def welcomed(self, session: Session, welcome: Welcome) -> bool:
-        """The node answered; False if it is served by another link."""
+        """Handles the node's Welcome. Returns False if another connector already serves
+        the node.
+        """
         self._answered = self._fleet.welcomed(self, welcome)
         return self._answered
 
     def topology(self, topology: Topology) -> None:
-        """The node told who belongs to the cluster."""
+        """Handles an update of the cluster's membership."""
         self._fleet.topology(topology)
 
     async def leave(self, permanent: bool, timeout: float) -> None:
-        """Takes no more turns, finishes those that came within the timeout, and disconnects."""
+        """Stops accepting turns, waits up to `timeout` for running turns, and disconnects."""
         self._stopping = True
         leaving = [self._drain(one, run, permanent) for one, run in self._sessions.items()]
         try:
             await asyncio.wait_for(asyncio.gather(*leaving), timeout)
         except asyncio.TimeoutError:
             LOG.warning(
-                "drain timeout of %.0f s is over; unfinished turns of %s run elsewhere",
+                "drain timed out after %.0f s; unfinished turns from %s will run on another host",
                 timeout,
                 self.address,
             )
@@ -89,7 +89,7 @@ class Link:
             return
         drained = asyncio.create_task(session.drain(permanent))
         try:
-            # A session that breaks meanwhile has nothing left to finish.
+            # Stop waiting if the session breaks during the drain.
             await asyncio.wait({drained, run}, return_when=asyncio.FIRST_COMPLETED)
             if drained.done():
                 session.finish()
@@ -112,19 +112,19 @@ class Link:
             except SessionEnded as ended:
                 self.problem = str(ended)
                 if session.superfluous:
-                    LOG.debug("%s is served at another address", self.address)
+                    LOG.debug("%s is already connected through another address", self.address)
                     self._stopping = True
                 else:
-                    text = f"session with {self.address} ended: {ended}; connecting again"
+                    text = f"session with {self.address} ended: {ended}; reconnecting"
                     self._complain(SessionEnded, text)
             except HostError as refused:
                 self.problem, backoff = str(refused), after_refusal
                 if self._fleet.refused(refused):
                     return
-                self._complain(HostError, f"{refused} ({self.address}); trying again")
+                self._complain(HostError, f"{refused} ({self.address}); retrying")
             except Exception as error:
                 self.problem, backoff = repr(error), after_refusal
-                LOG.exception("session with %s failed; connecting again", self.address)
+                LOG.exception("session with %s failed; reconnecting", self.address)
             if session.registered.is_set():
                 reconnecting.reset()
                 after_refusal.reset()
@@ -132,9 +132,10 @@ class Link:
             await asyncio.sleep(backoff.next())
 
     async def _watch(self, session: Session, run: asyncio.Task[None]) -> None:
-        """Returns when the node leaves, and raises what ended the session otherwise.
+        """Returns when the node announces its shutdown. If the session ends first, raises its
+        error.
 
-        A node that leaves ends the session itself, once it has no more turns to hand out.
+        A node that shuts down closes the session itself, once it has no more turns to dispatch.
         """
         registered = asyncio.create_task(session.registered.wait())
         leaving = asyncio.create_task(session.leaving.wait())
@@ -148,7 +149,7 @@ class Link:
             if run.done():
                 run.result()
             else:
-                LOG.info("%s is leaving; its turns are finished meanwhile", self.address)
+                LOG.info("%s is shutting down; finishing its remaining turns", self.address)
         finally:
             registered.cancel()
             leaving.cancel()
@@ -156,7 +157,9 @@ class Link:
                 run.cancel()
 
     def _complain(self, kind: type[Exception], text: str) -> None:
-        """Once is enough for a node that stays away, and nothing for one that the host leaves."""
+        """Logs each kind of problem as a warning once. Repeats, and problems during shutdown, are
+        logged at debug level.
+        """
         quiet = kind in self._complained or self._stopping
         LOG.log(logging.DEBUG if quiet else logging.WARNING, text)
         self._complained.add(kind)
@@ -164,21 +167,23 @@ class Link:
     def _ended(self, session: Session, run: asyncio.Task[None]) -> None:
         del self._sessions[session]
         if not run.cancelled():
-            run.exception()  # reported already, or of a session that the node had announced to end
+            run.exception()  # already logged, or expected because the node shut down
 
 
 class Fleet:
-    """Keeps a host connected. Belongs to one event loop; begins at once, and ends with `leave`."""
+    """Keeps a host connected to its nodes from construction until `leave`. Belongs to one event
+    loop.
+    """
 
     def __init__(
         self, offer: Offer, executor: Executor, addresses: Sequence[str], discovers: bool
     ) -> None:
         self.offer = offer
         self.executor = executor
-        #: Set while a node may send turns.
+        #: Set while at least one node may send turns.
         self.ready = asyncio.Event()
         self._ever_registered = False
-        #: Fails if the nodes refuse the host.
+        #: Completes with an exception if a node rejects the host at startup.
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._roster = Roster(addresses, discovers)
         self._links: dict[str, Link] = {}
@@ -187,17 +192,17 @@ class Fleet:
         self._adjust()
 
     async def leave(self, permanent: bool) -> None:
-        """Leaves all nodes in good order."""
+        """Drains and closes all sessions."""
         self._stopping = True
         self.ready.clear()
         timeout = self.offer.drain_timeout
         links = [link.leave(permanent, timeout) for link in self._links.values()]
         await asyncio.gather(*links, *self._leaving, return_exceptions=True)
         if not self.failure.cancel() and not self.failure.cancelled():
-            self.failure.exception()  # whoever waited has it
+            self.failure.exception()  # marks the exception as retrieved
 
     def health(self) -> HostHealth:
-        """The sessions at this moment."""
+        """Returns the current state of the sessions."""
         links = list(self._links.values())
         if self._stopping:
             return HostHealth(False, reason="the host is shutting down")
@@ -208,15 +213,15 @@ class Fleet:
         return HostHealth(False, reason="; ".join(problems))
 
     def credits(self) -> int:
-        """How many turns to ask for in the Hello of a new session."""
+        """Returns the credits to offer in the Hello of a new session."""
         return self._share(self._live() + 1)
 
     def welcomed(self, link: Link, welcome: Welcome) -> bool:
-        """A node answered a link. False if another link serves it."""
+        """Handles a node's Welcome. Returns False if another connector already serves the node."""
         nodes = [(node.node_id, node.address) for node in welcome.nodes]
         serves = self._roster.welcomed(link.address, welcome.node_id, nodes)
         if serves:
-            # The session first becomes one of those that share the credits.
+            # Defer until the session is marked as welcomed, so that it gets a share of the credits.
             asyncio.get_running_loop().call_soon(self._adjust)
         elif self._links.get(link.address) is link:
             del self._links[link.address]
@@ -224,21 +229,21 @@ class Fleet:
         return serves
 
     def topology(self, topology: Topology) -> None:
-        """A node told who belongs to the cluster."""
+        """Handles an update of the cluster's membership."""
         nodes = [(node.node_id, node.address) for node in topology.nodes]
         self._roster.topology(topology.view_version, nodes)
         self._adjust()
 
     def registered(self, link: Link) -> None:
-        """A node took the actor types."""
+        """Records that a node has accepted the actor types."""
         types = ", ".join(one.name for one in self.offer.definitions)
-        LOG.info("actor types %s are offered at %s", types, link.address)
+        LOG.info("registered actor types %s at %s", types, link.address)
         self._ever_registered = True
         if not self._stopping:
             self.ready.set()
 
     def lost(self, link: Link, answered: bool) -> None:
-        """A link has no session any more, or the node leaves."""
+        """Records that a session has ended or that its node is shutting down."""
         if answered:
             self._roster.closed(link.address)
         elif self._links.get(link.address) is link:
@@ -246,8 +251,10 @@ class Fleet:
         self._adjust()
 
     def refused(self, error: HostError) -> bool:
-        """A node refused the host. True if that is the end. Once a node has taken the host,
-        versions or keys are being changed, and the others come round.
+        """Handles a node's rejection of the host. Returns True to stop reconnecting.
+
+        A rejection is fatal only if no node has ever accepted the host. A later rejection probably
+        comes from an upgrade or key rotation in progress, so the host keeps retrying.
         """
         if self._ever_registered or self._stopping:
             return self._stopping
@@ -256,9 +263,7 @@ class Fleet:
         return True
 
     def _adjust(self) -> None:
-        """Opens and closes links until they are those that are wanted, and shares the credits out
-        anew.
-        """
+        """Opens and closes connectors to match the wanted nodes, and redistributes the credits."""
         if self._stopping:
             return
         wanted = self._roster.wanted()

@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 
 
 def field_types(kind: Any) -> dict[str, Any]:
-    """The annotations of a class such as `Page[Book]`, with its type arguments substituted. A
-    variable without an argument stays in place.
+    """Returns the annotations of a class such as `Page[Book]`, with its type arguments substituted.
+    A variable without an argument is left unchanged.
     """
     cls = typing.get_origin(kind) or kind
     hints = typing.get_type_hints(cls, include_extras=True)
@@ -24,7 +24,7 @@ def field_types(kind: Any) -> dict[str, Any]:
 
 
 def _arguments(kind: Any) -> dict[Any, dict[Any, Any]]:
-    """The value of each type variable, for the class and for each of its bases."""
+    """Returns the value of each type variable, for the class and for each of its bases."""
     cls = typing.get_origin(kind) or kind
     variables = getattr(cls, "__parameters__", ())
     own = {}

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HostHealth:
-    """Whether a host can get turns at this moment, for a readiness probe."""
+    """Whether a host can currently receive turns. Use it for a readiness probe."""
 
     #: True while the host has a session with at least one node.
     connected: bool
-    #: host:port of the nodes that it has a session with.
+    #: The host:port of each connected node.
     nodes: tuple[str, ...] = ()
-    #: Why it has no session; None if it is connected.
+    #: The reason why the host is not connected, or None if it is.
     reason: str | None = None

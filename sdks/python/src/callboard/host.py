@@ -1,5 +1,5 @@
-"""The host: offers actor types to the nodes, runs their turns, reconnects for ever, and leaves in
-order.
+"""The host, which registers actor types with nodes, runs their turns, reconnects indefinitely, and
+shuts down gracefully.
 """
 
 from __future__ import annotations
@@ -35,13 +35,18 @@ T = TypeVar("T")
 
 
 class Host:
-    """Runs actors for as long as it is entered: `async with Host(Counter) as host: ...`.
+    """Runs actors inside an `async with` block, and drains when the block exits.
 
-    In the mode "cluster" it serves every node, found through those in `server`; in the mode
-    "sidecar" only the one that `server` names. `credits` is how many turns run or wait here at a
-    time, shared out evenly among the nodes; `threads` how many plain (not async) actions run at a
-    time. `ca`, `cert`, `cert_key` and `token` are those of `Client`. `version` names the version of
-    its code for rollouts: by default the label of that name, else CALLBOARD_HOST_VERSION.
+    Example: `async with Host(Counter) as host: ...`.
+
+    - `mode`: "cluster" serves all nodes, which it discovers through `server`. "sidecar" serves only
+      the node in `server`.
+    - `credits`: the maximum number of running or queued turns, divided evenly among the nodes.
+    - `threads`: the maximum number of plain (not async) actions that run at the same time.
+    - `drain_timeout`: how many seconds running turns get to finish at shutdown.
+    - `version`: the version of the code, for rollouts. Default: the label "version", or else
+      CALLBOARD_HOST_VERSION.
+    - `ca`, `cert`, `cert_key`, `token`: as for `Client`.
     """
 
     def __init__(
@@ -95,7 +100,7 @@ class Host:
 
     @property
     def server(self) -> str:
-        """The nodes that the host was given, separated by commas."""
+        """The configured node addresses, separated by commas."""
         return ",".join(self._servers)
 
     async def __aenter__(self) -> Host:
@@ -103,13 +108,13 @@ class Host:
         self._fleet = Fleet(self._offer, self._executor, self._servers, self._discovers)
         self._watch = Watch()
         for name, bound in self._actors.items():
-            # Whoever calls an action setup may mean one that runs when it is called, and then only.
+            # The author of an action named setup may not expect it to run automatically.
             for setup in (one for one in INIT_ACTIONS if one.lower() == "setup"):
                 if setup in bound.actions:
                     LOG.warning(
-                        "actor type %s: the action %s runs by itself at the start of each life of "
-                        "an actor, before any call; name it init to say so, or otherwise if only "
-                        "you shall call it",
+                        "actor type %s: the action %s runs automatically each time an actor is "
+                        "activated, before any call; rename it to init if that is intended, or "
+                        "to another name if it is not",
                         name,
                         setup,
                     )
@@ -124,13 +129,13 @@ class Host:
         await self.drain()
 
     def health(self) -> HostHealth:
-        """Whether the host has a session with a node now, and if not, why. Any thread may ask."""
+        """Returns whether the host is connected to a node and, if not, why. Thread-safe."""
         if self._fleet is None:
             return HostHealth(False, reason="the host has not been started")
         return self._fleet.health()
 
     async def serve(self, *, handle_signals: bool | None = None) -> None:
-        """Enters the host and runs it until a signal, as the function `serve` does."""
+        """Runs the host until SIGTERM or SIGINT, like the function `serve`."""
         if handle_signals is None:
             handle_signals = threading.current_thread() is threading.main_thread()
         signalled: asyncio.Future[WebServers] = asyncio.get_running_loop().create_future()
@@ -154,19 +159,19 @@ class Host:
             LOG.warning("a web server has not shut down in %.0f s; draining the host", timeout)
 
     async def ready(self) -> None:
-        """Returns when the host has a session with a node. Raises `HostError` if the node refused
+        """Waits until the host has a session with a node. Raises `HostError` if the node rejected
         the actor types, or if the host has been drained.
         """
         await self._or_failure(lambda fleet: fleet.ready)
 
     async def closed(self) -> None:
-        """Returns when `drain` was called. Raises `HostError` if the node refused the host."""
+        """Waits until `drain` is called. Raises `HostError` if the node rejected the host."""
         await self._or_failure(lambda fleet: self._stopping)
 
     async def drain(self, *, permanent: bool = False) -> None:
-        """Stops taking turns, finishes those it has within the drain timeout, and disconnects.
+        """Stops accepting turns, waits up to the drain timeout for running turns, and disconnects.
 
-        `permanent` tells the node that no successor is expected.
+        `permanent` notifies the node that no replacement host is expected.
         """
         self._stopping.set()
         if self._fleet is None or self._executor is None:
@@ -181,7 +186,9 @@ class Host:
     async def _or_failure(self, pick: Callable[[Fleet], asyncio.Event]) -> None:
         fleet = self._fleet
         if fleet is None:
-            raise RuntimeError("the host is not entered")
+            raise RuntimeError(
+                "the host has not been started; enter it with `async with`, or call serve()"
+            )
         waiting = asyncio.ensure_future(pick(fleet).wait())
         either: set[asyncio.Future[Any]] = {waiting, fleet.failure}
         await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
@@ -215,12 +222,12 @@ async def serve(
     handle_signals: bool | None = None,
 ) -> None:
     """Runs actors until SIGTERM or SIGINT, then drains and returns. A second signal ends the
-    process at once.
+    process immediately.
 
-    Signals are handled only on the main thread, beside handlers that others installed. If a web
-    server in this process handles the signal too, the host drains after that server has closed its
+    Signals are handled only on the main thread, and existing handlers still run. If a web server in
+    this process also handles the signal, the host drains after that server has closed its
     connections, or after `drain_timeout`. With `handle_signals=False`, cancel the task to drain.
-    Raises `HostError` if the node refuses the actor types.
+    See `Host` for the other options. Raises `HostError` if the node rejects the actor types.
     """
     host = Host(
         *actors,
@@ -242,7 +249,7 @@ async def serve(
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
-    """Like `asyncio.run`, on uvloop where it is installed (`pip install callboard[uvloop]`)."""
+    """Like `asyncio.run`, but uses uvloop if it is installed (`pip install callboard[uvloop]`)."""
     if importlib.util.find_spec("uvloop") is None:
         return asyncio.run(main)
     import uvloop

@@ -1,4 +1,4 @@
-"""Names of actors, and the ids that calls carry."""
+"""Actor ids, fencing tokens and request ids."""
 
 from __future__ import annotations
 
@@ -10,21 +10,23 @@ from uuid import UUID
 
 @dataclass(frozen=True, slots=True)
 class ActorId:
-    """One actor: its system, its type, and its key within the type. Compared byte for byte."""
+    """Identifies an actor by system, type and key. The parts are compared byte for byte."""
 
     type: str
     key: str
     system: str = "default"
 
     def __post_init__(self) -> None:
-        # A key that is missing by mistake must not become that of an actor that all share.
+        # Reject values such as None, which would otherwise address one shared actor by mistake.
         for what, name in (("type", self.type), ("key", self.key), ("system", self.system)):
             if not isinstance(name, str):
                 advice = (
-                    f"write str({name})" if isinstance(name, int) else "where does it come from?"
+                    f"use str({name})"
+                    if isinstance(name, int)
+                    else "check where the value comes from"
                 )
                 raise TypeError(
-                    f"the {what} of an actor is text, not {type(name).__name__} "
+                    f"the {what} of an actor must be a str, not {type(name).__name__} "
                     f"({self.type}/{self.key}); {advice}"
                 )
 
@@ -34,8 +36,8 @@ class ActorId:
 
 @dataclass(frozen=True, slots=True, order=True)
 class FencingToken:
-    """A token that only rises for one actor: give it to systems outside Callboard that can refuse
-    older writers.
+    """A token that increases monotonically for one actor. Pass it to external systems that can
+    reject stale writers.
     """
 
     epoch: int
@@ -43,7 +45,7 @@ class FencingToken:
 
 
 def uuid7() -> str:
-    """A new UUIDv7: sorts by time of creation."""
+    """Generates a UUIDv7, which sorts by creation time."""
     value = (time.time_ns() // 1_000_000) << 80 | int.from_bytes(os.urandom(10), "big")
     value = value & ~(0xF << 76) | 0x7 << 76
     value = value & ~(0x3 << 62) | 0x2 << 62

@@ -1,5 +1,7 @@
-"""What is going on in a cluster: failures, counters, hosts and traces. The node that is asked asks
-all others; `silent_nodes` did not answer, and their share is missing.
+"""Inspects a cluster: failures, counters, hosts and live traces.
+
+The node that receives a query collects the results from all other nodes. `silent_nodes` lists the
+nodes that did not respond, whose data is missing from the result.
 """
 
 from __future__ import annotations
@@ -21,87 +23,87 @@ from .transport import UnaryTransport
 
 @dataclass(frozen=True, slots=True)
 class Failures:
-    """The newest turns that failed."""
+    """The most recent failed turns."""
 
-    #: The newest first, without values.
+    #: The turns, newest first, without arguments, replies or states.
     turns: tuple[EndedTurn, ...]
     silent_nodes: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """A histogram of times."""
+    """A histogram of durations."""
 
     count: int
     total: timedelta
-    #: How many fell into each bucket, not cumulative; empty if there are none.
+    #: The count per bucket, not cumulative. Empty if nothing was measured.
     buckets: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ActionActivity:
-    """The turns of an action."""
+    """Turn statistics for one action."""
 
-    #: "(other)" for all that a node has no room to count apart.
+    #: The action's name, or "(other)" for actions beyond the number that a node tracks separately.
     action: str
-    #: From a call's arrival at its actor until its turn began.
+    #: The time from a call's arrival at its actor to the start of its turn.
     wait_time: Timing
-    #: From then until the host's answer was back. Its count is the number of turns.
+    #: The time from the start of a turn to the host's result. Its count is the number of turns.
     host_time: Timing
-    #: From then until the turn was durable.
+    #: The time from the host's result to the durable commit.
     commit_time: Timing
-    #: Turns that failed, by the reason of their error.
+    #: The number of failed turns per error reason.
     failures: dict[str, int]
 
 
 @dataclass(frozen=True, slots=True)
 class TypeActivity:
-    """What the actors of a type do."""
+    """Statistics for one actor type."""
 
     type: str
-    #: Actors in memory.
+    #: The number of actors in memory.
     active: int
-    #: Those that hold calls.
+    #: The number of actors with waiting or running calls.
     busy: int
-    #: Those that hold calls and have ended none for five seconds.
+    #: The number of busy actors that have not completed a call for five seconds.
     stuck: int
-    #: Calls that wait in mailboxes or run.
+    #: The number of calls that are running or waiting in mailboxes.
     mailbox_calls: int
-    #: Accepted calls that wait in the store for room in memory.
+    #: The number of accepted calls that wait in the store until memory is available.
     stored_calls: int
-    #: Host sessions that offer the type.
+    #: The number of host sessions that serve the type.
     sessions: int
-    #: Those that have had a turn.
+    #: Statistics for each action that has run at least once.
     actions: tuple[ActionActivity, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """Counters, which only rise while a node runs: subtract two answers for rates."""
+    """Cumulative counters since each node started. Subtract two results to get rates."""
 
-    #: When they were read.
+    #: When the counters were read.
     at: datetime
     types: tuple[TypeActivity, ...]
-    #: The upper bounds of the buckets of every `Timing`. A last bucket has the rest.
+    #: The upper bounds of the buckets of every `Timing`. One more bucket holds all larger values.
     bounds: tuple[timedelta, ...]
     silent_nodes: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class HostInfo:
-    """A host's session at a node."""
+    """A host's session with a node."""
 
     host: HostRef
     node_id: int
-    #: What it runs on.
+    #: The host's language runtime.
     runtime: str
-    #: The types that it offers, as "system/type".
+    #: The actor types that the host serves, as "system/type".
     types: tuple[str, ...]
-    #: Turns that it runs now.
+    #: The number of turns in flight.
     in_flight: int
-    #: Turns that it takes at a time.
+    #: The maximum number of turns that the host accepts at a time.
     credits: int
-    #: True once it asked to leave.
+    #: True once the host has started to drain.
     draining: bool
     connected_at: datetime
 
@@ -110,13 +112,14 @@ class HostInfo:
 class Hosts:
     """The host sessions of a cluster."""
 
-    #: By node. A host in cluster mode has one at each, with the same `instance_id`.
+    #: The sessions, ordered by node. A host in cluster mode has one per node, all with the same
+    #: `instance_id`.
     sessions: tuple[HostInfo, ...]
     silent_nodes: tuple[int, ...]
 
 
 class Insight(abc.ABC):
-    """The part of `Client` that looks at the cluster. All methods raise `CallError`."""
+    """The methods of `Client` that inspect the cluster. All of them raise `CallError`."""
 
     _system: str
     _timeout: float
@@ -130,8 +133,8 @@ class Insight(abc.ABC):
     async def failures(
         self, actor: str | ActorDef[Any] = "", key: str = "", *, limit: int = 20
     ) -> Failures:
-        """The newest turns that failed, at most 200: of all types, one, or one actor. Nodes keep a
-        few of each action and reason, in memory.
+        """Returns the most recent failed turns (at most 200) of all types, one type or one actor.
+        Nodes keep only a few failures per action and reason, in memory.
         """
         request = pb.ListFailuresRequest(
             system=self._system, type=_name(actor), key=key, limit=limit
@@ -140,7 +143,7 @@ class Insight(abc.ABC):
         return Failures(tuple(map(read_turn, found.failures)), tuple(found.silent_nodes))
 
     async def activity(self, actor: str | ActorDef[Any] = "") -> Activity:
-        """Counts actors, turns, their times and failures, of all types or one."""
+        """Returns actor counts, turn timings and failure counts for all types or one type."""
         request = pb.GetActivityRequest(system=self._system, type=_name(actor))
         found = await self._unary(InsightService.GET_ACTIVITY, request, None)
         return Activity(
@@ -151,7 +154,7 @@ class Insight(abc.ABC):
         )
 
     async def hosts(self) -> Hosts:
-        """The host sessions of all nodes."""
+        """Returns the host sessions of all nodes."""
         request = control_pb2.ListHostsRequest(all_nodes=True)
         found = await self._unary(HostsService.LIST_HOSTS, request, None)
         return Hosts(tuple(map(_session, found.hosts)), tuple(found.silent_nodes))
@@ -170,13 +173,16 @@ class Insight(abc.ABC):
         lasts: timedelta | float = 60,
         value_bytes: int = 4096,
     ) -> Trace:
-        """Follows the turns of a type, or one actor, as they end: `async with client.trace("Cart")
-        as turns`, then `async for turn in turns`.
+        """Traces the turns of a type or of one actor as they complete.
 
-        `errors` asks only for those that failed, `slower_than` for those whose wait, host and
-        commit times add up to that; `values` adds arguments, replies and states, cut above
-        `value_bytes` (at most 256 KiB). It ends after `count` turns (100,000) or `lasts` (an hour),
-        and leaves out what comes faster than `rate` turns a second at a node (1,000).
+        Use `async with client.trace("Cart") as turns`, then `async for turn in turns`.
+
+        - `errors`: only failed turns.
+        - `slower_than`: only turns whose wait, host and commit times add up to at least this.
+        - `values`: include arguments, replies and states of up to `value_bytes` (at most 256 KiB).
+        - `count`, `lasts`: end after this many turns (at most 100,000) or this long (at most an
+          hour).
+        - `rate`: drop turns beyond this many per second and node (at most 1,000).
         """
         request = pb.TraceTurnsRequest(
             system=self._system,

@@ -1,4 +1,4 @@
-"""The JSON forms of what holds other values: lists, sets, maps, unions."""
+"""JSON converters for containers: lists, sets, tuples, maps and unions."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from .jsontext import in_order, member
 from .jsontimes import same_moment
 
 _EXTRA = ("Required", "NotRequired", "ReadOnly", "Final")
-#: What a `list` may stand for. Their values are written from a tuple too, and read as a list.
+#: Types that are decoded as a list. The abstract ones also accept a tuple for encoding.
 _LISTS = (list, Sequence, Collection, Iterable)
 _MAPS = (dict, Mapping, Counter, OrderedDict, defaultdict)
 
 
 def build(kind: Any) -> Form | None:
-    """The form of a container; None for other types."""
+    """Returns the converter for a container type, or None for other types."""
     origin = typing.get_origin(kind)
     args = typing.get_args(kind)
     if origin is None:
@@ -44,7 +44,7 @@ def build(kind: Any) -> Form | None:
 
 
 def _bare(kind: Any) -> Form | None:
-    """Containers that do not say what they hold."""
+    """Returns the converter for a container type without type arguments."""
     if not isinstance(kind, type):
         return None
     if hasattr(kind, "__total__") and hasattr(kind, "__annotations__"):
@@ -92,8 +92,8 @@ def _items(origin: Any, item: Any) -> Form:
             raise misfit(f"a {container.__name__}", value)
         if getattr(value, "maxlen", None) is not None:
             raise UnfitError(
-                f"{shown(value)} would come back without its maxlen; keep a deque without one, and "
-                "call popleft() when it is too long"
+                f"{shown(value)} would be read back without its maxlen; use an unbounded deque, "
+                "and call popleft() when it is too long"
             )
         written = _each(made.write, value)
         return in_order(written) if unordered else written
@@ -102,7 +102,9 @@ def _items(origin: Any, item: Any) -> Form:
 
 
 def sequence(kind: type[Any], items: Sequence[Form]) -> Form:
-    """A tuple with a type for each place; missing ones at its end take a named tuple's defaults."""
+    """Returns the converter for a fixed-length tuple. Missing trailing items take a named tuple's
+    defaults.
+    """
     make: Callable[[list[Any]], Any] = tuple if kind is tuple else lambda found: kind(*found)
     least = len(items) - len(getattr(kind, "_field_defaults", ()))
 
@@ -143,25 +145,27 @@ def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Form:
             raise misfit(f"a {origin.__name__}", value)
         if write_key is None:
             raise UnfitError(
-                f"{shown(key_kind)} cannot be a key in JSON; use text, or a list of pairs"
+                f"{shown(key_kind)} cannot be a key in JSON; use str keys, or a list of pairs"
             )
         written = _pairs(write_key, values.write, value)
         if len(written) != len(value):
-            raise UnfitError("two of its keys are the same text in JSON")
+            raise UnfitError("two of its keys convert to the same JSON string")
         return written
 
     return Form(read, write)
 
 
 def _map_maker(origin: Any, value_kind: Any) -> Callable[[dict[Any, Any]], Any] | None:
-    """Makes the map of a dict that was read; None where the dict will do."""
+    """Returns a function that converts a decoded dict to the declared mapping type, or None if a
+    plain dict is enough.
+    """
     if origin is defaultdict:
         return lambda found: defaultdict(empty(value_kind), found)
     return origin if origin in (Counter, OrderedDict) else None
 
 
 def empty(kind: Any) -> Callable[[], Any] | None:
-    """What makes the first value of a type; None where only the type itself may know."""
+    """Returns a factory for the empty value of a type, or None if there is no known factory."""
     origin = typing.get_origin(kind) or kind
     if origin is defaultdict:
         return lambda: form(kind).read({})
@@ -176,8 +180,10 @@ def empty(kind: Any) -> Callable[[], Any] | None:
 
 
 def _typed_dict(kind: Any) -> Form:
-    """A dict at run time. What is missing is not made up, what is unknown is kept."""
-    members: dict[str, Form] = {}  # filled at the first use, so that a type may contain itself
+    """Returns the converter for a TypedDict. Missing keys stay missing, and unknown
+    keys are kept.
+    """
+    members: dict[str, Form] = {}  # filled lazily, to support recursive types
 
     def known() -> dict[str, Form]:
         if not members:
@@ -245,8 +251,10 @@ def _union(args: tuple[Any, ...]) -> Form:
 
 
 def _either(forms: list[Form]) -> Form:
-    """One of several types. The first that would write the value as it stands there is taken, else
-    the one that leaves the least of it out.
+    """Returns the converter for a union.
+
+    Decoding picks the first type that would encode back to the same JSON, or else the type that
+    drops the fewest fields.
     """
 
     def read(value: Any) -> Any:
@@ -281,8 +289,8 @@ def _either(forms: list[Form]) -> Form:
             if type(back) is type(value) and (back == value or same_moment(back, value)):
                 return written
             problems.append(
-                f"{shown(value)} would come back as {type(back).__name__}; give the types a member "
-                "that tells them apart, such as kind: Literal[...]"
+                f"{shown(value)} would be read back as {type(back).__name__}; give the types a "
+                "field that distinguishes them, such as kind: Literal[...]"
             )
         raise UnfitError("; ".join(problems))
 
@@ -300,7 +308,7 @@ def _none_fits(problems: list[Exception]) -> PayloadError:
 
 
 def _lost(before: Any, after: Any) -> int:
-    """How many members of an object are no longer there."""
+    """Returns how many fields of `before` are missing from `after`."""
     if not isinstance(before, dict) or not isinstance(after, dict):
         return 0
     return sum(name not in after for name in before)
@@ -309,7 +317,7 @@ def _lost(before: Any, after: Any) -> int:
 def _each(do: Callable[[Any], Any], items: Iterable[Any]) -> list[Any]:
     try:
         return [do(one) for one in items]
-    except (PayloadError, UnfitError):  # once more, to say which one it was
+    except (PayloadError, UnfitError):  # repeat to find the failing index
         return [_within(f"[{at}]", do, one) for at, one in enumerate(items)]
 
 

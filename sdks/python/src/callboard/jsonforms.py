@@ -1,5 +1,6 @@
-"""The JSON forms of Python types: how a value of a type is written so that it is read again as it
-was. Each type has one, made at its first use; sdks/JSON.md has the forms themselves.
+"""Converters between Python types and JSON, which preserve each value on a round trip.
+
+Each type has one converter, built on first use. sdks/JSON.md specifies the encodings.
 """
 
 from __future__ import annotations
@@ -24,35 +25,36 @@ from .jsontimes import moment, moment_text, span, span_text, time_of_day
 
 T = TypeVar("T")
 
-#: How many types are remembered with their forms.
+#: The size of the converter cache.
 FORMS_MAX = 4096
 
-#: How code conventionally rejects a value. A parser raises the last two for an unknown name or a
-#: value of the wrong shape.
+#: The exceptions with which application code conventionally rejects a value. Parsers raise the last
+#: two for an unknown name or a value of the wrong shape.
 _INVALID = (ValueError, TypeError, AssertionError, ArithmeticError, LookupError, AttributeError)
 
 
 @dataclasses.dataclass(frozen=True)
 class Form:
-    """How values of one type are written to JSON and read from it."""
+    """Converts values of one type to and from plain JSON values."""
 
-    #: Makes the value of what JSON has. Raises `PayloadError` if it does not fit.
+    #: Decodes a plain JSON value. Raises `PayloadError` if it does not match the type.
     read: Callable[[Any], Any]
-    #: Makes what JSON has of the value. Raises `UnfitError` if it would not come back as it is.
+    #: Encodes to a plain JSON value. Raises `UnfitError` if the value would not survive a round
+    #: trip.
     write: Callable[[Any], Any]
-    #: The same for keys of objects, which are text; None for types that cannot be keys.
+    #: The same two functions for object keys, which are strings. None if the type cannot be a key.
     read_key: Callable[[str], Any] | None = None
     write_key: Callable[[Any], str] | None = None
 
 
 def shown(value: Any) -> str:
-    """A value in a message."""
+    """Returns a shortened repr of a value, for error messages."""
     text = repr(value)
     return text if len(text) <= 60 else text[:57] + "..."
 
 
 def form(kind: Any) -> Form:
-    """The form of a type."""
+    """Returns the converter for a type."""
     try:
         return _form(kind)
     except TypeError:  # unhashable type expressions, such as Annotated with a list
@@ -65,7 +67,7 @@ def _form(kind: Any) -> Form:
 
 
 def _build(kind: Any) -> Form:
-    from . import jsoncontainers, jsonrecords  # they need the forms of what is inside
+    from . import jsoncontainers, jsonrecords  # both import this module
 
     if kind is None or kind is Any or kind is object or isinstance(kind, typing.TypeVar):
         return ANY
@@ -90,18 +92,20 @@ def _build(kind: Any) -> Form:
 
 
 def later(make: Callable[[], Form]) -> Form:
-    """A form that is made when it is first used, for types that contain themselves."""
+    """Returns a converter that is built on first use, for recursive types."""
     made = functools.lru_cache(1)(make)
     return Form(lambda value: made().read(value), lambda value: made().write(value))
 
 
 def expected(wanted: str, value: Any) -> PayloadError:
-    """What was read does not fit."""
+    """Returns the error for a JSON value that does not match the expected type."""
     return PayloadError(f"expected {wanted}, got {shown(value)}")
 
 
 def rejected(text: str, error: Exception) -> PayloadError:
-    """The program's own code, such as a constructor, raised `error` while a value was read."""
+    """Returns the error for an exception that application code, such as a constructor, raised
+    during decoding.
+    """
     problem = PayloadError(f"{text}: {error}")
     if isinstance(error, PayloadError):
         problem._unexpected = error._unexpected
@@ -113,7 +117,7 @@ def rejected(text: str, error: Exception) -> PayloadError:
 
 
 def misfit(wanted: str, value: Any) -> UnfitError:
-    """What is to be written does not fit the type that is declared."""
+    """Returns the error for a Python value that does not match its declared type."""
     return UnfitError(f"expected {wanted}, got {shown(value)} ({type(value).__name__})")
 
 
@@ -123,7 +127,7 @@ def _checked(value: Any) -> Any:
 
 
 def text_key(key: Any) -> str:
-    """A key of an object whose keys have no other type."""
+    """Checks and returns a key of a mapping that declares no key type."""
     if not isinstance(key, str) or isinstance(key, enum.Enum):
         raise misfit("text", key)
     return key
@@ -136,7 +140,7 @@ def _read_whole(value: Any) -> int:
     if type(value) is int:
         return value
     fits = isinstance(value, float) and value.is_integer()
-    if isinstance(value, JsonNumber) and value.adjusted() < 400:  # not for ever at 1e999999999
+    if isinstance(value, JsonNumber) and value.adjusted() < 400:  # 1e999999999 would take too long
         fits = value == value.to_integral_value()
     if not fits:
         raise expected("a whole number", value)
@@ -157,7 +161,7 @@ def _read_real(value: Any) -> float:
     try:
         return float(value)
     except OverflowError:
-        raise expected("a number that a float holds", value) from None
+        raise expected("a number in the range of a float", value) from None
 
 
 def _write_real(value: Any) -> float:
@@ -168,9 +172,9 @@ def _write_real(value: Any) -> float:
     except OverflowError:
         real = math.inf
     if not math.isfinite(real):
-        raise UnfitError(f"JSON has no {shown(value)}; write None, or leave it out")
+        raise UnfitError(f"JSON cannot represent {shown(value)}; use None, or omit the value")
     if real != value:
-        raise UnfitError(f"no float holds {value}; declare it as int or Decimal")
+        raise UnfitError(f"a float cannot represent {value} exactly; declare it as int or Decimal")
     return real
 
 
@@ -190,12 +194,12 @@ def _write_decimal(value: Any) -> str:
     if not isinstance(value, Decimal):
         raise misfit("a Decimal", value)
     if not value.is_finite():
-        raise UnfitError(f"JSON has no {value}; write None, or leave it out")
+        raise UnfitError(f"JSON cannot represent {value}; use None, or omit the value")
     return str(value)
 
 
 def _exact(kind: type[Any], wanted: str) -> Form:
-    """Types that JSON has itself."""
+    """Returns the converter for a type that JSON supports natively."""
 
     def read(value: Any) -> Any:
         if not isinstance(value, kind):
@@ -213,7 +217,9 @@ def _exact(kind: type[Any], wanted: str) -> Form:
 def _as_text(
     kind: type[T], to: Callable[[T], str], of: Callable[[Any], T], wanted: str, but: Any = ()
 ) -> Form:
-    """Types that are text in JSON, as values and as keys."""
+    """Returns the converter for a type that is encoded as a string, both as a value and
+    as a key.
+    """
 
     def read(value: Any) -> T:
         try:
@@ -270,9 +276,11 @@ _REGISTERED: dict[Any, Form] = {}
 
 
 def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any], T]) -> None:
-    """Says how values of a type of yours are written to JSON and read from it, wherever they
-    stand: `json_type(Money, write=str, read=Money.parse)`. `write` answers what JSON has; a type
-    that is written as text can be a key too. Do so before actors that use the type are defined.
+    """Registers a JSON encoding for your own type: `json_type(Money, write=str, read=Money.parse)`.
+
+    `write` must return a plain JSON value, and `read` converts it back. The encoding applies
+    wherever the type appears. A type that is written as a string can also be a dict key. Register
+    the type before you define actors that use it.
     """
 
     def written(value: Any) -> Any:
@@ -293,7 +301,7 @@ def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any],
     def key(value: Any) -> str:
         text = written(value)
         if not isinstance(text, str):
-            raise UnfitError(f"{kind.__name__} is not written as text, so it cannot be a key")
+            raise UnfitError(f"{kind.__name__} is not written as a string, so it cannot be a key")
         return text
 
     _REGISTERED[kind] = Form(made, written, made, key)
@@ -301,17 +309,19 @@ def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any],
 
 
 def is_registered(kind: Any) -> bool:
-    """True if a program gave the type its own form."""
+    """Returns whether the type was registered with `json_type`."""
     return kind in _REGISTERED
 
 
 def registered(value: object) -> Form | None:
-    """The form of a value whose type a program registered."""
+    """Returns the converter that was registered with `json_type` for the value's type, if any."""
     return _REGISTERED.get(type(value)) if _REGISTERED else None
 
 
 def _enum(kind: type[enum.Enum]) -> Form:
-    """By the members' values. Flags have more values than members."""
+    """Returns the converter for an enum, which encodes a member as its value. Combinations of flags
+    are supported too.
+    """
     from .jsonvalue import plain
 
     by_text = {jsontext.text(plain(one.value)): one for one in kind}
@@ -342,7 +352,7 @@ def _enum(kind: type[enum.Enum]) -> Form:
 
 
 def _derived(kind: type[Any], base: type[Any]) -> Form:
-    """Subclasses of text and numbers."""
+    """Returns the converter for a subclass of str, int or float."""
     inner = _SCALARS[base]
 
     def read(value: Any) -> Any:
@@ -360,7 +370,9 @@ def _derived(kind: type[Any], base: type[Any]) -> Form:
 
 
 def _foreign(kind: type[Any]) -> Form:
-    """Types that nobody said a form of."""
+    """Returns the fallback converter for an unsupported type. It decodes by calling the type, and
+    cannot encode.
+    """
 
     def read(value: Any) -> Any:
         try:
@@ -372,7 +384,7 @@ def _foreign(kind: type[Any]) -> Form:
 
     def write(value: Any) -> Any:
         raise UnfitError(
-            f"{kind.__name__} has no form in JSON; make it a dataclass, or register it with "
+            f"{kind.__name__} cannot be encoded as JSON; make it a dataclass, or register it with "
             "json_type"
         )
 

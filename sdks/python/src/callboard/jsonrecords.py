@@ -1,4 +1,4 @@
-"""The JSON forms of records: dataclasses, and Pydantic models where they are used."""
+"""JSON converters for records: dataclasses and Pydantic models."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from .jsontimes import same_moment
 
 
 def build(kind: Any) -> Form | None:
-    """The form of a record type; None for other types."""
+    """Returns the converter for a record type, or None for other types."""
     record = typing.get_origin(kind) or kind
     if not isinstance(record, type):
         return None
     if dataclasses.is_dataclass(record):
         return _dataclass(record, kind)
-    # Pydantic's own word for "knows how to check itself"; models have it, and types like SecretStr.
+    # This method marks every type that Pydantic can validate: models, and types like SecretStr.
     if hasattr(kind, "__get_pydantic_core_schema__"):
         return _pydantic(kind)
     if hasattr(record, "model_validate"):
@@ -33,7 +33,7 @@ def build(kind: Any) -> Form | None:
 
 
 def _model_like(kind: Any) -> Form:
-    """Classes with the two methods of Pydantic's models that matter here."""
+    """Returns the converter for a non-Pydantic class with `model_validate` and `model_dump`."""
 
     def read(value: Any) -> Any:
         try:
@@ -50,8 +50,8 @@ def _model_like(kind: Any) -> Form:
 
 
 def _dataclass(kind: type[Any], declared: Any) -> Form:
-    """`declared` is the class with its type arguments, if it has any."""
-    members: dict[str, Form] = {}  # filled at the first use, so that a type may contain itself
+    """Returns the converter for a dataclass. `declared` includes any type arguments."""
+    members: dict[str, Form] = {}  # filled lazily, to support recursive types
     later = [one.name for one in dataclasses.fields(kind) if not one.init]
 
     def known() -> dict[str, Form]:
@@ -59,7 +59,7 @@ def _dataclass(kind: type[Any], declared: Any) -> Form:
             hints = field_types(declared)
             found = {}
             for one in dataclasses.fields(kind):
-                # `name: str = None` means that it may be None, whatever it says.
+                # Treat `name: str = None` as optional, despite its annotation.
                 hint = Union[hints[one.name], None] if one.default is None else hints[one.name]
                 found[one.name] = form(hint)
             members.update(found)
@@ -96,7 +96,7 @@ def _dataclass(kind: type[Any], declared: Any) -> Form:
                 error.within(f".{name}")
                 raise
             except AttributeError as error:
-                raise UnfitError(f"{kind.__name__} lacks its member {name}") from error
+                raise UnfitError(f"{kind.__name__} has no value for its field {name}") from error
         _nothing_else(value, kind, members)
         return written
 
@@ -104,7 +104,7 @@ def _dataclass(kind: type[Any], declared: Any) -> Form:
 
 
 def _nothing_else(value: Any, kind: type[Any], members: dict[str, Form]) -> None:
-    """Refuses attributes that are no fields, such as misspelt ones: they would be lost."""
+    """Rejects attributes that are not declared fields, such as typos, which would be lost."""
     own = getattr(value, "__dict__", members)
     if len(own) <= len(members):
         return
@@ -112,17 +112,19 @@ def _nothing_else(value: Any, kind: type[Any], members: dict[str, Form]) -> None
         if name not in members and not name.startswith("_") and not hasattr(kind, name):
             raise UnfitError(
                 f"{kind.__name__} has no field {name}, so its value would be lost; declare it, or "
-                "begin its name with _ if it need not last"
+                "start its name with _ if it does not need to be stored"
             ).within(f".{name}")
 
 
-#: What Pydantic writes in the place of secrets.
+#: The placeholder that Pydantic writes for a secret.
 _MASK = "**********"
 
 
 def _pydantic(kind: Any) -> Form:
-    """Models by the names of their fields; aliases are read too. Pydantic checks what it reads, and
-    writes what it can read again: no computed fields, secrets as they are.
+    """Returns the converter for a Pydantic type.
+
+    Decoding validates, and accepts field names and aliases. Encoding uses field names, omits
+    computed fields and includes secrets, so that the result can be decoded again.
     """
     from pydantic import TypeAdapter
 
@@ -145,7 +147,7 @@ def _pydantic(kind: Any) -> Form:
 
 
 def _invalid(name: str, error: ValueError) -> PayloadError:
-    """The first thing that Pydantic found, with its place and in one line."""
+    """Converts Pydantic's first validation error to a one-line error with its path."""
     found: list[Any] = getattr(error, "errors", list)()
     if not found:
         return PayloadError(f"{name}: {error}")
@@ -156,7 +158,7 @@ def _invalid(name: str, error: ValueError) -> PayloadError:
 
 
 def model(value: Any, adapter: Any = None) -> Any:
-    """A Pydantic value so that it can be read again. Raises `UnfitError`."""
+    """Encodes a Pydantic value so that it can be decoded again. Raises `UnfitError`."""
     if adapter is None:
         from pydantic import TypeAdapter
 
@@ -180,8 +182,8 @@ def model(value: Any, adapter: Any = None) -> Any:
 
 
 def with_sets_in_order(plain: Any, value: Any, dump: Callable[[], Any]) -> Any:
-    """What Pydantic wrote, with sets in an order that is the same in every process: a call that is
-    repeated has to have the same bytes. `dump` answers it with the sets as they are.
+    """Sorts the sets in Pydantic's JSON output, because a retried call must have the same bytes in
+    every process. `dump` returns the Python-mode output, in which sets are still sets.
     """
     return _in_order(plain, _parts(value, dump)) if _has_items(plain) else plain
 
@@ -191,10 +193,10 @@ class _Unordered(list[Any]):
 
 
 def _parts(value: Any, dump: Callable[[], Any]) -> Any:
-    """What is in a Pydantic value, with sets and secrets as they are."""
+    """Returns the content of a Pydantic value, with its sets and secrets unconverted."""
     try:
         return dump()
-    except TypeError:  # a set of records: Pydantic makes dicts of them, which no set can hold
+    except TypeError:  # Pydantic turns a set of records into a set of unhashable dicts
         return _opened(value)
 
 
@@ -228,14 +230,16 @@ def _in_order(plain: Any, value: Any) -> Any:
 
 
 def _beside(plain: dict[str, Any], value: dict[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
-    """Members with what they were made of: by name, or by place where their names are others."""
+    """Yields each field's name, JSON value and original value. Fields are matched by name, or by
+    position if the names differ.
+    """
     places = list(value.values()) if len(plain) == len(value) else [None] * len(plain)
     for (name, item), inner in zip(plain.items(), places, strict=True):
         yield name, item, value.get(name, inner)
 
 
 def masked(plain: Any) -> bool:
-    """True if Pydantic put a mask in the place of a secret."""
+    """Returns whether Pydantic's output contains a masked secret."""
     if isinstance(plain, dict):
         return any(map(masked, plain.values()))
     if isinstance(plain, list):
@@ -244,7 +248,7 @@ def masked(plain: Any) -> bool:
 
 
 def _revealed(plain: Any, value: Any) -> Any:
-    """What Pydantic wrote, with the secrets that it masked."""
+    """Replaces the masks in Pydantic's output with the real secrets."""
     secret = getattr(value, "get_secret_value", None)
     if secret is not None:
         found = secret()
@@ -257,7 +261,7 @@ def _revealed(plain: Any, value: Any) -> Any:
 
 
 def _digits(value: Any) -> Any:
-    """Long decimals as text, in which Pydantic reads all their digits."""
+    """Converts each `JsonNumber` to a string, so that Pydantic keeps all of its digits."""
     if isinstance(value, JsonNumber):
         return str(value)
     if isinstance(value, dict):
@@ -268,13 +272,13 @@ def _digits(value: Any) -> Any:
 
 
 def difference(before: Any, after: Any) -> str | None:
-    """Where a value that was read back differs from the one that was written, and how; None if it
-    does not.
+    """Compares a value with its decoded copy. Returns the path and a description of the first
+    difference, or None.
     """
     try:
         if before is after or bool(before == after):
             return None
-    except Exception:  # types like numpy's arrays answer no yes or no
+    except Exception:  # for example, `==` on numpy arrays does not return a bool
         return None
     if same_moment(before, after):
         return None
@@ -285,15 +289,15 @@ def difference(before: Any, after: Any) -> str | None:
         steps = [(member(name), item, after[name]) for name, item in before.items()]
     elif isinstance(before, (list, tuple)) and isinstance(after, (list, tuple)):
         if len(before) != len(after):
-            return f": {shown(before)} would come back as {shown(after)}"
+            return f": {shown(before)} would be read back as {shown(after)}"
         steps = [(f"[{at}]", *pair) for at, pair in enumerate(zip(before, after, strict=True))]
     elif type(before) is type(after) and not _compares(type(before)):
-        return None  # equal only to itself
+        return None  # compared by identity, so a copy is never equal
     else:
         cure = ""
         if isinstance(before, enum.Enum) and before.value == after:
             cure = "; with use_enum_values a Pydantic model also needs validate_default=True"
-        return f": {shown(before)} would come back as {shown(after)}{cure}"
+        return f": {shown(before)} would be read back as {shown(after)}{cure}"
     for step, one, other in steps:
         found = difference(one, other)
         if found is not None:
@@ -306,7 +310,7 @@ def _compares(kind: type[Any]) -> bool:
 
 
 def _members(value: Any) -> list[str] | None:
-    """The names of a record's members; None for other values."""
+    """Returns the field names of a record, or None for other values."""
     if dataclasses.is_dataclass(value):
         return [one.name for one in dataclasses.fields(value)]
     fields = getattr(type(value), "model_fields", None)

@@ -1,6 +1,7 @@
-"""The JSON Schemas (2020-12) that a host registers for OpenAPI, derived from annotations.
+"""Derives the JSON Schemas (2020-12) that a host registers for OpenAPI from annotations.
 
-They follow the forms in `jsonforms`, which no library knows. Whatever is uncertain becomes `{}`.
+The schemas must match the SDK's own JSON encoding, so no library can generate them. A type whose
+encoding is unknown gets the schema `{}`.
 """
 
 from __future__ import annotations
@@ -23,10 +24,12 @@ from .jsonforms import is_registered
 from .jsonvalue import plain
 
 Schema = dict[str, Any]
-#: A host reads arguments and states leniently, and writes replies in one form.
+#: Where a type is used. A host decodes arguments and states leniently, but always encodes replies
+#: the same way.
 Use = Literal["argument", "reply", "state"]
 
-#: A node refuses a type with more than 1 MiB of schemas, and all types of a host share one message.
+#: The size limit for the schemas of one type. A node accepts 1 MiB per type, but all types of a
+#: host must fit into one message.
 TYPE_BYTES_MAX = 256 * 1024
 
 _TEXT = {"type": "string"}
@@ -55,8 +58,8 @@ class JsonSchemas:
         self._bytes_left = TYPE_BYTES_MAX
 
     def of(self, codec: Codec[Any], use: Use) -> str:
-        """The schema as JSON text; empty if the codec's type says nothing."""
-        # Nothing is known about a user's own codec, even if it is derived from ours.
+        """Returns the schema as JSON text, or an empty string if the codec has no usable type."""
+        # The encoding of a custom codec is unknown, even if it subclasses a built-in one.
         kind = getattr(codec, "value_type", None)
         if type(codec) not in (JsonCodec, ReplyCodec) or kind is type(None):
             return ""
@@ -121,7 +124,7 @@ class _Document:
         if hasattr(cls, "__total__"):
             return self._named(cls, lambda: self._typed_dict(cls))
         if issubclass(cls, enum.Enum):
-            # Flags and `_missing_` accept values that are no members.
+            # Flags and `_missing_` accept values that are not members.
             is_open = any("_missing_" in vars(one) for one in cls.__mro__ if one is not enum.Enum)
             return {} if is_open else {"enum": [plain(one.value) for one in cls]}
         if issubclass(cls, tuple) and hasattr(cls, "_fields"):
@@ -159,7 +162,8 @@ class _Document:
 
     def _typed_dict(self, cls: Any) -> Schema:
         hints = typing.get_type_hints(cls, include_extras=True)
-        # A host reads a dict with missing keys. `__required_keys__` overlooks a quoted NotRequired.
+        # Keys are required only in replies, because decoding accepts missing keys.
+        # `__required_keys__` overlooks a quoted NotRequired.
         required = [
             name
             for name, hint in hints.items()
@@ -184,7 +188,7 @@ class _Document:
     def _pydantic(self, cls: Any) -> Schema:
         from .pydanticschemas import model_schema  # Pydantic is optional
 
-        # The prefix keeps its definitions apart from those of other models.
+        # The prefix avoids name collisions with the definitions of other models.
         prefix = f"{self._names[cls]}."
         schema = model_schema(cls, self._use, _DEFS + prefix + "{model}")
         self._defs.update({prefix + name: one for name, one in schema.pop("$defs", {}).items()})

@@ -1,7 +1,7 @@
-"""JSON text: what it can hold exactly, and nothing else.
+"""Parses and serializes JSON text without losing precision.
 
-Numbers arrive as they were sent. A whole number is an `int` of any length; a number that no `float`
-holds, such as a long decimal from Java, is a `JsonNumber` and is written again with all its digits.
+An integer of any length becomes an `int`. A number that a `float` cannot represent, such as a long
+decimal from Java, becomes a `JsonNumber`, which is serialized with all of its digits.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from .errors import PayloadError, UnfitError
 
 
 class JsonNumber(Decimal):
-    """A number in JSON text that no `float` holds. It is a `Decimal` that may stand anywhere in
-    JSON, also where nobody says what type a value has.
+    """A JSON number that a `float` cannot represent exactly. Unlike other `Decimal` values, it is
+    encoded as a number, and is allowed in untyped data.
     """
 
     __slots__ = ()
 
 
 def loads(data: bytes) -> Any:
-    """The value in JSON text. Raises `PayloadError` if it is not JSON."""
+    """Parses JSON text. Raises `PayloadError` if it is invalid."""
     try:
         return _DECODER.decode(data.decode())
     except (ValueError, RecursionError) as error:
@@ -38,7 +38,7 @@ def loads(data: bytes) -> Any:
 
 
 def text(plain: Any) -> bytes:
-    """The compact JSON of a value that consists of what JSON has. Raises `UnfitError`."""
+    """Serializes a plain JSON value compactly. Raises `UnfitError`."""
     try:
         try:
             return _ENCODER.encode(plain).encode()
@@ -49,26 +49,27 @@ def text(plain: Any) -> bytes:
     except RecursionError as error:
         raise endless() from error
     except ValueError as error:
-        check(plain)  # knows where it is, if it is a number
-        raise UnfitError(f"{error}; write it as text") from error
+        check(plain)  # raises with the path if the cause is NaN or infinity
+        raise UnfitError(f"{error}; use a string instead") from error
 
 
 def check(value: Any) -> None:
-    """Raises `UnfitError` unless the value comes back from JSON as it is: dicts with text as keys,
-    lists, text, numbers, booleans and None.
+    """Raises `UnfitError` unless the value is plain JSON: only dicts with string keys, lists,
+    strings, numbers, booleans and None.
     """
     kind = type(value)
     if kind in _SAFE:
         return
     if kind is float:
         if not math.isfinite(value):
-            raise UnfitError(f"JSON has no {value}; write None, or leave it out")
+            raise UnfitError(f"JSON cannot represent {value}; use None, or omit the value")
     elif kind in _OBJECTS:
         for name, item in value.items():
             if type(name) is not str and (not isinstance(name, str) or isinstance(name, enum.Enum)):
                 raise UnfitError(
-                    f"the key {name!r} is no text and would come back as text; use "
-                    f"{_text_of(name)}, or give the type, as in dict[{type(name).__name__}, ...]"
+                    f"the key {name!r} is not a str but would be read back as one; use "
+                    f"{_text_of(name)}, or declare the key type, as in "
+                    f"dict[{type(name).__name__}, ...]"
                 )
             if type(item) not in _SAFE:
                 try:
@@ -87,11 +88,11 @@ def check(value: Any) -> None:
     elif not isinstance(value, (str, int, float, JsonNumber)) or isinstance(value, enum.Enum):
         raise UnfitError(unfit(value))
     elif isinstance(value, float) and not math.isfinite(value):
-        raise UnfitError(f"JSON has no {value}; write None, or leave it out")
+        raise UnfitError(f"JSON cannot represent {value}; use None, or omit the value")
 
 
 def in_order(items: list[Any]) -> list[Any]:
-    """The items of a set in an order that is always the same."""
+    """Sorts the items of a set into a deterministic order."""
     try:
         return sorted(items)
     except TypeError:
@@ -99,7 +100,9 @@ def in_order(items: list[Any]) -> list[Any]:
 
 
 def has_long_numbers(value: Any) -> bool:
-    """True if `google.protobuf.Value`, which older nodes know alone, would change a number."""
+    """Returns whether a number would lose precision in `google.protobuf.Value`, the only JSON
+    representation that older nodes support.
+    """
     if isinstance(value, dict):
         return any(map(has_long_numbers, value.values()))
     if isinstance(value, (list, tuple)):
@@ -108,20 +111,20 @@ def has_long_numbers(value: Any) -> bool:
 
 
 def endless() -> UnfitError:
-    """What a value that holds itself fails with."""
+    """Returns the error for a circular or too deeply nested value."""
     return UnfitError("it contains itself, or is nested too deeply")
 
 
 def member(name: object) -> str:
-    """A member of an object as a step of a path."""
+    """Formats a field name or key as a path segment."""
     return f".{name}" if isinstance(name, str) and name.isidentifier() else f"[{name!r}]"
 
 
 def unfit(value: object) -> str:
-    """Why a value cannot stand where nobody says what type it has, and what to write."""
+    """Explains why a value is not allowed in untyped data, and suggests a replacement."""
     kind = type(value)
     if hasattr(value, "__await__"):
-        return f"{kind.__name__} was never awaited; write await before it"
+        return f"{kind.__name__} was never awaited; add await before it"
     instead = next((text for base, text in _INSTEAD if isinstance(value, base)), None)
     if dataclasses.is_dataclass(kind):
         instead = "dataclasses.asdict(...)"
@@ -129,18 +132,20 @@ def unfit(value: object) -> str:
         instead = 'model_dump(mode="json")'
     if instead is not None:
         return (
-            f"a {kind.__name__} would come back as something else here; write {instead}, or say "
-            f"the type of the value, as in dict[str, {kind.__name__}]"
+            f"a {kind.__name__} in untyped data would be read back as another type; use "
+            f"{instead}, or declare the type of the value, as in dict[str, {kind.__name__}]"
         )
-    return f"{kind.__name__} has no form in JSON; write its parts, or register it with json_type"
+    return (
+        f"{kind.__name__} cannot be encoded as JSON; store its parts, or register it with json_type"
+    )
 
 
 _SAFE = frozenset({str, int, bool, type(None)})
 
-#: What is an object in JSON, and equal to the dict that comes back. `ctx.metadata` is a proxy.
+#: Mapping types that compare equal to the decoded dict. `ctx.metadata` is a MappingProxyType.
 _OBJECTS = frozenset({dict, OrderedDict, MappingProxyType})
 
-#: What to write in the place of values that JSON does not have.
+#: Suggested replacements for types that JSON does not support.
 _INSTEAD: tuple[tuple[Any, str], ...] = (
     (enum.Enum, "its .value"),
     (tuple, "list(...)"),
@@ -172,11 +177,11 @@ def _real(digits: str) -> Any:
 
 
 def _constant(name: str) -> Any:
-    raise ValueError(f"JSON has no {name}")
+    raise ValueError(f"JSON cannot represent {name}")
 
 
 def _half(plain: Any) -> UnfitError:
-    """Says where the text is that holds half of a character."""
+    """Returns an error with the path of the string that contains a lone surrogate."""
     steps: list[tuple[str, Any]] = []
     if isinstance(plain, (dict, MappingProxyType)):
         steps = [(member(name), item) for name, item in plain.items()]
@@ -189,11 +194,11 @@ def _half(plain: Any) -> UnfitError:
             return _half(item).within(step)
         except _Exact:
             continue
-    return UnfitError("a text holds half of a surrogate pair, which JSON in UTF-8 cannot")
+    return UnfitError("a string contains half of a surrogate pair, which JSON in UTF-8 cannot hold")
 
 
 class _Exact(Exception):
-    """There are numbers in it that `json` cannot write."""
+    """Signals that the value contains a `JsonNumber`, which `json` cannot serialize."""
 
 
 def _other(value: Any) -> Any:
@@ -204,7 +209,7 @@ def _other(value: Any) -> Any:
     raise UnfitError(unfit(value))
 
 
-# Made once: json.dumps and json.loads make new ones for each call with options.
+# Created once, because json.dumps and json.loads create new ones on each call with options.
 _ENCODER = json.JSONEncoder(
     default=_other, separators=(",", ":"), ensure_ascii=False, allow_nan=False
 )
@@ -212,7 +217,7 @@ _DECODER = json.JSONDecoder(parse_float=_real, parse_constant=_constant)
 
 
 def _written(plain: Any) -> Iterable[str]:
-    """What `json` writes, with all digits of each `JsonNumber`."""
+    """Serializes like `json`, but keeps all digits of each `JsonNumber`."""
     if isinstance(plain, JsonNumber):
         yield str(plain)
     elif isinstance(plain, (dict, MappingProxyType)):

@@ -1,4 +1,4 @@
-"""Times as JSON has them: ISO 8601 text that other languages read too."""
+"""Formats and parses times and durations as ISO 8601, compatibly with the other SDKs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _DURATION = re.compile(
 
 
 def moment_text(value: datetime) -> str:
-    """A point in time; UTC as Z and the digits that it needs, as Java and JavaScript write it."""
+    """Formats a datetime as Java and JavaScript do: Z for UTC, and 0, 3 or 6 fraction digits."""
     text = value.isoformat(timespec="auto" if value.microsecond % 1000 else _needed(value))
     return text[:-6] + "Z" if text.endswith("+00:00") else text
 
@@ -22,13 +22,13 @@ def _needed(value: datetime) -> str:
 
 
 def moment(text: str) -> datetime:
-    """A point in time. Digits beyond microseconds are dropped."""
+    """Parses a datetime. Digits beyond microseconds are dropped."""
     return datetime.fromisoformat(_micros(text))
 
 
 def same_moment(one: object, other: object) -> bool:
-    """True for two ways to write a point in time. `==` says no for those in the hour that a clock
-    goes through twice, if their zones differ.
+    """Returns whether two aware datetimes are the same instant. `==` returns False across time
+    zones during the repeated hour at the end of daylight saving time.
     """
     if not isinstance(one, datetime) or not isinstance(other, datetime):
         return False
@@ -38,18 +38,18 @@ def same_moment(one: object, other: object) -> bool:
 
 
 def time_of_day(text: str) -> time:
-    """A time of day. Digits beyond microseconds are dropped."""
+    """Parses a time of day. Digits beyond microseconds are dropped."""
     return time.fromisoformat(_micros(text))
 
 
 def _micros(text: str) -> str:
-    # Python before 3.11 knows neither the Z nor fractions of other than 3 or 6 digits.
+    # Python before 3.11 does not accept Z, and accepts only 3 or 6 fraction digits.
     text = text[:-1] + "+00:00" if text.endswith("Z") else text
     return _FRACTION.sub(lambda found: "." + found[1][:6].ljust(6, "0"), text)
 
 
 def span_text(value: timedelta) -> str:
-    """A duration as Java writes it: `PT1H30M`."""
+    """Formats a duration as Java does: `PT1H30M`."""
     micros = value // timedelta(microseconds=1)
     if not micros:
         return "PT0S"
@@ -66,12 +66,12 @@ def span_text(value: timedelta) -> str:
 
 
 def span(value: object) -> timedelta:
-    """A duration, or a number of seconds as earlier versions wrote."""
+    """Parses an ISO 8601 duration, or a number of seconds as older SDK versions stored it."""
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         return timedelta(seconds=value)
     found = _DURATION.fullmatch(value) if isinstance(value, str) else None
     if found is None or not any(found.groups()[1:]):
-        raise ValueError("write it as PT1H30M")
+        raise ValueError("use ISO 8601, such as PT1H30M")
     sign, days, hours, minutes, seconds, fraction = found.groups()
     micros = int((fraction or "").ljust(6, "0")[:6])
     if seconds and seconds.startswith("-"):

@@ -1,6 +1,8 @@
-"""Places in Pydantic models of which nobody said what they hold: members that are `Any` or a bare
-`list`, and extra ones. Pydantic writes whatever stands there, and reads what JSON made of it: a
-list where a tuple was, a number where an enum was.
+"""Checks untyped fields in Pydantic models: `Any`, bare containers such as `list`, and extra
+fields.
+
+Pydantic encodes any value in such a field but decodes it as plain JSON, so a tuple turns into a
+list and an enum into a number.
 """
 
 from __future__ import annotations
@@ -20,8 +22,8 @@ _UNSAID = (Any, object, list, dict, tuple, set, frozenset, deque)
 
 
 def check(before: Any, after: Any, unsaid: bool = False, inside: bool = False) -> None:
-    """Raises `UnfitError` where `after`, read from what `before` was written as, is something else
-    because nobody said its type.
+    """Compares a value with its decoded copy. Raises `UnfitError` if the value of an untyped field
+    has changed its type.
     """
     kind: Any = type(before)
     if kind != type(after):  # noqa: E721, mypy would take it for less than Any after `is`
@@ -51,13 +53,13 @@ def check(before: Any, after: Any, unsaid: bool = False, inside: bool = False) -
 
 
 def holds(kind: Any) -> bool:
-    """True if values of a type may have such places."""
+    """Returns whether values of this type may contain untyped Pydantic fields."""
     return _reaches(kind, False, set())
 
 
 @functools.lru_cache(4096)
 def _members(record: Any, inside: bool) -> dict[str, bool]:
-    """The members of a record to look into, and whether their own type leaves something unsaid."""
+    """Returns the fields of a record that need checking, and whether each is itself untyped."""
     return {
         name: inside and any(map(_is_unsaid, _parts(hint)))
         for name, hint in _hints(record).items()
@@ -81,7 +83,7 @@ def _reaches(kind: Any, inside: bool, seen: set[Any]) -> bool:
 
 
 def _parts(kind: Any) -> Iterator[Any]:
-    """A type and those in its brackets."""
+    """Yields a type and, recursively, its type arguments."""
     yield kind
     origin, args = typing.get_origin(kind), typing.get_args(kind)
     if origin is not Literal:

@@ -1,5 +1,7 @@
-"""JSON for Python values. What has a type is written and read by the form of its type; arguments
-and replies, whose reader has the type, by what they are.
+"""Encodes arguments, replies and messages as JSON.
+
+A state is encoded according to its declared type. These values are encoded according to their
+runtime type instead, because the sender may not know the type that the receiver declares.
 """
 
 from __future__ import annotations
@@ -19,21 +21,20 @@ from .errors import UnfitError
 from .jsonforms import Form, form, registered
 from .jsontext import JsonNumber, endless, in_order, loads, member, unfit
 
-#: Types whose form does not depend on anything but the type.
+#: Scalar types that are encoded by their standard converter.
 _BY_TYPE = (datetime, date, time, timedelta, UUID, bytes, bytearray, Decimal)
 
 
 def reader(kind: Any) -> Callable[[Any], Any]:
-    """A function that turns a parsed JSON value into `kind`; it raises `PayloadError` if the value
-    does not fit.
-    """
+    """Returns a function that converts a parsed JSON value to `kind`, or raises `PayloadError`."""
     return form(kind).read
 
 
 def dumps(value: Any, *, secrets: bool = False) -> bytes:
-    """An argument or a message as compact JSON, whatever its reader takes it for. Raises
-    `UnfitError`, a TypeError, for what JSON cannot carry. With `secrets` those of Pydantic models
-    are written, and their computed fields are not, which their readers may refuse.
+    """Encodes an argument or message as compact JSON, based on its runtime type.
+
+    Raises `UnfitError`, a TypeError, if JSON cannot represent the value. With `secrets`, Pydantic
+    models include their secrets and omit their computed fields, which the receiver might reject.
     """
     try:
         try:
@@ -46,8 +47,8 @@ def dumps(value: Any, *, secrets: bool = False) -> bytes:
 
 
 def dumps_reply(value: Any, kind: Any) -> bytes:
-    """A reply as compact JSON. `kind` is what its action says that it answers; None if nothing.
-    Raises `UnfitError` for what its callers would get as something else.
+    """Encodes a reply as compact JSON. `kind` is the action's return annotation, or None. Raises
+    `UnfitError` if callers would receive a different value.
     """
     try:
         return jsontext.text(_reply(value, kind))
@@ -66,7 +67,7 @@ def _reply(value: Any, kind: Any) -> Any:
             form(kind).write(value)
             return plain(value)
         except UnfitError:
-            pass  # it is not what it was said to be; some of it may do all the same
+            pass  # does not match the annotation; try its parts individually
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         hints = typing.get_type_hints(type(value), include_extras=True)
         names = [one.name for one in dataclasses.fields(value)]
@@ -84,7 +85,7 @@ def _reply(value: Any, kind: Any) -> Any:
 
 
 def plain(value: Any, secrets: bool = False) -> Any:
-    """A value as what JSON has, by what it is."""
+    """Converts a value to plain JSON, based on its runtime type."""
     known = registered(value)
     if known is not None:
         return known.write(value)
@@ -117,7 +118,7 @@ def _model(value: Any, secrets: bool) -> Any:
     written = dump(mode="json") if dump is not None else jsonrecords.model(value)
     if dump is not None and jsonrecords.masked(written):
         raise UnfitError(
-            f"{type(value).__name__} holds a secret, which Pydantic masks; leave it out, or write "
+            f"{type(value).__name__} contains a secret, which Pydantic would mask; omit it, or use "
             "its get_secret_value()"
         )
     return written if dump is None else jsonrecords.with_sets_in_order(written, value, dump)
@@ -128,7 +129,7 @@ def _members(value: Mapping[Any, Any], secrets: bool) -> dict[str, Any]:
         _key(name): _within(member(name), plain, item, secrets) for name, item in value.items()
     }
     if len(written) != len(value):
-        raise UnfitError("two of its keys are the same text in JSON")
+        raise UnfitError("two of its keys convert to the same JSON string")
     return written
 
 
@@ -137,7 +138,7 @@ def _key(name: Any) -> str:
         return name
     known: Form = registered(name) or form(type(name))
     if name is None or known.write_key is None:
-        raise UnfitError(f"{name!r} cannot be a key in JSON; use text, or a list of pairs")
+        raise UnfitError(f"{name!r} cannot be a key in JSON; use str keys, or a list of pairs")
     return known.write_key(name)
 
 

@@ -1,4 +1,4 @@
-"""The turns that came over one link: queued, running, and lately answered."""
+"""Tracks the queued, running and recently completed turns of one session."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from typing import Protocol
 from .protocol.callboard.host.v1.host_pb2 import HostFrame, Turn, TurnCallResult
 from .running import HEARTBEAT_SECONDS, Running, log_timeout
 
-#: How many ids of answered turns a link remembers, to ignore frames that come twice.
+#: The number of completed turn ids that are remembered, to ignore duplicate frames.
 ANSWERED_MAX = 4096
 
 
 class Link(Protocol):
-    """Where the frames of turns go: a session to a node, or the test kit."""
+    """The destination for the frames of turns: a session with a node, or the test kit."""
 
-    #: Largest reply, state and whole result in bytes that the other side takes; 0 for no limit.
+    #: The peer's size limits in bytes for a reply, a state and a whole result. 0 means no limit.
     payload_bytes_max: int
     state_bytes_max: int
     message_bytes_max: int
-    #: The highest minor version of the protocol that the other side knows.
+    #: The highest minor protocol version that the peer supports.
     protocol_minor: int
 
     @property
@@ -29,30 +29,29 @@ class Link(Protocol):
         """host:port of the node; empty in the test kit."""
 
     def frame(self, size: int) -> HostFrame | None:
-        """A new frame in the outgoing batch with about `size` bytes to come; None if the link is
+        """Adds a frame of about `size` bytes to the outgoing batch. Returns None if the link is
         broken.
         """
 
 
 class LinkTurns:
-    """The turns that came over one link: queued, running, and lately answered."""
+    """The queued, running and recently completed turns that arrived over one link."""
 
     def __init__(self, link: Link) -> None:
         self.link = link
         self.running: dict[int, Running] = {}
         self._waiting: set[int] = set()
-        #: Those that did not begin yet: their time limit, since when they wait, and when the node
-        #: heard of it last.
+        #: For each turn that has not started: its timeout, arrival time and last heartbeat time.
         self._queued: dict[int, tuple[float, float, float]] = {}
         self._cancelled: set[int] = set()
         self._answered: set[int] = set()
         self._answered_order: deque[int] = deque()
         self._idle: asyncio.Future[None] | None = None
-        #: True once nobody takes results any more.
+        #: True once the link cannot deliver results.
         self.broken = False
 
     def admit(self, turn: Turn, now: float) -> bool:
-        """False for a turn that came before; it is queued, running, or answered."""
+        """Queues a turn. Returns False for a duplicate of a queued, running or completed turn."""
         turn_id = turn.turn_id
         if turn_id in self._waiting or turn_id in self._answered:
             return False
@@ -62,14 +61,16 @@ class LinkTurns:
         return True
 
     def begins(self, turn_id: int, now: float) -> None:
-        """A turn begins. Its time limit does too, so the node hears of it if it had to wait."""
+        """Records the start of a turn. If the turn had to wait, sends a heartbeat so that its
+        timeout starts at this point.
+        """
         _, since, _ = self._queued.pop(turn_id, (0.0, now, now))
         if now - since > HEARTBEAT_SECONDS:
             self.alive([turn_id])
 
     def still_waiting(self, now: float) -> float:
-        """Tells the node of turns that wait, each at every third of its time limit. Answers when it
-        is time for that again.
+        """Sends a heartbeat for each queued turn after every third of its timeout. Returns the time
+        when the next heartbeat is due.
         """
         late = []
         following = math.inf
@@ -84,19 +85,19 @@ class LinkTurns:
         return following
 
     def alive(self, turn_ids: list[int]) -> None:
-        """Has the node begin the time limits of turns anew."""
+        """Sends a heartbeat, which makes the node restart the timeouts of these turns."""
         frame = None if self.broken else self.link.frame(10 * len(turn_ids))
         if frame is not None:
             frame.alive.turn_ids.extend(turn_ids)
 
     def refused(self, turn_id: int) -> bool:
-        """True for a turn that must not start: it was cancelled while it waited, or nobody takes
-        its result.
+        """Returns whether a queued turn must be skipped, because it was cancelled or the link is
+        broken.
         """
         return self.broken or turn_id in self._cancelled
 
     def ended(self, turn_id: int) -> None:
-        """The turn has its answer, or needs none."""
+        """Records that a turn has completed or was skipped."""
         self.running.pop(turn_id, None)
         self._queued.pop(turn_id, None)
         self._cancelled.discard(turn_id)
@@ -109,7 +110,7 @@ class LinkTurns:
             self._idle.set_result(None)
 
     def cancel(self, turn_id: int) -> None:
-        """Ends a running turn, or keeps a queued one from starting."""
+        """Cancels a running turn, or prevents a queued one from starting."""
         running = self.running.get(turn_id)
         if running is not None:
             if running.overdue and not running.cancelling:
@@ -125,19 +126,19 @@ class LinkTurns:
             running.stream.grant(size)
 
     def answer(self, result: TurnCallResult) -> None:
-        """Hands the answer of a call to the turn that made it."""
+        """Passes the result of a nested call to the turn that made it."""
         running = self.running.get(result.turn_id)
         if running is not None:
             running.answer(result)
 
     async def idle(self) -> None:
-        """Returns when every turn is answered."""
+        """Waits until all turns have completed."""
         if self._waiting:
             self._idle = asyncio.get_running_loop().create_future()
             await self._idle
 
     def abort(self) -> None:
-        """Ends every turn, because nobody takes their results any more."""
+        """Cancels all turns, because the link cannot deliver their results."""
         self.broken = True
         for running in list(self.running.values()):
             running.cancel()

@@ -1,4 +1,4 @@
-"""Which actors there are, and what each is doing."""
+"""Lists actors and their current status."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .protocol.callboard.control.v1.control_rpc import ActorsService
 from .schedules import Unary
 from .times import from_millis
 
-#: What an actor is doing, or what its next call waits for.
+#: An actor's current activity, or the reason why its next call is waiting.
 Condition = Literal[
     "inactive",
     "idle",
@@ -56,40 +56,42 @@ _CONDITIONS: dict[int, Condition] = {
 
 
 class ListOptions(TypedDict, total=False):
-    """Which actors are listed."""
+    """Filters and ordering for `actors.list`."""
 
     #: Only keys that begin with this.
     prefix: str
     #: Only actors that have all these tags.
     tags: Mapping[str, str]
-    #: Only those that hold calls; that hold calls and have ended none for five seconds; that have a
-    #: trouble.
+    #: "busy": actors with waiting or running calls. "stuck": busy actors that have not completed a
+    #: call for five seconds. "failing": actors whose `trouble` is set.
     only: Literal["busy", "stuck", "failing"]
-    #: The largest first, in place of the order of keys. For "state" the node reads every key.
+    #: Sorts by size, largest first, instead of by key. For "state" the node reads every key.
     largest: Literal["mailbox", "state"]
-    #: How many at most. By default all; with `largest` 100, and 1,000 is the limit.
+    #: The maximum number of actors. Default: all. With `largest`, the default is 100 and the
+    #: maximum is 1,000.
     limit: int
-    #: Told of nodes that did not answer for a page: what they have in memory is missing.
+    #: Called with the ids of nodes that did not respond for a page. Their in-memory data is missing
+    #: from that page.
     on_silent: Callable[[tuple[int, ...]], object]
 
 
 @dataclass(frozen=True, slots=True)
 class HeldCall:
-    """A call that an actor holds."""
+    """A call that is running or waiting in an actor's mailbox."""
 
     action: str
     request_id: str
-    #: When its turn began, or when it arrived if it waits.
+    #: When the call's turn began or, for a waiting call, when it arrived.
     since: datetime
-    #: How often it has been handed to a host.
+    #: The number of times that the call has been dispatched to a host.
     attempts: int
-    #: The host that runs it; None if it waits.
+    #: The host that runs the call, or None for a waiting call.
     host: HostRef | None
 
 
 @dataclass(frozen=True, slots=True)
 class PendingCall:
-    """A named timer, a tell or a broadcast that a turn has committed and that is not delivered."""
+    """A named timer, tell or broadcast that was committed but is not delivered yet."""
 
     #: The name of the timer; empty for a tell or a broadcast.
     timer: str
@@ -99,17 +101,17 @@ class PendingCall:
     action: str
     #: The channel of a broadcast.
     channel: str
-    #: `actors.cancel` takes it until the call is due.
+    #: The id with which `actors.cancel` can cancel the call before it is due.
     request_id: str
-    #: None for at once.
+    #: When the call is due, or None if it has no delay.
     due_at: datetime | None
-    #: When its turn ended.
+    #: When the turn that created the call ended.
     created_at: datetime
 
 
 @dataclass(frozen=True, slots=True)
 class ActorInfo:
-    """An actor as its node sees it."""
+    """The status of an actor, as reported by its node."""
 
     actor: ActorId
     #: True if it is in memory.
@@ -121,28 +123,28 @@ class ActorInfo:
     updated_at: datetime | None
     #: The node that owns it; 0 if none does.
     node_id: int
-    #: How many calls wait for it or run.
+    #: The number of waiting and running calls.
     mailbox: int
     condition: Condition
-    #: True if it holds calls and has ended none for five seconds.
+    #: True if the actor has calls but has not completed one for five seconds.
     stuck: bool
-    #: The call whose turn runs.
+    #: The call that is running.
     running: HeldCall | None
-    #: The first 20 calls that wait; `list` leaves them out.
+    #: The first 20 waiting calls. Always empty in the results of `list`.
     waiting: tuple[HeldCall, ...]
-    #: The newest error that keeps its calls waiting.
+    #: The most recent error that prevents the actor's calls from running.
     trouble: CallError | None
-    #: Its first 100 timers, tells and broadcasts that are not delivered yet, by due time; `list`
-    #: leaves them out.
+    #: The first 100 undelivered timers, tells and broadcasts, by due time. Always empty in the
+    #: results of `list`.
     pending: tuple[PendingCall, ...] = ()
-    #: True if it has more of them.
+    #: True if `pending` is incomplete.
     more_pending: bool = False
 
 
 async def list_actors(
     unary: Unary, system: str, actor_type: str, options: ListOptions
 ) -> AsyncIterator[ActorInfo]:
-    """The actors of a type."""
+    """Yields the actors of a type."""
     _check(options)
     largest = options.get("largest")
     limit = options.get("limit") or (LARGEST_DEFAULT if largest else None)
@@ -161,7 +163,7 @@ async def list_actors(
         if page.silent_nodes and "on_silent" in options:
             options["on_silent"](tuple(page.silent_nodes))
         actors = list(page.actors)[:limit]
-        if largest == "state":  # a page has the largest of its own keys only
+        if largest == "state":  # each page is sorted separately, so merge them
             best = sorted(best + actors, key=lambda one: -one.state_bytes)[:limit]
         else:
             for one in actors:
@@ -175,20 +177,24 @@ async def list_actors(
 
 
 def _check(options: ListOptions) -> None:
-    """A filter that is passed over would list everybody."""
+    """Validates the options. Ignoring a misspelled filter would list every actor."""
     for name in options.keys() - ListOptions.__annotations__.keys():
-        raise TypeError(f"list takes {', '.join(ListOptions.__annotations__)}; not {name}")
+        raise TypeError(
+            f"unknown option {name}; list takes {', '.join(ListOptions.__annotations__)}"
+        )
     for name, choices in (("only", _FILTERS), ("largest", _ORDERS)):
         if options.get(name) not in choices:
             known = ", ".join(one for one in choices if one)
-            raise ValueError(f"{name} is one of {known}; not {options.get(name)!r}")
+            raise ValueError(f"{name} must be one of {known}; got {options.get(name)!r}")
     limit = options.get("limit")
     if limit is not None and (limit < 1 or (options.get("largest") and limit > PAGE_MAX)):
-        raise ValueError(f"limit is at least 1, and with largest up to {PAGE_MAX}; not {limit}")
+        raise ValueError(
+            f"limit must be at least 1, and at most {PAGE_MAX} with largest; got {limit}"
+        )
 
 
 def read_actor(actor: pb.Actor) -> ActorInfo:
-    """An actor as users see it."""
+    """Converts an actor's status from protobuf."""
     return ActorInfo(
         actor=read_id(actor.actor),
         active=actor.active,

@@ -1,4 +1,4 @@
-"""Turns that have ended, and the live trace of them."""
+"""Live traces of completed turns."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 @dataclass(frozen=True, slots=True)
 class HostRef:
-    """Names a host."""
+    """Identifies a host."""
 
-    #: Its session at the node.
+    #: The id of the host's session with the node.
     session_id: int
-    #: The host process.
+    #: The id of the host process.
     instance_id: str
     #: The SDK and its version.
     sdk: str
     address: str
-    #: The version of its code; empty if it names none.
+    #: The version of the host's code, or empty if it has none.
     version: str
 
 
@@ -40,46 +40,48 @@ class HostRef:
 class TracedValue:
     """An argument, a reply or a state in a trace."""
 
-    #: Its size.
+    #: The value's size in bytes.
     bytes: int
-    #: True if it is larger than the trace allows; then it has neither `json` nor data.
+    #: True if the value exceeded the trace's size limit, so `json` and the payload's data are
+    #: omitted.
     cut: bool
-    #: The value as JSON, that of a protobuf message too; None if the node cannot read it.
+    #: The value as JSON, even for a protobuf message. None if the node cannot decode it.
     json: Any
-    #: The value as it travelled.
+    #: The raw payload.
     payload: type_pb2.Payload
 
 
 @dataclass(frozen=True, slots=True)
 class EndedTurn:
-    """A turn that has ended."""
+    """A completed turn."""
 
     actor: ActorId
     action: str
     request_id: str
     #: When the call arrived at the actor.
     arrived_at: datetime
-    #: How long it waited there.
+    #: How long the call waited in the mailbox.
     wait_time: timedelta
-    #: How long the host took, the way there and back included.
+    #: How long the host took, including the network round trip.
     host_time: timedelta
-    #: How long it took from then until it was durable; nothing without a commit.
+    #: The time from the host's result to the durable commit. Zero if there was no commit.
     commit_time: timedelta
-    #: How often the call has been handed to a host, counted from 1.
+    #: The number of times that the call has been dispatched to a host, starting at 1.
     attempt: int
     #: The node that owns the actor.
     node_id: int
     #: The host that ran it.
     host: HostRef | None
-    #: The actor that made the call; None for calls from outside.
+    #: The actor that made the call, or None for a call from a client.
     caller: ActorId | None
     #: The W3C trace id of the call; empty if it has none.
     trace_id: str
-    #: What it failed with.
+    #: The error, if the turn failed.
     error: CallError | None
-    #: Where in the host's code it failed; empty for errors that the action declared.
+    #: The stack trace of an uncaught exception. Empty for an `ActorError`.
     stack_trace: str
-    #: Only in a trace with `values`, and None for no value; like the next three.
+    #: This field and the next three are set only in a trace with `values`, and only if the value
+    #: exists.
     argument: TracedValue | None
     reply: TracedValue | None
     state_before: TracedValue | None
@@ -87,10 +89,11 @@ class EndedTurn:
 
 
 class Trace:
-    """Turns as they end, to be read once with `async for`. It has begun when `async with` is
-    entered, or else with the first read.
+    """A stream of completed turns, which can be read once with `async for`.
 
-    Raises `CallError` if it breaks; it is not begun again, because turns would be missing unseen.
+    The trace starts on entering `async with`, or else on the first read. If the stream breaks,
+    reading raises `CallError`. The trace does not reconnect, because that would silently skip
+    turns.
     """
 
     def __init__(self, open_stream: Callable[[], ServerStream], timeout: float) -> None:
@@ -99,7 +102,7 @@ class Trace:
         self._stream: ServerStream | None = None
         self._ahead: deque[pb.EndedTurn] = deque()
         self._over = False
-        #: How many turns were left out so far: for the rate, or because the reader is slow.
+        #: The number of turns dropped so far because of the rate limit or a slow reader.
         self.dropped = 0
         #: Nodes whose turns are missing.
         self.silent_nodes: tuple[int, ...] = ()
@@ -123,7 +126,7 @@ class Trace:
         return read_turn(self._ahead.popleft())
 
     async def aclose(self) -> None:
-        """Ends the trace before its limits do."""
+        """Ends the trace early."""
         self._over = True
         self._ahead.clear()
         if self._stream is not None:
@@ -144,10 +147,10 @@ class Trace:
             stream.cancel()
             raise
         stream.cancel()
-        raise connection_lost("the node did not begin the trace")
+        raise connection_lost("the node did not start the trace")
 
     async def _read(self, stream: ServerStream) -> bool:
-        """Takes a message; False at the end."""
+        """Reads one message into the buffer. Returns False at the end of the stream."""
         message: pb.TraceTurnsResponse | None = await stream.read()
         if message is not None:
             self.dropped += message.dropped
@@ -157,7 +160,7 @@ class Trace:
 
 
 def read_turn(turn: pb.EndedTurn) -> EndedTurn:
-    """A turn as users see it."""
+    """Converts a completed turn from protobuf."""
     has = turn.HasField
     return EndedTurn(
         actor=read_id(turn.actor),
@@ -182,23 +185,23 @@ def read_turn(turn: pb.EndedTurn) -> EndedTurn:
 
 
 def read_id(actor: type_pb2.ActorId) -> ActorId:
-    """An actor's name as users see it."""
+    """Converts an actor id from protobuf."""
     return ActorId(actor.type, actor.key, actor.system or "default")
 
 
 def read_host(host: pb.HostRef | control_pb2.Host) -> HostRef:
-    """A host's name as users see it."""
+    """Converts a host's identity from protobuf."""
     return HostRef(host.session_id, host.instance_id, host.sdk, host.remote_address, host.version)
 
 
 def from_micros(micros: int) -> timedelta:
-    """A span that travels in microseconds."""
+    """Converts microseconds to a timedelta."""
     return timedelta(microseconds=micros)
 
 
 def _value(value: pb.TracedValue) -> TracedValue:
     try:
         json = jsontext.loads(value.json.encode()) if value.json else None
-    except ValueError:  # what a caller sent as JSON need not be any, and is worth tracing then
+    except ValueError:  # a caller may have sent invalid JSON; trace the turn anyway
         json = None
     return TracedValue(value.bytes, value.cut, json, value.payload)

@@ -17,7 +17,7 @@ from .jsontext import member
 
 
 def records_in_unions(kind: Any) -> frozenset[type[Any]]:
-    """The dataclasses and models that occur in a union, at any depth of a type."""
+    """Returns the dataclasses and models that occur in a union, at any depth of a type."""
     found: set[type[Any]] = set()
     seen: list[tuple[Any, bool]] = []  # not all types are hashable
 
@@ -56,12 +56,14 @@ def _is_record(kind: Any) -> bool:
 
 
 def check(before: Any, after: Any, records: frozenset[type[Any]]) -> None:
-    """Raises `UnfitError` where one of `records` in `before` is another record in `after`."""
+    """Compares a value with its decoded copy. Raises `UnfitError` if an instance of one of
+    `records` was decoded as another of them.
+    """
     kind = type(before)
     if kind in records and type(after) is not kind and type(after) in records:
         raise UnfitError(
             f"{shown(before)} would arrive as {type(after).__name__}; give the types a field that "
-            "tells them apart, such as kind: Literal[...]"
+            "distinguishes them, such as kind: Literal[...]"
         )
     for name, one, other in parts(before, after):
         try:

@@ -1,4 +1,4 @@
-"""What `@action` and `@timer` say of the methods of actors, and the actions that this makes."""
+"""The decorators `@action` and `@timer`, and the action definitions derived from them."""
 
 from __future__ import annotations
 
@@ -22,8 +22,10 @@ _TIMER = "__callboard_timer__"
 
 
 def timer(*, every: timedelta | float) -> Callable[[F], F]:
-    """Makes the actor run a method at a fixed interval, a timedelta or seconds, while it is in
-    memory. A method that is no action becomes one, without an argument.
+    """Runs a method at a fixed interval while the actor is in memory.
+
+    `every` is a timedelta or seconds. If the method is not an action yet, it becomes an action
+    without an argument.
     """
     interval = every if isinstance(every, timedelta) else timedelta(seconds=every)
 
@@ -36,7 +38,7 @@ def timer(*, every: timedelta | float) -> Callable[[F], F]:
 
 @dataclass(frozen=True)
 class _Mark:
-    """What `@action` says of a method."""
+    """The options that `@action` attaches to a method."""
 
     name: str
     read_only: bool
@@ -71,13 +73,17 @@ def action(
     retry: RetryPolicy | None = None,
     turn_timeout: timedelta | float | None = None,
 ) -> Any:
-    """Makes a method of a `JsonActor` an action, under the method's own name or `name`. An async
-    generator is a streaming action.
+    """Declares a method of a `JsonActor` as an action. An async generator is a streaming action.
 
-    Only actors, timers, schedules and channel subscriptions may call an `internal` action. `retry`
-    says how calls that nobody waits for are tried again, `turn_timeout` how long a turn may take, a
-    timedelta or seconds, in place of the type's limit. These three work on the methods of generated
-    actors too, whose names and kinds are those of their proto.
+    - `name`: the action's name. Default: the method's name.
+    - `read_only`: the action only reads the state; any change is discarded.
+    - `internal`: only actors, timers, schedules and channel subscriptions may call the action.
+    - `speculation_off`: the action does not run on state that is not committed yet.
+    - `retry`: the retry policy for one-way calls.
+    - `turn_timeout`: overrides the type's turn timeout; a timedelta or seconds.
+
+    On a method of a generated actor, only `internal`, `retry` and `turn_timeout` apply. The proto
+    defines the rest.
     """
     limit = timedelta(0, turn_timeout) if isinstance(turn_timeout, (int, float)) else turn_timeout
     if limit is not None and limit <= timedelta(0):
@@ -92,7 +98,7 @@ def action(
 
 
 def with_options(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
-    """A definition with what `@action` says of methods whose actions come from a proto."""
+    """Applies the `@action` options of a class to actions that are defined by a proto."""
     declared = _internal_methods(base)
     actions = [
         dataclasses.replace(one, internal=True) if one.name in declared else one
@@ -111,7 +117,7 @@ def with_options(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
 
 
 def _internal_methods(definition: ActorDef[Any]) -> set[str]:
-    """The rpcs of a type's service that have the option `internal`."""
+    """Returns the RPCs of a type's service that have the option `internal`."""
     services = {} if definition.file is None else definition.file.services_by_name
     name = definition.service.rpartition(".")[2]
     option = options_pb2.DESCRIPTOR.extensions_by_name["action"]
@@ -123,7 +129,7 @@ def _internal_methods(definition: ActorDef[Any]) -> set[str]:
 
 
 def by_wire_name(definition: ActorDef[Any], channel: Channel) -> Channel:
-    """A channel whose action may be named by its method, where that differs on the wire."""
+    """Resolves a channel's action from its method name to its wire name, if necessary."""
     if any(one.name == channel.action for one in definition.actions):
         return channel
     names = {one.method: one.name for one in definition.actions}
@@ -131,7 +137,7 @@ def by_wire_name(definition: ActorDef[Any], channel: Channel) -> Channel:
 
 
 def with_timers(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
-    """A definition with the timers that methods of a class are marked with."""
+    """Adds the `@timer` methods of a class to a definition."""
     actions = list(base.actions)
     timers = {one.action: one for one in base.settings.timers}
     names = {one.method: one.name for one in actions}
@@ -159,13 +165,13 @@ def _timer_action(cls: type[Any], attribute: str) -> ActionDef[Any, Any]:
 
 
 def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
-    """The actions that the methods of a class are marked as. Raises TypeError for one that could
-    never run.
+    """Returns the definitions of a class's `@action` methods. Raises TypeError for a method that
+    could never run.
     """
     found: list[ActionDef[Any, Any]] = []
     for attribute in dir(cls):
         static = inspect.getattr_static(cls, attribute)
-        function = getattr(static, "__func__", static)  # of static and class methods
+        function = getattr(static, "__func__", static)  # unwraps static and class methods
         mark = getattr(static, _MARK, None) or getattr(function, _MARK, None)
         if mark is None:
             continue
@@ -173,9 +179,9 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
         annotated = _annotation(cls, function, argument) if argument else None
         if argument and mark.name in INIT_ACTIONS and not _may_lack(function, argument, annotated):
             raise TypeError(
-                f"action {cls.__name__}.{attribute} runs by itself at the start of each life of an "
-                f"actor, without {argument}; name an action that you call otherwise, open for "
-                f"example, or give {argument} a default"
+                f"action {cls.__name__}.{attribute} runs automatically each time an actor is "
+                f"activated, without {argument}; rename the action (to open, for example) if you "
+                f"call it yourself, or give {argument} a default"
             )
         found.append(
             ActionDef(
@@ -196,9 +202,9 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
 
 
 def _argument(name: str, static: Any, function: Any) -> str:
-    """The parameter for the argument of an action; empty if it takes none."""
+    """Validates an action's signature. Returns the name of its argument, or "" if it has none."""
     if inspect.isgeneratorfunction(function):
-        raise TypeError(f"{name} yields; write a streaming action with async def")
+        raise TypeError(f"{name} is a synchronous generator; a streaming action must use async def")
     parameters = list(inspect.signature(function).parameters.values())
     own = parameters if isinstance(static, staticmethod) else parameters[1:]
     if not own and not any(one.kind is one.VAR_POSITIONAL for one in parameters):
@@ -206,16 +212,16 @@ def _argument(name: str, static: Any, function: Any) -> str:
     if len(own) > 2:
         names = ", ".join(one.name for one in own[1:])
         raise TypeError(
-            f"{name} takes more than a context and one argument; make {names} the members of one "
+            f"{name} takes more than a context and one argument; make {names} the fields of one "
             "dataclass, model or dict"
         )
     if any(one.kind is one.KEYWORD_ONLY for one in own):
-        raise TypeError(f"{name} takes its argument by name; write it without the *")
+        raise TypeError(f"{name} has a keyword-only parameter; remove the *")
     return own[1].name if len(own) == 2 else ""
 
 
 def _may_lack(function: Any, argument: str, annotated: Any) -> bool:
-    """True if an action says that it can do without its argument."""
+    """Returns whether the argument has a default or accepts None."""
     has_default = inspect.signature(function).parameters[argument].default is not inspect._empty
     return has_default or type(None) in typing.get_args(annotated)
 
@@ -226,12 +232,12 @@ def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:
     except NameError as error:
         raise TypeError(
             f"action {cls.__name__}.{function.__name__}: {error}; "
-            f"annotate {parameter} with a type of the module's top level"
+            f"annotate {parameter} with a type that is defined at module level"
         ) from error
 
 
 def _answers(function: Any) -> Any:
-    """What a method says that it returns or yields; None if it does not, or in unknown words."""
+    """Returns the annotated reply or stream item type, or None if it is missing or unresolvable."""
     try:
         hint = _hint(function, "return")
     except (NameError, TypeError, AttributeError):
@@ -240,14 +246,16 @@ def _answers(function: Any) -> Any:
 
 
 def _streams(function: Any) -> bool:
-    """True for an async generator, also behind a decorator that does not await it itself."""
+    """Returns whether the function is an async generator, possibly behind a non-async decorator."""
     if inspect.iscoroutinefunction(function):
         return False
     return any(map(inspect.isasyncgenfunction, (function, inspect.unwrap(function))))
 
 
 def _hint(function: Any, name: str) -> Any:
-    """One annotation of a function; the others may name what is not known here."""
+    """Resolves one annotation of a function. The others are ignored, because they may be
+    unresolvable.
+    """
     own = getattr(function, "__annotations__", {})
     if name not in own:
         return None

@@ -1,4 +1,6 @@
-"""The turn that runs, for clients that are used inside of it."""
+"""Tracks the current turn, to detect a client inside an action that calls the action's
+own actor.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +17,10 @@ TURN: ContextVar[Running | None] = ContextVar("callboard_turn", default=None)
 
 
 def refuse_own(target: ActorId, server: str, instead: str) -> None:
-    """Raises `CallError` for a request from inside a turn that waits for the end of that turn. From
-    outside it looks like any other, so that it would only end with the turn's time.
+    """Raises `CallError` if a request from inside a turn would wait for that same turn.
+
+    The node cannot detect this deadlock, because the request comes from an ordinary client. It
+    would last until the turn times out.
     """
     turn = TURN.get()
     if turn is None or turn.ended or turn.me != target or server not in turn.servers():
@@ -24,6 +28,6 @@ def refuse_own(target: ActorId, server: str, instead: str) -> None:
     raise CallError(
         Code.FAILED_PRECONDITION,
         "CALL_CYCLE",
-        f"{target} runs the action that asks for this, and would wait for itself; nothing was "
+        f"{target} made this request from its own action, and would wait for itself; nothing was "
         f"done. Use {instead}",
     )

@@ -1,4 +1,6 @@
-"""Certificates and keys from PEM files, as people paste and export them."""
+"""Loads certificates and keys from PEM files, tolerating indentation, surrounding text
+and UTF-16.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ FilePath = str | os.PathLike[str]
 
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTALL)
 
-#: Where systems keep the CA certificates that they trust.
+#: The usual locations of the system's CA bundle.
 _SYSTEM = (
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -22,7 +24,9 @@ _SYSTEM = (
 
 
 def certificates(path: FilePath, name: str) -> bytes:
-    """All certificates of a file. Raises ValueError, which says `name` and the path."""
+    """Returns all certificates in a file. Errors are ValueErrors that mention `name`
+    and the path.
+    """
     found = _blocks(path, name, "CERTIFICATE")
     if not found:
         raise ValueError(f"{name}: there is no PEM certificate in {path}")
@@ -35,30 +39,32 @@ def certificates(path: FilePath, name: str) -> bytes:
 
 
 def private_key(path: FilePath, name: str) -> bytes:
-    """The key of a file. Raises ValueError, which says `name` and the path."""
+    """Returns the private key in a file. Errors are ValueErrors that mention `name` and
+    the path.
+    """
     found = _blocks(path, name, "PRIVATE KEY")
     if not found:
         raise ValueError(f"{name}: there is no private key in {path}")
     if "ENCRYPTED" in found[0]:
         raise ValueError(
-            f"{name}: the key in {path} has a password, which gRPC does not take; "
-            "openssl pkey -in FILE -out FILE writes it without one"
+            f"{name}: the key in {path} has a password, which gRPC does not support; "
+            "remove it with: openssl pkey -in FILE -out FILE"
         )
     return found[0].encode()
 
 
 def check_pair(cert: bytes, key: bytes) -> None:
-    """Raises ValueError if the key is not that of the certificate. gRPC would only say that it
-    cannot connect.
+    """Raises ValueError if the key does not match the certificate. gRPC would only report a failed
+    connection.
     """
     if not hasattr(os, "memfd_create"):
-        return  # Python reads pairs from files only, and a key is not to lie around in one
+        return  # ssl loads keys only from files, and a key must not be written to disk
     number = os.memfd_create("pair")
     try:
         os.write(number, cert + key)
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(f"/proc/self/fd/{number}")
     except ssl.SSLError as error:
-        text = f"the client certificate and its key do not belong together: {error.reason}"
+        text = f"the client certificate and its key do not match: {error.reason}"
         raise ValueError(text) from None
     except OSError:
         return  # no /proc
@@ -67,12 +73,12 @@ def check_pair(cert: bytes, key: bytes) -> None:
 
 
 def system_certificates() -> bytes | None:
-    """What the system trusts, with the CAs that a company added. None for the list that gRPC brings
-    along, which it would use otherwise.
+    """Returns the system's CA bundle, which includes any private CAs that were installed. Returns
+    None to use gRPC's own roots.
     """
     if os.environ.get("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"):
         return None
-    own = ssl.get_default_verify_paths().cafile  # also what SSL_CERT_FILE says
+    own = ssl.get_default_verify_paths().cafile  # honors SSL_CERT_FILE
     for path in (own, *_SYSTEM):
         if path and os.path.isfile(path):
             return Path(path).read_bytes()
@@ -80,9 +86,9 @@ def system_certificates() -> bytes | None:
 
 
 def _blocks(path: FilePath, name: str, kind: str) -> list[str]:
-    """The blocks of a kind, without what stands around them and in their margins."""
+    """Returns the PEM blocks of one kind, without surrounding text or indentation."""
     if "-----BEGIN" in os.fspath(path):
-        raise ValueError(f"{name} is the path of a PEM file, not what is in it")
+        raise ValueError(f"{name} must be the path of a PEM file, not its content")
     try:
         data = Path(path).read_bytes()
     except (OSError, ValueError) as error:

@@ -15,7 +15,7 @@ from google.protobuf.descriptor import FieldDescriptor as Field
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-#: Messages that are nested deeper are refused, as the parser refuses them.
+#: The nesting limit, which is the same as the protobuf parser's.
 DEPTH_MAX = 100
 
 _VARINT, _FIXED64, _DELIMITED, _GROUP, _FIXED32 = 0, 1, 2, 3, 5
@@ -31,18 +31,18 @@ class Fit:
     """The differences between stored bytes and a message descriptor."""
 
     def __init__(self, descriptor: Any, data: bytes) -> None:
-        #: Values that a parser would drop or change, each as a clause with its path.
+        #: Descriptions of values that a parser would drop or change, each with its path.
         self.conflicts: list[str] = []
         #: Stored fields whose number is neither declared nor reserved.
         self.unknown: list[str] = []
-        #: Those of them that a declared field without a value could have held: they may have
-        #: been renumbered.
+        #: Unknown fields whose wire type matches a declared field that is unset. They may have been
+        #: renumbered.
         self.moved: list[str] = []
         self._message(descriptor, data, "state", 0)
 
     @property
     def problem(self) -> str | None:
-        """Why the parsed message may differ from the one that was written; None if it does not."""
+        """The reason why the parsed message may differ from the stored one, or None."""
         return next(iter(self.conflicts + self.moved), None)
 
     def _message(self, descriptor: Any, data: Any, path: str, depth: int) -> None:
@@ -94,7 +94,7 @@ class Fit:
 
 
 def _by_number(data: Any) -> dict[int, list[Any]]:
-    """The fields of a message's bytes, or of a group, which is parsed already."""
+    """Groups the fields of serialized bytes, or of an already parsed group, by field number."""
     fields: Any = data
     if isinstance(data, bytes):
         fields = UnknownFieldSet(empty_pb2.Empty.FromString(data))
@@ -106,7 +106,7 @@ def _by_number(data: Any) -> dict[int, list[Any]]:
 
 @functools.lru_cache(1024)
 def _set_aside(descriptor: Any) -> list[range]:
-    """The reserved numbers of a message, and those for extensions."""
+    """Returns the reserved and extension ranges of a message."""
     proto = descriptor_pb2.DescriptorProto()
     descriptor.CopyToProto(proto)
     ranges: list[Any] = [*proto.reserved_range, *proto.extension_range]

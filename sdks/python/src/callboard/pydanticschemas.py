@@ -11,14 +11,14 @@ from pydantic.json_schema import GenerateJsonSchema
 
 class _Generator(GenerateJsonSchema):
     def emit_warning(self, kind: Any, detail: str) -> None:
-        """A default that has no JSON form is left out silently."""
+        """Suppresses warnings, such as for a default that cannot be encoded as JSON."""
 
     def handle_invalid_for_json_schema(self, schema: Any, error_info: str) -> dict[str, Any]:
         return {}
 
     def field_is_required(self, field: Any, total: bool) -> bool:
         if self.mode == "validation" and self.by_alias and "validation_alias" in field:
-            return False  # it may come under its name instead
+            return False  # the caller may use the field's name instead of its alias
         return super().field_is_required(field, total)
 
     def model_schema(self, schema: Any) -> dict[str, Any]:
@@ -37,7 +37,7 @@ class _Generator(GenerateJsonSchema):
 
 
 class _AllFieldsGenerator(_Generator):
-    """For a reply, which also contains the fields that have defaults."""
+    """Generates reply schemas, in which fields with defaults are required too."""
 
     def field_is_required(self, field: Any, total: bool) -> bool:
         if field["type"] == "typed-dict-field":
@@ -59,7 +59,7 @@ def _may_be_missing(schema: Any) -> bool:
 
 
 def model_schema(model: Any, use: str, ref_template: str) -> dict[str, Any]:
-    """The schema of a model as an "argument", a "reply" or a "state"."""
+    """Returns the schema of a model for use as an "argument", a "reply" or a "state"."""
     # A model that overrides `model_dump` may omit fields, with `exclude_none` for example.
     has_own_dump = getattr(model, "model_dump", BaseModel.model_dump) is not BaseModel.model_dump
     return TypeAdapter(model).json_schema(

@@ -1,4 +1,4 @@
-"""Whether an action that only reads changed the state all the same, which nobody stores."""
+"""Detects state changes by read-only actions, which are never stored."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from . import jsontext
 from .jsonrecords import difference
 from .jsontext import in_order, member
 
-#: What a look at a missing entry of a `defaultdict`, of a protobuf map or by `setdefault` leaves
-#: behind, as it is written: nothing that anybody would miss.
+#: The encoded values that a lookup can insert into a `defaultdict`, into a protobuf map or through
+#: `setdefault`. Such entries do not count as changes.
 _EMPTY: tuple[Any, ...] = (None, False, 0, "", "0", "PT0S", [], {})
 
 
 def written(before: Any, after: Any, old: bytes, new: bytes, is_json: bool) -> str | None:
-    """Where a state was changed, as a path; None if it was only looked at or put in order. Both
-    come with what they are written as.
+    """Returns the path of the first change, or None if the state was only read or sorted. `old` and
+    `new` are the encodings of `before` and `after`.
     """
     if old == new:
         return None
@@ -26,7 +26,7 @@ def written(before: Any, after: Any, old: bytes, new: bytes, is_json: bool) -> s
         return _written(jsontext.loads(old), jsontext.loads(new))
     if isinstance(before, Message) and isinstance(after, Message):
         return _written(*(json_format.MessageToDict(one, True) for one in (before, after)))
-    found = difference(before, after)  # a codec of the user's need not always write the same
+    found = difference(before, after)  # a custom codec may not be deterministic
     return None if found is None else found.partition(": ")[0]
 
 

@@ -1,6 +1,4 @@
-"""References to actors, and the calls that are made through them. The typed ones that the generator
-writes stand on these.
-"""
+"""Actor references and call objects. Generated typed references build on these classes."""
 
 from __future__ import annotations
 
@@ -38,26 +36,27 @@ Rep_co = TypeVar("Rep_co", covariant=True)
 class CallOptions(TypedDict, total=False):
     """Options of one call."""
 
-    #: How long to wait, in seconds or as a timedelta. Default 30 s; inside a turn, as long as the
-    #: turn may take. Of a streaming action it limits the whole stream.
+    #: How long to wait, in seconds or as a timedelta. Default: 30 s, or inside a turn the turn's
+    #: remaining time. For a streaming action, it limits the whole stream.
     timeout: float | timedelta
-    #: Identifies the logical call, 1 to 128 bytes; the action is applied at most once per key.
-    #: Default: a new UUIDv7, so that the built-in retries are safe. Not inside a turn, where the
-    #: call's place in the turn identifies it.
+    #: Identifies the logical call, in 1 to 128 bytes. The action is applied at most once per key.
+    #: Default: a new UUIDv7, which makes the built-in retries safe. Not allowed inside a turn,
+    #: where a call is identified by its position.
     idempotency_key: str
-    #: Text that travels to the action: at most 64 entries and 8 KiB.
+    #: String entries that the action reads as `ctx.metadata`: at most 64 entries and 8 KiB.
     metadata: Mapping[str, str]
-    #: Told what the action attached for its caller, if anything: before the reply, or before the
-    #: first message and at the end of a stream. Errors have it as `reply_metadata`. Not in a turn.
+    #: Called with the reply metadata, if there is any: before the reply is returned, or before the
+    #: first message and at the end of a stream. Errors carry it as `reply_metadata`. Not allowed
+    #: inside a turn.
     on_reply_metadata: Callable[[dict[str, str]], object]
 
 
 class SendOptions(CallOptions, total=False):
-    """Options of one asynchronous call."""
+    """Options of a one-way call."""
 
-    #: Makes the call this much later, in seconds or as a timedelta. Only one of `delay` and `at`.
+    #: Delays the call, in seconds or as a timedelta. Cannot be combined with `at`.
     delay: float | timedelta
-    #: Makes the call at this time, which has a time zone.
+    #: Runs the call at this time, which must have a time zone.
     at: datetime
 
 
@@ -66,54 +65,56 @@ SEND_OPTIONS = SendOptions.__optional_keys__
 
 
 def check_options(options: CallOptions, known: frozenset[str] = CALL_OPTIONS) -> None:
-    """Raises TypeError for options that do not exist. Without its key, a call that is repeated
-    would run twice, and nothing would say why.
+    """Raises TypeError for unknown options. Ignoring a misspelled `idempotency_key` would silently
+    run a repeated call twice.
     """
     for name in options:
         if name not in known:
-            text = f"there is no option {name!r} here; known are {', '.join(sorted(known))}"
+            text = f"there is no option {name!r} here; the options are {', '.join(sorted(known))}"
             if name in SEND_OPTIONS:
-                text += ". client.send, ctx.tell and schedules make calls later"
+                text += ". To delay a call, use client.send, ctx.tell or a schedule"
             raise TypeError(text)
 
 
 def request_id(options: CallOptions, known: frozenset[str] = CALL_OPTIONS) -> str:
-    """What identifies a call: the caller's key, or a new id."""
+    """Validates the options. Returns the idempotency key, or a new id if there is none."""
     check_options(options, known)
     key = options.get("idempotency_key")
     if key is None:
         return uuid7()
     if not isinstance(key, str):
-        raise TypeError(f"an idempotency key is text, not {type(key).__name__}; write str({key})")
+        raise TypeError(
+            f"an idempotency key must be a str, not {type(key).__name__}; use str({key})"
+        )
     if not key:
-        raise ValueError("an idempotency key has 1 to 128 bytes; leave an empty one out")
+        raise ValueError("an idempotency key must have 1 to 128 bytes; omit it to generate one")
     return key
 
 
 def tell_reply_metadata(options: CallOptions, entries: Mapping[str, str]) -> None:
-    """Hands reply metadata to the caller that asked for it."""
+    """Passes reply metadata to the `on_reply_metadata` callback, if there is one."""
     if "on_reply_metadata" in options and entries:
         options["on_reply_metadata"](dict(entries))
 
 
 def read_reply(action: ActionDef[Any, Rep], payload: Payload) -> Rep:
-    """A reply, or a message of a stream. Raises `PayloadError`."""
+    """Decodes a reply or a stream message. Raises `PayloadError`."""
     return action.reply.decode(payload) if payload.content_type else action.reply.missing()
 
 
 @dataclass(frozen=True, slots=True)
 class Accepted:
-    """An asynchronous call was accepted."""
+    """Confirms that a one-way call was accepted."""
 
     request_id: str
-    #: True if the call survives any crash from here on, false if it is only in memory.
+    #: True if the call is stored and survives a crash. False if it is only in memory.
     durable: bool
-    #: The one-shot schedule that will make the call; empty if it is made at once.
+    #: The name of the one-shot schedule for a delayed call. Empty if there is no delay.
     schedule: str = ""
 
 
 class Caller(Protocol):
-    """What can call actors: a client, the context of a turn, a test kit."""
+    """An object that can call actors: a client, a turn's context or a test kit."""
 
     async def invoke(
         self,
@@ -122,14 +123,14 @@ class Caller(Protocol):
         argument: Req | None,
         options: CallOptions,
     ) -> Rep:
-        """Runs an action and answers its reply. Raises `CallError`."""
+        """Calls an action and returns its reply. Raises `CallError`."""
 
     def actor_id(self, actor_type: str, key: str) -> ActorId:
-        """An actor in this caller's system."""
+        """Returns the id of an actor in this caller's system."""
 
 
 class Sender(Caller, Protocol):
-    """What can call actors without waiting for them."""
+    """A `Caller` that can also send one-way calls."""
 
     async def submit(
         self,
@@ -138,14 +139,14 @@ class Sender(Caller, Protocol):
         argument: object,
         options: SendOptions,
     ) -> Accepted:
-        """Returns when the call is accepted; for durable actors that means committed. Raises
-        `CallError`.
+        """Sends a one-way call and returns once it is accepted, which for a durable actor means
+        committed. Raises `CallError`.
         """
 
 
 @runtime_checkable
 class StreamReader(Protocol):
-    """What can read streaming actions: a client, a test kit."""
+    """An object that can read streaming actions: a client or a test kit."""
 
     def invoke_streaming(
         self,
@@ -158,10 +159,10 @@ class StreamReader(Protocol):
 
 
 class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
-    """A call as a value: `await` it to make it and to get the reply, or give it to `ctx.tell` to
-    have it made once the turn is committed.
+    """A call that has not started yet. `await` it to get the reply, or pass it to `ctx.tell` to
+    send it after the turn commits.
 
-    It is a coroutine that begins when it is awaited, so `asyncio.gather` and `create_task` take it.
+    It is a coroutine, so it also works with `asyncio.gather` and `create_task`.
     """
 
     __slots__ = ("_caller", "_running", "_used", "action", "argument", "options", "target")
@@ -174,7 +175,7 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
         argument: object,
         options: CallOptions,
     ) -> None:
-        self._used = True  # if it is refused here, nobody forgot it
+        self._used = True  # no "never awaited" warning if the options are invalid
         check_options(options)
         self._used = False
         self._running: Coroutine[Any, Any, Any] | None = None
@@ -185,18 +186,18 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
         self.options = options
 
     def returning(self, kind: type[T]) -> Call[T]:
-        """The same call with its reply read as a type, for actions that are called by name:
-        `await ctx.ref("Shop", "s").call("price").returning(Decimal)`. Raises `PayloadError` if the
-        reply is something else.
+        """Returns the same call with its reply decoded as `kind`.
+
+        Use it for calls by name: `await ctx.ref("Shop",
+        "s").call("price").returning(Decimal)`. Awaiting raises `PayloadError` if the reply does not
+        match.
         """
         self._used = True
         action = dataclasses.replace(self.action, reply=JsonCodec(kind))
         return Call(self._caller, self.target, action, self.argument, self.options)
 
     def describe(self) -> Call[Rep_co]:
-        """Says that the call is wanted as a description only; without that, or being awaited, it
-        warns when it is dropped.
-        """
+        """Marks the call as used, which suppresses the "never awaited" warning, and returns it."""
         self._used = True
         return self
 
@@ -210,11 +211,11 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
 
     def __await__(self) -> Generator[Any, Any, Rep_co]:
         if self._running is not None:
-            raise RuntimeError("this call was already awaited; make another one")
+            raise RuntimeError("this call was already awaited; create a new one")
         return cast("Generator[Any, Any, Rep_co]", self._start().__await__())
 
     def send(self, value: Any) -> Any:
-        """Goes on with the call; for event loops."""
+        """Resumes the call. Part of the coroutine protocol."""
         return self._start().send(value)
 
     def throw(
@@ -223,13 +224,13 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
         value: BaseException | object = None,
         trace: TracebackType | None = None,
     ) -> Any:
-        """Raises an exception inside the call; for event loops."""
+        """Raises an exception inside the call. Part of the coroutine protocol."""
         if value is None and trace is None:
             return self._start().throw(kind)
         return self._start().throw(kind, value, trace)
 
     def close(self) -> None:
-        """Ends the call, or takes it back before it began."""
+        """Cancels the call, or discards it if it has not started."""
         self._used = True
         if self._running is not None:
             self._running.close()
@@ -237,7 +238,7 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
     def __del__(self) -> None:
         if not self._used:
             warnings.warn(
-                f"call {self.action.name} of {self.target} was never awaited and never told",
+                f"call {self.action.name} of {self.target} was never awaited or passed to ctx.tell",
                 RuntimeWarning,
                 stacklevel=2,
             )
@@ -247,35 +248,38 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
 
 
 class StreamingCall(Call[Any], Generic[Rep_co]):
-    """A call of a streaming action: read it with `async for`, or give it to `ctx.tell`.
+    """A call to a streaming action. Read it with `async for`, or pass it to `ctx.tell`.
 
-    Leaving the loop cancels the call soon after; `async with call as messages` does so at once.
+    Leaving the loop cancels the call shortly afterwards. Use `async with call as messages` to
+    cancel it as soon as the block exits.
     """
 
     __slots__ = ("_messages",)
 
     def returning(self, kind: type[T]) -> StreamingCall[T]:
-        """The same call with its messages read as a type."""
+        """Returns the same call with its messages decoded as `kind`."""
         action = super().returning(kind).describe().action
         return StreamingCall(self._caller, self.target, action, self.argument, self.options)
 
     def _start(self) -> Coroutine[Any, Any, Any]:
         self._used = True
-        raise TypeError(f"{self.action.name} streams: read it with async for, not with await")
+        raise TypeError(
+            f"{self.action.name} is a streaming action: read it with async for, not with await"
+        )
 
     def _open(self) -> AsyncGenerator[Rep_co, None]:
         used, self._used = self._used, True
         if used:
-            raise RuntimeError("this call was already read or told; make another one")
+            raise RuntimeError("this call was already read or passed to ctx.tell; create a new one")
         if not isinstance(self._caller, StreamReader):
             raise TypeError(
-                f"{self.action.name} streams, and a turn cannot read a stream; use ctx.tell, or a "
-                "client"
+                f"{self.action.name} is a streaming action, and a turn cannot read a stream; use "
+                "ctx.tell, or a client"
             )
         return self._caller.invoke_streaming(self.target, self.action, self.argument, self.options)
 
     def __aiter__(self) -> AsyncIterator[Rep_co]:
-        # Not kept here: the event loop closes a generator that nobody holds.
+        # Keep no reference, so that the event loop closes the generator when the reader drops it.
         return self._open()
 
     async def __aenter__(self) -> AsyncIterator[Rep_co]:
@@ -287,7 +291,9 @@ class StreamingCall(Call[Any], Generic[Rep_co]):
 
 
 class ActorRef:
-    """One actor, seen by one caller. Cheap; makes no connection of its own."""
+    """A reference to one actor, bound to a caller. It is cheap to create and opens no
+    connection.
+    """
 
     __slots__ = ("_caller", "_id")
 
@@ -297,7 +303,7 @@ class ActorRef:
 
     @property
     def actor_id(self) -> ActorId:
-        """The actor's name."""
+        """The actor's id."""
         return self._id
 
     def __repr__(self) -> str:
@@ -305,7 +311,7 @@ class ActorRef:
 
 
 class SendRef:
-    """One actor, for asynchronous calls. The ones that the generator writes stand on this."""
+    """A reference for one-way calls to one actor. The base class of generated `…Send` classes."""
 
     __slots__ = ("_id", "_sender")
 
@@ -315,12 +321,14 @@ class SendRef:
 
     @property
     def actor_id(self) -> ActorId:
-        """The actor's name."""
+        """The actor's id."""
         return self._id
 
 
 def json_action(name: str) -> ActionDef[Any, Any]:
-    """An action known only by name, with JSON on both sides."""
+    """Returns the definition of an action that is called by name, with a JSON argument
+    and reply.
+    """
     return ActionDef(name, name, _ANY, _ANY)
 
 
@@ -328,22 +336,20 @@ _ANY: JsonCodec[Any] = JsonCodec()
 
 
 class JsonRef(ActorRef):
-    """An actor whose actions are called by name, with JSON values."""
+    """An untyped reference, which calls actions by name with JSON values."""
 
     __slots__ = ()
 
     def call(self, action: str, argument: Any = None, **options: Unpack[CallOptions]) -> Call[Any]:
-        """Runs an action and answers its reply as a JSON value; dataclasses are accepted as
-        arguments.
-        """
+        """Calls an action; await the result for the JSON reply. The argument may be a dataclass."""
         return Call(self._caller, self._id, json_action(action), argument, options)
 
     def stream(
         self, action: str, argument: Any = None, **options: Unpack[CallOptions]
     ) -> StreamingCall[Any]:
-        """Runs a streaming action, whose messages `async for` reads as JSON values."""
+        """Calls a streaming action. Read its JSON messages with `async for`."""
         return StreamingCall(self._caller, self._id, json_action(action), argument, options)
 
     def action(self, name: str) -> Callable[[Any], Call[Any]]:
-        """An action by its name, as `ctx.pipe` and `ctx.forward` take it."""
+        """Returns a function that creates calls to the named action, for use with `ctx.forward`."""
         return lambda argument: self.call(name, argument)

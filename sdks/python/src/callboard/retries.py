@@ -1,4 +1,4 @@
-"""How a client tries a call again: under the same request id, until its timeout."""
+"""Retries a client's call with the same request id until its timeout."""
 
 from __future__ import annotations
 
@@ -15,20 +15,19 @@ from .transport import NO_ANSWER, deadline_exceeded
 
 T = TypeVar("T")
 
-#: A call is not retried longer than this: half of the window in which the node recognises its id,
-#: in seconds.
+#: The maximum time for retries, in seconds: half of the node's deduplication window.
 RETRY_SECONDS_MAX = 300.0
 
-#: How much longer than the call's timeout its client waits, in seconds: what the node says at the
-#: end tells more than silence.
+#: How many seconds a client waits beyond the call's timeout, because the node's timeout error is
+#: more informative than a local one.
 PATIENCE_SECONDS = 0.5
 
-#: Closer to its deadline than this a call is not tried again, in seconds.
+#: The delay before a retry is not shortened to less than this, in seconds.
 LAST_ATTEMPT_SECONDS = 0.05
 
 
 def age(request: InvokeRequest | PublishRequest) -> int:
-    """How long ago it was first made. The clock may be wrong, and is so at both times."""
+    """Returns the request's age in milliseconds. A constant clock offset cancels out."""
     return max(0, time.time_ns() // 1_000_000 - request.created_at_ms)
 
 
@@ -43,8 +42,8 @@ async def retried(
     again: Sequence[Retry] = AGAIN,
     place: Place | None = None,
 ) -> T:
-    """Repeats what is safe to repeat, until the timeout. With a `place`, the call's queue decides
-    when each attempt is sent.
+    """Runs `attempt`, retrying errors of the classes in `again` until the timeout. With a `place`,
+    the call's queue decides when each attempt is sent.
     """
     loop = asyncio.get_running_loop()
     started = loop.time()
@@ -67,8 +66,8 @@ async def retried(
                 place.out_of_order()
                 continue
             if place is not None and (error.from_actor or error.retry not in again):
-                # An action that asks for a retry has had its turn, and may be waiting for one of
-                # the later calls.
+                # Leave the queue even if the action requested a retry: it has already run in order,
+                # and may be waiting for one of the later calls.
                 place.leave(answered=True)
                 place = None
             error.request_id = request_id
@@ -78,7 +77,8 @@ async def retried(
             away = error.code == Code.UNAVAILABLE and not error.from_actor
             delay = max((reconnecting if away else refused).next(), error.retry_after)
             end = loop.time() + delay
-            # What the node says about later cannot come true inside this call.
+            # Give up if the retry would be past the retry window, or if the delay that the node
+            # requested ends after the deadline.
             if end - started > RETRY_SECONDS_MAX or (error.retry_after and end >= deadline):
                 raise
             last = error
@@ -88,7 +88,7 @@ async def retried(
             return result
         remaining = deadline - loop.time()
         if delay > remaining / 2 > LAST_ATTEMPT_SECONDS and not last.retry_after:
-            delay = remaining / 2  # rather try once more than sleep to the end
+            delay = remaining / 2  # leave time for one more attempt
         if place is None:
             await asyncio.sleep(min(delay, max(0.0, remaining)))
         else:

@@ -1,9 +1,9 @@
-"""Which addresses a host keeps a session with: those that it was given, and in cluster mode those
-that the nodes tell.
+"""Decides which addresses a host connects to: the configured ones and, in cluster mode, those that
+the nodes advertise.
 
-Only decides; `fleet` opens and closes. A node is served once, whatever names it has: whoever
-reached it first keeps it, which also makes do where the addresses that nodes tell cannot be reached
-from here.
+This module does no I/O. A node with several addresses gets only one session, at the address that
+connected first. A configured address therefore also works for a node whose advertised address is
+unreachable.
 """
 
 from __future__ import annotations
@@ -12,28 +12,28 @@ from collections.abc import Iterable, Sequence
 
 
 class Roster:
-    """The nodes that a host knows of. A member is a pair of node id and address."""
+    """A host's view of the cluster's nodes. A member is a pair of node id and address."""
 
     def __init__(self, configured: Sequence[str], discovers: bool) -> None:
-        #: The addresses that the host was given.
+        #: The configured addresses.
         self.configured = tuple(configured)
         self._discovers = discovers
         self._members: dict[int, str] = {}
-        #: Nodes that a Topology no longer named; an older Welcome must not bring them back.
+        #: Nodes that a Topology has removed. An older Welcome must not add them again.
         self._departed: set[int] = set()
-        #: Who answered at an address last.
+        #: The id of the node that last responded at each address.
         self._answered: dict[str, int] = {}
-        #: Where a node is being served.
+        #: The address of each node's current session.
         self._held: dict[int, str] = {}
-        #: Where a node was served last; it gets the first try when that session is lost.
+        #: The address of each node's most recent session, which is tried first on reconnecting.
         self._last: dict[int, str] = {}
-        #: Addresses where the last try got no answer.
+        #: Addresses at which the last connection attempt failed.
         self._failing: set[str] = set()
         self._live = 0
         self._version = 0
 
     def welcomed(self, address: str, node_id: int, nodes: Iterable[tuple[int, str]]) -> bool:
-        """A node answered at an address. False if the node is served elsewhere already."""
+        """Records a Welcome. Returns False if the node already has a session at another address."""
         nodes = list(nodes)
         self._failing.discard(address)
         before = self._answered.get(address)
@@ -43,7 +43,7 @@ class Roster:
         if self._discovers and node_id and self._held.get(node_id, address) != address:
             return False
         if not self._live and nodes:
-            # Nothing that was known before is known to hold still.
+            # After losing all sessions, the old membership may be out of date.
             self._members.clear()
         self._live += 1
         if node_id:
@@ -55,9 +55,7 @@ class Roster:
         return True
 
     def topology(self, version: int, nodes: Iterable[tuple[int, str]]) -> None:
-        """The cluster's nodes as of a version of its view. Older versions than one seen before
-        change nothing.
-        """
+        """Applies the membership of a cluster view. Ignores versions older than the latest one."""
         nodes = list(nodes)
         if version < self._version or not nodes:
             return
@@ -71,22 +69,22 @@ class Roster:
             self._departed.add(node_id)
 
     def closed(self, address: str) -> None:
-        """A session that was welcomed at an address is over."""
+        """Records the end of a session that had received a Welcome."""
         self._live -= 1
         node_id = self._answered.get(address, 0)
         if self._held.get(node_id) == address:
             del self._held[node_id]
         if not self._live:
-            # Whoever answers next may belong to a cluster that counts its views anew.
+            # The next node may belong to a new cluster, whose view versions start over.
             self._version = 0
             self._departed.clear()
 
     def failed(self, address: str) -> None:
-        """No node answered at an address."""
+        """Records a failed connection attempt."""
         self._failing.add(address)
 
     def wanted(self) -> list[str]:
-        """The addresses to keep a session with, each once."""
+        """Returns the distinct addresses that should have a session."""
         if not self._discovers:
             return list(self.configured)
         wanted: dict[str, None] = {}
@@ -98,7 +96,7 @@ class Roster:
         return list(wanted)
 
     def _server(self, node_id: int) -> str | None:
-        """The one address at which a node is to be served; None if every one may be tried."""
+        """Returns the address to use for a node, or None if any of its addresses may be tried."""
         if node_id in self._held:
             return self._held[node_id]
         last = self._last.get(node_id)

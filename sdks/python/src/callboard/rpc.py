@@ -1,4 +1,4 @@
-"""Methods of gRPC services as generated code declares them."""
+"""Descriptions of gRPC methods, used by generated code."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Rep = TypeVar("Rep", bound=Message)
 
 
 class Rpc(Generic[Req, Rep]):
-    """One method: its path and the types of its messages. Calls it over any `grpc.aio` channel."""
+    """A gRPC method: its path and message types. It works with any `grpc.aio` channel."""
 
     __slots__ = ("path", "reply", "request")
 
@@ -21,7 +21,7 @@ class Rpc(Generic[Req, Rep]):
         self.reply = reply
 
     def unary(self, channel: Any) -> Any:
-        """The method of a channel, if it takes and answers one message."""
+        """Returns the callable for a unary method on a channel."""
         return channel.unary_unary(
             self.path,
             request_serializer=self.request.SerializeToString,
@@ -29,7 +29,7 @@ class Rpc(Generic[Req, Rep]):
         )
 
     def server_stream(self, channel: Any) -> Any:
-        """The method of a channel, if it takes one message and answers a stream."""
+        """Returns the callable for a server-streaming method on a channel."""
         return channel.unary_stream(
             self.path,
             request_serializer=self.request.SerializeToString,
@@ -37,7 +37,7 @@ class Rpc(Generic[Req, Rep]):
         )
 
     def stream(self, channel: Any) -> Any:
-        """The method of a channel, if it takes and answers streams."""
+        """Returns the callable for a bidirectional streaming method on a channel."""
         return channel.stream_stream(
             self.path,
             request_serializer=self.request.SerializeToString,
@@ -46,6 +46,6 @@ class Rpc(Generic[Req, Rep]):
 
 
 class StreamRpc(Rpc[Req, Rep]):
-    """A method that answers a stream."""
+    """A method that responds with a stream."""
 
     __slots__ = ()

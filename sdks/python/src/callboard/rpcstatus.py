@@ -1,7 +1,7 @@
 """Reads google.rpc.Status from failed gRPC calls.
 
-The messages are declared here under names of our own, so that they never clash with googleapis-
-common-protos in the user's process; on the wire they are the same.
+The messages are declared here in a private package, so that they cannot clash with
+googleapis-common-protos in the same process. Their wire format is the same.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ _ERROR_INFO = "google.rpc.ErrorInfo"
 _RETRY_INFO = "google.rpc.RetryInfo"
 DOMAIN = "callboard.io"
 
-#: How connections fail where one side has TLS, or asks for it, and the other one has not.
+#: Matches the connection errors that occur when only one side uses TLS.
 _TLS_DIFFERS = re.compile(r"^failed to connect.*(Socket closed|reset by peer|WRONG_VERSION)")
 _TLS_ADVICE = (
-    "; if the node has TLS, write https:// before its address, and if it has none, http://; it may "
-    "also want a client certificate"
+    "; use an https:// address if the node has TLS, or http:// if it does not; the node may also "
+    "require a client certificate"
 )
 
 
@@ -75,9 +75,7 @@ Status, ErrorInfo, RetryInfo = _declare()
 
 
 def call_error(error: grpc.RpcError, request_id: str = "") -> CallError:
-    """The facts of a failed unary call or stream, from its status details where the server gave
-    them.
-    """
+    """Converts a failed RPC to a `CallError`, using its status details if there are any."""
     code = Code.of(error.code().value[0])
     text = error.details() or ""
     if _TLS_DIFFERS.search(text):
@@ -91,7 +89,7 @@ def call_error(error: grpc.RpcError, request_id: str = "") -> CallError:
 
 
 def _retry_of(code: Code) -> Retry:
-    # Without details the connection failed: the call may have run.
+    # UNAVAILABLE without details means that the connection failed, so the call may have run.
     return Retry.SAME_ID if code == Code.UNAVAILABLE else Retry.NEVER
 
 

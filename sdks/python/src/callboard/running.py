@@ -1,4 +1,4 @@
-"""One turn while it runs."""
+"""The runtime state of a turn that is executing."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ T = TypeVar("T")
 
 
 class Running:
-    """A turn that is being run, and what its context needs."""
+    """A running turn: its timeout, cancellation, nested calls and side effects."""
 
     __slots__ = (
         "_beat",
@@ -84,10 +84,10 @@ class Running:
         self.actor = actor
         self.turn = turn
         self.turn_id = turn.turn_id
-        #: By the loop's clock, in seconds.
+        #: The start time in seconds, by the event loop's clock.
         self.began = executor.loop.time()
         self._timeout = turn.timeout_ms / 1000 if turn.timeout_ms else math.inf
-        #: When the node may hear of the turn again.
+        #: The earliest time for the next heartbeat.
         self._beat = self.began
         self.deadline = self.began + self._timeout
         self.tags = tags
@@ -95,34 +95,34 @@ class Running:
         self.task = task
         self.cancelling = False
         self.timed_out = False
-        #: True if the action was told of it.
+        #: True if the action has observed the cancellation through `ctx.cancelled`.
         self.told = False
         #: True once a result was sent.
         self.answered = False
         self.in_thread = False
         #: True once the action returned or raised.
         self.ended = False
-        #: What the turn sets going if it commits; made when it is first needed.
+        #: The side effects to apply if the turn commits. Created lazily.
         self.outputs: Outputs | None = None
-        #: What the action attached for its caller, and no message has taken along.
+        #: Reply metadata that the action has set and that is not sent yet.
         self.reply_metadata: dict[str, str] | None = None
-        #: The messages, if the action streams.
+        #: The output stream of a streaming action.
         self.stream: TurnStream | None = None
-        #: Its span, if the program traces.
+        #: The turn's span, if tracing is enabled.
         self.span: TurnSpan | None = None
         self._next_call = 0
-        #: How calls are named in the step of a saga; None elsewhere.
+        #: The request ids for calls in a saga step, or None outside a step.
         self.names: CallNames | None = None
         self._calls: dict[int, asyncio.Future[Payload]] | None = None
         self._thread_wait: Future[Any] | None = None
 
     def now(self) -> float:
-        """Unix time in seconds by the executor's clock."""
+        """Returns the Unix time in seconds, by the executor's clock."""
         return self._executor.clock()
 
     @property
     def key(self) -> str:
-        """Identifies what the turn does, however often it is tried."""
+        """The turn's idempotency key, which is the same for all attempts."""
         if self.names is not None:
             return self.names.key
         return self._metadata.get(KEY_ENTRY) or self.turn.request_id
@@ -138,37 +138,41 @@ class Running:
         return self._executor.actors[self.actor.type].definition
 
     def servers(self) -> set[str]:
-        """The nodes that the turn's host serves."""
+        """Returns the addresses of the nodes that this host serves."""
         return self._executor.servers()
 
     def check_open(self) -> None:
-        """Raises RuntimeError after the turn, when nobody stores the state any more."""
+        """Raises RuntimeError if the turn has ended, because changes would not be stored."""
         if self.ended:
             raise RuntimeError(
                 "the turn has ended, and the state cannot be changed; await the task in the "
-                "action, or let it call an action"
+                "action, or have it call an action"
             )
 
     def going(self) -> Outputs:
-        """What the turn sets going if it commits, to be added to."""
+        """Returns the turn's side effects, for adding to them. Raises RuntimeError
+        after the turn.
+        """
         if self.ended:
-            raise RuntimeError("the turn has ended; its context sets nothing going any more")
+            raise RuntimeError("the turn has ended, so its context cannot trigger side effects")
         if self.outputs is None:
             self.outputs = Outputs(self.link.link.payload_bytes_max, self._metadata, self.span)
         return self.outputs
 
     def workflow(self, following: Next[Any] | None) -> Workflow | None:
-        """What the turn sets going if it commits; None if nothing."""
+        """Returns the turn's side effects as protobuf, or None if there are none."""
         if self.outputs is None and following is None:
             return None
         return self.going().filled(following)
 
     def attach(self, name: str, value: str) -> None:
-        """Adds reply metadata. What no frame could carry fails here, in the action."""
+        """Adds reply metadata. Validates it here, so that the error is raised in the action."""
         if self.ended:
-            raise RuntimeError("the turn has ended; its caller gets no more metadata")
+            raise RuntimeError("the turn has ended, so reply metadata cannot be set")
         if not isinstance(name, str) or not isinstance(value, str):
-            raise TypeError(f"reply metadata is text, not {name!r}: {value!r}")
+            raise TypeError(
+                f"the name and value of reply metadata must be str, not {name!r}: {value!r}"
+            )
         entries = {**(self.reply_metadata or {}), name: value}
         size = sum(len((key + text).encode()) for key, text in entries.items())
         if size > METADATA_BYTES_MAX:
@@ -177,24 +181,26 @@ class Running:
 
     @property
     def attached_bytes(self) -> int:
-        """The room that a frame keeps for reply metadata."""
+        """The space to reserve in a frame for reply metadata."""
         return METADATA_BYTES_MAX if self.reply_metadata else 0
 
     @property
     def held(self) -> bool:
-        """True while its reader holds the turn back, which does not count as its time."""
+        """True while the turn waits for a slow stream reader. This time does not count toward its
+        timeout.
+        """
         return self.stream is not None and self.stream.held
 
     def renew(self) -> None:
-        """Has the time limit begin anew, in this host."""
+        """Restarts the timeout locally, without notifying the node."""
         self.deadline = self._executor.loop.time() + self._timeout
 
     def remaining(self) -> float:
-        """Seconds until the turn is ended."""
+        """Returns the seconds until the turn times out."""
         return max(0.0, self.deadline - self._executor.loop.time())
 
     def heartbeat(self) -> None:
-        """Has the time limit begin anew, here and at the node."""
+        """Restarts the timeout, both locally and at the node."""
         loop = self._executor.loop
         now = loop.time()
         if now < self._beat or self.ended or self.cancelling:
@@ -207,18 +213,18 @@ class Running:
             loop.call_soon_threadsafe(self.link.alive, [self.turn_id])
 
     def elapsed(self) -> float:
-        """Seconds since the action began."""
+        """Returns the seconds since the action started."""
         return self._executor.loop.time() - self.began
 
     @property
     def overdue(self) -> bool:
-        """True if the time limit is over, or so nearly that the node's clock may say so."""
+        """True if the timeout has expired, or is so close that it may have expired on the node."""
         if self.held:
             return False
         return self._executor.loop.time() >= self.deadline - min(0.5, self._timeout / 10)
 
     def cancel(self) -> None:
-        """Ends the turn as soon as it lets go: async actions get CancelledError, threads see
+        """Requests cancellation: an async action gets CancelledError, and a plain one sees
         `ctx.cancelled`.
         """
         if self.cancelling:
@@ -232,9 +238,9 @@ class Running:
     async def call(
         self, target: ActorId, action: ActionDef[Any, Any], argument: object, options: CallOptions
     ) -> Payload:
-        """Makes one call to another actor through the link and waits for its answer."""
+        """Calls another actor through the link and waits for the reply."""
         if self.ended:
-            raise RuntimeError("the turn has ended; its context makes no more calls")
+            raise RuntimeError("the turn has ended, so its context cannot make calls")
         call = TurnCall(turn_id=self.turn_id, call_index=self._next_call, action=action.name)
         fill_target(call.target, target)
         if argument is not None:
@@ -243,7 +249,7 @@ class Running:
         if limit and len(call.payload.data) > limit:
             raise too_large("PAYLOAD_TOO_LARGE", "argument", len(call.payload.data), limit)
         call.timeout_ms = timeout_millis(options.get("timeout"))
-        if self.span is not None:  # else the node passes the turn's own context on
+        if self.span is not None:  # otherwise the node propagates the turn's trace context
             call.metadata.update(self.span.entries())
         call.metadata.update(options.get("metadata") or {})
         frame = self.link.link.frame(len(call.payload.data))
@@ -273,7 +279,7 @@ class Running:
             del self._calls[index]
 
     def answer(self, result: TurnCallResult) -> None:
-        """Ends one of the turn's calls."""
+        """Completes one of the turn's nested calls."""
         future = self._calls.get(result.call_index) if self._calls else None
         if future is None or future.done():
             return
@@ -301,12 +307,12 @@ class Running:
 
 
 def log_timeout(running: Running) -> None:
-    """A turn is ended because its time is over."""
+    """Logs that a turn was cancelled because it timed out."""
     actor, turn = running.actor, running.turn
     LOG.warning(
-        "%s/%s: action %s (attempt %d) was ended after %.1f s, its time limit; give it more with "
-        "@action(turn_timeout=...) and, if somebody waits, with the timeout of the call, or call "
-        "ctx.heartbeat() while it works",
+        "%s/%s: action %s (attempt %d) timed out after %.1f s; increase "
+        "@action(turn_timeout=...) and the caller's timeout, or call ctx.heartbeat() while the "
+        "action runs",
         actor.type,
         actor.key,
         turn.action,
@@ -316,18 +322,16 @@ def log_timeout(running: Running) -> None:
 
 
 def link_broken() -> CallError:
-    """What a turn gets whose session is gone; nobody takes its result, the node runs it again
-    elsewhere.
-    """
+    """Returns the error for a nested call whose session has ended. The node reruns the turn."""
     return CallError(
         Code.UNAVAILABLE,
         "NOT_OWNER",
-        "the session to the node broke; the turn is run again elsewhere",
+        "the session with the node was lost; the turn will run again on another session",
     )
 
 
 def timeout_millis(timeout: float | timedelta | None) -> int:
-    """A timeout as it travels; 0 if there is none."""
+    """Converts a timeout to milliseconds, or to 0 if there is none."""
     if timeout is None:
         return 0
     seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
@@ -336,7 +340,7 @@ def timeout_millis(timeout: float | timedelta | None) -> int:
     return min(max(1, round(seconds * 1000)), 0xFFFFFFFF)
 
 
-#: A turn says no more often than this that it is at work.
+#: The minimum interval between the heartbeats of a turn.
 HEARTBEAT_SECONDS = 1.0
-#: Largest sum of the names and values of reply metadata.
+#: The size limit of reply metadata, counting names and values.
 METADATA_BYTES_MAX = 8 * 1024

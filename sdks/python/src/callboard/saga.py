@@ -1,6 +1,6 @@
-"""Sagas: work in several steps over several actors, that is done as a whole or taken back.
+"""Sagas: multi-step operations across actors that either complete or are compensated.
 
-How they work, and what they promise, is the same in every SDK: sdks/SAGA.md.
+sdks/SAGA.md describes their behavior and guarantees, which are the same in every SDK.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ S = TypeVar("S")
 D = TypeVar("D")
 
 Status = Literal["running", "done", "compensating", "compensated", "failed"]
-#: What a step does: changes its data in place, or answers the new one.
+#: The function of a step. It modifies the saga's data in place, or returns new data.
 Do = Callable[["Context[S]", D], Union[D, Awaitable[Union[D, None]], None]]
 
-#: A saga with one of these goes on by itself.
+#: The statuses in which a saga continues automatically.
 _UNDER_WAY = ("running", "compensating")
 
 RETRY_SECONDS_FIRST = 0.2
@@ -37,7 +37,7 @@ RETRY_SECONDS_FIRST = 0.2
 #: The reasons of errors whose text a node hides from callers. It can contain SQL or secrets.
 _EXCEPTIONS = ("ACTION_ERROR", "INIT_FAILED", "STATE_UNREADABLE")
 
-#: What Callboard refuses before anybody could run it.
+#: The reasons of errors that are raised before a call can run.
 _NOT_RUN = frozenset(
     {
         "CALL_CYCLE",
@@ -52,25 +52,31 @@ _NOT_RUN = frozenset(
 
 @dataclass(frozen=True)
 class Step(Generic[S, D]):
-    """One step of a saga, and what takes it back.
+    """One step of a saga and its compensation.
 
-    An `ActorError` of the action, or of an actor that it called, says that the step did nothing: it
-    is not compensated. So let a step make one call that changes something, or take back what it did
-    before it raises.
+    If the action raises `ActorError`, or lets one from a called actor propagate, the step is
+    assumed to have had no effect and is not compensated. A step should therefore make only one call
+    that changes something, or undo its own changes before it raises.
+
+    A step that fails in any other way until its attempts run out is compensated, although it may
+    never have taken effect. A compensation must therefore check that the step happened.
     """
 
     name: str
     action: Do[S, D]
-    #: None for a step that leaves nothing to be taken back.
+    #: Undoes the step. None if there is nothing to undo.
     compensate: Do[S, D] | None = None
-    #: Earlier names of the step, for sagas that stand at it under one of them.
+    #: Previous names of the step, so that sagas stored under an old name can continue.
     formerly: Sequence[str] = ()
 
 
 @dataclass
 class SagaError:
-    """The newest failure of the present step, then why the saga is taken back, and of a failed saga
-    why its compensation failed.
+    """A saga's error.
+
+    While the saga runs, this is the latest failure of the current step. During and after
+    compensation, it is the failure that caused the compensation. In a failed saga, it is the
+    failure of the compensation.
     """
 
     step: str
@@ -80,30 +86,31 @@ class SagaError:
 
 @dataclass
 class Progress:
-    """Where a saga is; a part of its coordinator's state."""
+    """The progress of a saga, which is stored in its coordinator's state."""
 
     id: str
     status: Status
-    #: The step that runs, or is compensated, next.
+    #: The next step to run or compensate.
     step: str
-    #: Counts the turns that were handed out.
+    #: The number of the current turn. Calls for earlier turns are ignored.
     turn: int
-    #: Failures of the present step or compensation.
+    #: The number of failures of the current step or compensation.
     attempt: int = 0
-    #: Refused tries of the present compensation that an earlier version of the SDK counted.
+    #: The number of rejected attempts of the current compensation. Only older SDK versions increase
+    #: it.
     refused: int = 0
-    #: How often each call of the present step needs a new id, by its number.
+    #: The number of request ids used up by each call of the current step, by call number.
     again: dict[str, int] = field(default_factory=dict)
     data: Any = None
     error: SagaError | None = None
 
     def to_json(self) -> str:
-        """The progress as text, for a coordinator whose state is a protobuf message."""
+        """Serializes the progress, for a coordinator whose state is a protobuf message."""
         return dumps(self).decode()
 
     @staticmethod
     def from_json(text: str) -> Progress | None:
-        """The progress in a text; None for an empty one."""
+        """Parses the result of `to_json`. Returns None for an empty string."""
         if not text:
             return None
         progress: Progress = _READ_PROGRESS(loads(text.encode()))
@@ -123,12 +130,14 @@ class SagaTurn:
 
 
 class Saga(Generic[S, D]):
-    """Runs the steps of one coordinator type. Make one per type; it keeps nothing itself.
+    """Defines and runs a saga. Create one per coordinator type; the object holds no state.
 
-    `load` and `save` say where in the coordinator's state the progress is, `data_type` what the
-    steps work on: its values come back as they were. `action` is the wire name of the coordinator's
-    action that calls `turn`; a step is tried `attempts` times; a turn that vanished is noticed
-    after `watch`, a timedelta or seconds, which is longer than the type's turn timeout.
+    - `load`, `save`: read and write the `Progress` in the coordinator's state.
+    - `data_type`: the type of the data that is passed to each step.
+    - `action`: the wire name of the coordinator's action that calls `turn`.
+    - `attempts`: how many times a step or compensation is tried.
+    - `watch`: the time after which a lost turn is detected; a timedelta or seconds. It must be
+      longer than the type's turn timeout.
     """
 
     def __init__(
@@ -146,9 +155,9 @@ class Saga(Generic[S, D]):
         names = [step.name for step in steps]
         every = [*names, *(old for step in steps for old in step.formerly)]
         if not names or len(set(every)) != len(every):
-            raise ValueError("a saga needs at least one step, and each a name of its own")
+            raise ValueError("a saga needs at least one step, and step names must be unique")
         if attempts < 1 or watch <= timedelta(0):
-            raise ValueError("a saga needs at least one attempt, and a watch above zero")
+            raise ValueError("a saga needs at least one attempt, and watch must be positive")
         self._steps = tuple(steps)
         self._names = names
         self._places = {
@@ -163,15 +172,15 @@ class Saga(Generic[S, D]):
         self._watch = watch
 
     def start(self, ctx: Context[S], data: D) -> str:
-        """Starts a saga when this turn commits, and answers its id. Raises `ActorError`
-        SAGA_RUNNING while an earlier one runs or is taken back.
+        """Starts a saga when this turn commits, and returns its id. Raises `ActorError`
+        SAGA_RUNNING if an earlier saga is still running or compensating.
         """
         old = self._load(ctx.state)
         if old is not None and old.status in _UNDER_WAY:
             raise ActorError(
                 Code.FAILED_PRECONDITION,
                 "SAGA_RUNNING",
-                f"saga {old.id} is {old.status}; nothing was started, wait for its end",
+                f"saga {old.id} is {old.status}; nothing was started, wait until it has finished",
                 metadata={"saga": old.id},
             )
         progress = Progress(uuid7(), "running", self._names[0], 1, data=self._kept(data))
@@ -181,17 +190,17 @@ class Saga(Generic[S, D]):
         return progress.id
 
     def status(self, state: S) -> Status | None:
-        """How far the saga is; None before the first start."""
+        """Returns the saga's status, or None if no saga was ever started."""
         progress = self._load(state)
         return None if progress is None else progress.status
 
     def resume(self, ctx: Context[S]) -> None:
-        """Goes on with a failed saga, with its attempts counted anew. Raises `ActorError`
-        SAGA_NOT_FAILED if there is none.
+        """Resumes the compensation of a failed saga and resets its attempts. Raises `ActorError`
+        SAGA_NOT_FAILED if the saga has not failed.
         """
         progress = self._load(ctx.state)
         if progress is None or progress.status != "failed":
-            status = "not there" if progress is None else progress.status
+            status = "not started" if progress is None else progress.status
             raise ActorError(
                 Code.FAILED_PRECONDITION, "SAGA_NOT_FAILED", f"the saga is {status}, not failed"
             )
@@ -203,7 +212,7 @@ class Saga(Generic[S, D]):
         self._tell_watch(ctx, progress)
 
     async def turn(self, ctx: Context[S], argument: Any) -> None:
-        """Runs the step that is next: all that the coordinator's action does."""
+        """Runs the next step or compensation. The coordinator's action should only call this."""
         saga, turn, watch = _read_argument(argument)
         progress = self._load(ctx.state)
         if progress is None or progress.id != saga:
@@ -211,10 +220,10 @@ class Saga(Generic[S, D]):
         if progress.status not in _UNDER_WAY:
             return
         if progress.step not in self._places:
-            # Another version of the code is ahead, or the step was renamed.
+            # A newer version of the code added the step, or the step was renamed.
             ctx.log.error(
-                "saga %s stands at step %s, which this host does not know; it waits for one that "
-                "does. A step that was renamed says its old name in `formerly`",
+                "saga %s is at step %s, which this host does not define; waiting for a host that "
+                "does. If the step was renamed, list its old name in `formerly`",
                 progress.id,
                 progress.step,
             )
@@ -245,7 +254,7 @@ class Saga(Generic[S, D]):
             ctx._check_state()
         except (Exception, SystemExit) as error:
             if ctx.cancelled:
-                raise  # nobody takes the turn's result any more
+                raise  # the result of a cancelled turn is ignored
             ctx._undo_step(before)
             failed = self._failed(dataclasses.replace(progress, again=names.again()), error)
             ctx.log.warning("step %s of saga %s failed: %r", progress.step, progress.id, error)
@@ -271,25 +280,25 @@ class Saga(Generic[S, D]):
         self._save(ctx.state, progress)
 
     def _following(self, progress: Progress) -> str | None:
-        """The step after the present one, in the direction in which the saga goes."""
+        """Returns the next step to run or compensate, or None if there is none."""
         at = self._place(progress)
         if progress.status == "running":
             return self._names[at + 1] if at + 1 < len(self._names) else None
         return self._compensated_before(at)
 
     def _compensated_before(self, at: int) -> str | None:
-        """The last step before `at` that has something to take back."""
+        """Returns the last step before index `at` that has a compensation."""
         with_undo = [step.name for step in self._steps[:at] if step.compensate is not None]
         return with_undo[-1] if with_undo else None
 
     def _failed(self, progress: Progress, error: BaseException | None) -> Progress:
-        """Where a saga is after a failure of its present step; None stands for a turn that
-        vanished.
+        """Returns the progress after a failure of the current step. `error` is None for a lost
+        turn.
         """
         refused = _refuses(error)
         attempt = progress.attempt + 1
         given_up = attempt >= self._attempts
-        # Why the saga is taken back stays, unless a compensation is given up.
+        # Keep the error that caused the compensation, unless the compensation fails permanently.
         told = progress.status == "running" or given_up
         failed = dataclasses.replace(
             progress,
@@ -301,7 +310,7 @@ class Saga(Generic[S, D]):
             return dataclasses.replace(failed, status="failed") if given_up else failed
         if not refused and not given_up:
             return failed
-        # A refused step did nothing; one that was given up may have.
+        # A rejected step had no effect. A step that ran out of attempts may have had one.
         at = self._place(progress)
         back = self._compensated_before(at if refused else at + 1)
         failed = dataclasses.replace(failed, attempt=0, refused=0, again={})
@@ -319,11 +328,13 @@ class Saga(Generic[S, D]):
         self._tell_watch(ctx, progress)
 
     def _place(self, progress: Progress) -> int:
-        """Where the present step is among all."""
+        """Returns the index of the current step."""
         return self._places[progress.step]
 
     def _kept(self, data: Any) -> Any:
-        """Data as the JSON value that is kept. Raises `UnfitError` if it would not come back."""
+        """Encodes the data for storage. Raises `UnfitError` if it would not survive a
+        round trip.
+        """
         try:
             if self._data_type is None or isinstance(data, dict):
                 return loads(dumps_reply(data, self._data_type))
@@ -335,7 +346,7 @@ class Saga(Generic[S, D]):
             raise
 
     def _delay(self, attempt: int, error: BaseException) -> float:
-        """How long to wait before the next try, in seconds. The watch must not come first."""
+        """Returns the seconds until the next attempt, which must come before the watchdog call."""
         if attempt == 0:
             return 0.0
         asked = error.retry_after if isinstance(error, CallError) else 0.0
@@ -353,14 +364,14 @@ class Saga(Generic[S, D]):
 
 
 def _read_argument(argument: Any) -> tuple[str, int, int]:
-    """Id, turn and watch of the coordinator's argument, whatever type it has."""
+    """Returns the saga id, turn and watch from an argument that is a mapping or an object."""
     if isinstance(argument, Mapping):
         return argument.get("saga", ""), argument.get("turn", 0), argument.get("watch", 0)
     return argument.saga, argument.turn, argument.watch
 
 
 def _refuses(error: BaseException | None) -> bool:
-    """True if a step that failed so did nothing. Everything else leaves open what was done."""
+    """Returns whether the error proves that the step had no effect."""
     if not isinstance(error, CallError) or is_crash(error):
         return False
     if isinstance(error, ActorError):
@@ -371,7 +382,7 @@ def _refuses(error: BaseException | None) -> bool:
 def _described(progress: Progress, error: BaseException | None) -> SagaError:
     step = progress.step
     if error is None:
-        return SagaError(step, "TURN_VANISHED", "the turn timed out, or its hosts died")
+        return SagaError(step, "TURN_VANISHED", "the turn timed out, or its hosts crashed")
     if isinstance(error, CallError) and not error.crashed and error.reason not in _EXCEPTIONS:
         return SagaError(step, error.reason, error.message)
     # Coordinators often return their progress to callers, who must not see an exception's text.

@@ -1,7 +1,8 @@
-"""Which object of a state is which one of the state before, where a turn made new ones.
+"""Matches the objects in a new state with those in the old state, after a turn has replaced them
+with new instances.
 
-Only what is sure counts. What a newer version added to one thing would be wrong at another, which
-is worse than losing it.
+Only unambiguous matches count. Attaching unknown fields to the wrong object would be worse than
+losing them.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ from typing import Any
 
 from . import jsontext
 
-#: Names on the way from one object to the next one inside; None for a place in a list.
+#: The path from an object to a nested object. None represents any list index.
 Place = tuple[Any, ...]
 
-#: What names an object among others, if all have it and no two the same.
+#: Fields that identify an object in a list, if all objects have the field and its values are
+#: unique.
 _NAMES = ("id", "_id", "uuid", "key", "sku", "name")
 
 
@@ -24,16 +26,16 @@ _NAMES = ("id", "_id", "uuid", "key", "sku", "name")
 class Record:
     """An object in a state."""
 
-    #: The object itself, which also keeps its id from being used for another one; None in a set.
+    #: The object itself, or None for an item of a set. The reference prevents reuse of its `id()`.
     owner: Any
-    #: The object that holds it, maybe in lists and maps.
+    #: The enclosing object, ignoring any lists and maps in between.
     parent: Record | None
     place: Place
-    #: What this version of the code writes it as.
+    #: The object as this version of the code encodes it.
     known: dict[str, Any]
-    #: What is stored of it beyond that.
+    #: The stored fields that this version of the code does not declare.
     unknown: dict[str, Any] = field(default_factory=dict)
-    #: Whether there is such a thing in it, at any depth.
+    #: True if the object has unknown fields at any depth.
     carries: bool = False
 
 
@@ -42,8 +44,10 @@ _Pair = tuple[Record, Record]
 
 
 def recognise(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
-    """Which of `before` is which of `after`, as far as that is sure. All are in the same place, or
-    in lists there. `kept` has the ids of those that are recognised: the very same objects.
+    """Returns the unambiguous pairs of old and new objects.
+
+    All objects have the same path. `kept` holds the ids of records that were already matched by
+    object identity.
     """
     if None not in after[0].place:
         same = id(after[0]) not in kept and _is_changed(before[0], after[0])
@@ -66,7 +70,9 @@ def _are_named(records: list[Record], name: str) -> bool:
 
 
 def _equal(gone: list[Record], new: list[Record]) -> list[_Pair]:
-    """Those that say the same as before. Of several that are alike, nobody knows which is gone."""
+    """Pairs objects with equal content. Skips a group of equal objects whose size has changed,
+    because it is unknown which one was removed.
+    """
     groups: dict[bytes, tuple[list[Record], list[Record]]] = {}
     for side, records in enumerate((gone, new)):
         for one in records:
@@ -76,7 +82,7 @@ def _equal(gone: list[Record], new: list[Record]) -> list[_Pair]:
 
 
 def _alike(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
-    """Those that kept most of what they said, with something that no other one says."""
+    """Pairs objects that kept most of their values, including one that no other object has."""
     was, now = (Counter(mark for one in some for mark in _marks(one)) for some in (before, after))
     owners = {mark: one for one in before for mark in _marks(one) if was[mark] == 1}
     found = []
@@ -89,7 +95,8 @@ def _alike(before: list[Record], after: list[Record], kept: set[int]) -> list[_P
         origins = {id(owners[mark]): owners[mark] for mark in own}
         words = {id(owners[mark]) for mark in own if isinstance(one.known[mark[0]], str)}
         if len(before) == len(after) and words == {id(before[index])}:
-            # It is in its place: a number changed to what another one had.
+            # Its strings match the object at the same index, so ignore a number that happens to
+            # equal the old value of another object.
             origins = {id(before[index]): before[index]}
         if len(origins) == 1:
             (origin,) = origins.values()
@@ -107,8 +114,8 @@ def _marks(record: Record) -> list[tuple[str, Any]]:
 
 
 def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
-    """True for more than half of its members, or for half with the first, by which people name
-    things.
+    """Returns whether more than half of the fields are unchanged. Exactly half is enough if it
+    includes the first field, which usually identifies the object.
     """
     said = [name for name, item in before.items() if _says_something(item)]
     kept = [name for name in said if now.get(name) == before[name]]
@@ -116,8 +123,10 @@ def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
 
 
 def _is_changed(before: Record, now: Record) -> bool:
-    """True if an object that stands where another one stood is that one, changed. The state always
-    is; a member if anything in it is that not many things have.
+    """Returns whether `now` is a modified version of `before`, which had the same path.
+
+    This is always true for the root. A nested object must keep its id, if it has one, and at least
+    one distinctive value.
     """
     was, known = before.known, now.known
     if not now.place or was == known:
@@ -136,7 +145,7 @@ def _says_something(item: Any) -> bool:
 
 
 def _defaults(owner: Any) -> set[str]:
-    """Members that are as in any new object of the type."""
+    """Returns the fields that have their default value."""
     if dataclasses.is_dataclass(owner):
         usual = {one.name: one.default for one in dataclasses.fields(owner)}
     else:

@@ -1,4 +1,4 @@
-"""Calls that are made by the clock."""
+"""Manages schedules, which call actions at given times or intervals."""
 
 from __future__ import annotations
 
@@ -19,40 +19,42 @@ from .workflow import check_size, fill_target
 
 
 class Overlap(enum.IntEnum):
-    """What to do when an occurrence is due while the one before it still runs."""
+    """The policy for an occurrence that is due while the previous one is still running."""
 
-    #: It is missed.
+    #: Skips the occurrence and counts it as missed.
     SKIP = 1
-    #: It waits until the one before it ended; of several that wait, one is made up for.
+    #: Runs the occurrence after the previous one completes. If several are waiting, only one runs.
     QUEUE = 2
-    #: It goes into the actor's mailbox at once.
+    #: Adds the occurrence to the actor's mailbox immediately.
     ALLOW = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class When:
-    """When a schedule calls: exactly one of `at`, `delay`, `every`, `every_months` and `cron`."""
+    """When a schedule fires. Set exactly one of `at`, `delay`, `every`, `every_months`
+    and `cron`.
+    """
 
-    #: Once, at this time, which has a time zone.
+    #: Fires once at this time, which must have a time zone.
     at: datetime | None = None
-    #: Once, this much later than it was made: a timedelta or seconds.
+    #: Fires once, this long after the schedule is created: a timedelta or seconds.
     delay: timedelta | float | None = None
-    #: Again and again, at least 100 ms apart, counted from `starts_at` or from when it was made.
+    #: Fires at this interval (at least 100 ms), counted from `starts_at` or from creation.
     every: timedelta | float | None = None
-    #: Every so many calendar months, at the day and time of `starts_at` or of when it was made; a
-    #: month without that day has its last one.
+    #: Fires at this interval in calendar months, on the day and time of `starts_at` or of creation.
+    #: A shorter month uses its last day.
     every_months: int = 0
-    #: A cron line with five or six fields (seconds first), or one of @hourly, @daily, @weekly,
-    #: @monthly and @yearly.
+    #: A cron expression with five or six fields (seconds first), or one of @hourly, @daily,
+    #: @weekly, @monthly and @yearly.
     cron: str = ""
-    #: Cron and months: the time zone, as `Europe/Berlin` or a `ZoneInfo`; empty stands for UTC.
+    #: The time zone for `cron` and `every_months`, such as "Europe/Berlin". Default: UTC.
     time_zone: str | ZoneInfo = ""
-    #: Each occurrence is put off by up to this much.
+    #: The maximum random delay that is added to each occurrence.
     jitter: timedelta | float = 0.0
-    #: None stands for SKIP.
+    #: The overlap policy. Default: SKIP.
     overlap: Overlap | None = None
-    #: Occurrences that are later than this are missed and not made up for. None: until the next one
-    #: is due, and a single one is made up for however late.
+    #: How late an occurrence may start before it counts as missed. By default, it may start until
+    #: the next one is due, and a one-time schedule fires no matter how late.
     catch_up: timedelta | float | None = None
     #: No occurrence before this time.
     starts_at: datetime | None = None
@@ -62,7 +64,9 @@ class When:
     max_firings: int = 0
 
     def spec(self) -> pb.ScheduleSpec:
-        """It as it travels, without whom to call. Raises ValueError unless it says one time."""
+        """Converts the timing to protobuf, without a target. Raises ValueError unless exactly one
+        timing field is set.
+        """
         given = [self.at is not None, self.delay is not None, self.every is not None]
         if sum((*given, bool(self.every_months), bool(self.cron))) != 1:
             raise ValueError(
@@ -92,34 +96,35 @@ class When:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """A schedule as it stands."""
+    """A schedule's definition and current status."""
 
     name: str
     system: str
     target: ActorId
     action: str
-    #: A JSON value, or a protobuf message of a type that this process knows; None for none.
+    #: The call's argument: a JSON value, a protobuf message whose type is imported in this process,
+    #: or None.
     argument: Any
     metadata: Mapping[str, str]
     when: When
     paused: bool
-    #: Raised with each update.
+    #: A version number that increases with each update.
     generation: int
-    #: When it is due next, jitter included; None if it has ended.
+    #: The next due time, including jitter. None if the schedule has ended.
     next: datetime | None
     fired: int
     #: How many occurrences were missed: too late, paused, or skipped.
     missed: int
-    #: How many firings ended with an error of the call.
+    #: The number of firings whose call failed.
     failed: int
     last_fired: datetime | None
-    #: Why the newest firing failed; empty if it did not.
+    #: The error of the most recent firing, or empty if it succeeded.
     last_error: str
     created: datetime | None
 
 
 class Unary(Protocol):
-    """Makes a call that may be repeated freely; the client's."""
+    """The client's function for making a unary RPC with retries."""
 
     async def __call__(self, rpc: Any, request: Any, timeout: float | None) -> Any: ...
 
@@ -140,9 +145,10 @@ class Schedules:
         paused: bool = False,
         replace: bool = False,
     ) -> Schedule:
-        """Makes a schedule of a call, as `ref.remind(request)` without `await`. A name is made up
-        if there is none. Making one again that is the same changes nothing; with `replace` it takes
-        the place of one that has the name, and a delay counts from now.
+        """Creates a schedule for a call that is not awaited, such as `ref.remind(request)`.
+
+        A name is generated if none is given. Creating an identical schedule again has no effect.
+        With `replace`, an existing schedule of that name is replaced, and a `delay` starts again.
         """
         request = pb.CreateScheduleRequest(
             system=self._system,
@@ -158,8 +164,8 @@ class Schedules:
     async def update(
         self, name: str, call: Call[Any], when: When, *, if_generation: int = 0
     ) -> Schedule:
-        """Has a schedule make another call or at other times; it keeps its counters. With
-        `if_generation` only while it has that generation.
+        """Changes a schedule's call and timing, and keeps its counters. With `if_generation`, the
+        update succeeds only if the schedule still has that generation.
         """
         request = pb.UpdateScheduleRequest(
             system=self._system, name=name, spec=_spec(call, when), if_generation=if_generation
@@ -168,12 +174,12 @@ class Schedules:
         return _schedule(made.schedule)
 
     async def get(self, name: str) -> Schedule:
-        """A schedule as it stands."""
+        """Returns a schedule by name."""
         request = pb.GetScheduleRequest(system=self._system, name=name)
         return _schedule((await self._unary(SchedulesService.GET_SCHEDULE, request, None)).schedule)
 
     async def list(self, prefix: str = "") -> AsyncIterator[Schedule]:
-        """The schedules whose names begin with `prefix`, by name."""
+        """Yields the schedules whose names begin with `prefix`, ordered by name."""
         request = pb.ListSchedulesRequest(system=self._system, name_prefix=prefix)
         while True:
             page = await self._unary(SchedulesService.LIST_SCHEDULES, request, None)
@@ -184,28 +190,28 @@ class Schedules:
             request.page_token = page.next_page_token
 
     async def pause(self, name: str) -> Schedule:
-        """Keeps a schedule from firing until it is resumed."""
+        """Pauses a schedule until it is resumed."""
         request = pb.PauseScheduleRequest(system=self._system, name=name)
         return _schedule(
             (await self._unary(SchedulesService.PAUSE_SCHEDULE, request, None)).schedule
         )
 
     async def resume(self, name: str) -> Schedule:
-        """Lets a schedule fire again; what was due meanwhile counts as missed."""
+        """Resumes a schedule. Occurrences that were due during the pause count as missed."""
         request = pb.ResumeScheduleRequest(system=self._system, name=name)
         return _schedule(
             (await self._unary(SchedulesService.RESUME_SCHEDULE, request, None)).schedule
         )
 
     async def trigger(self, name: str) -> Schedule:
-        """Fires a schedule now, beside its own times; a paused one too."""
+        """Fires a schedule immediately, in addition to its regular times, even if it is paused."""
         request = pb.TriggerScheduleRequest(system=self._system, name=name, request_id=uuid7())
         return _schedule(
             (await self._unary(SchedulesService.TRIGGER_SCHEDULE, request, None)).schedule
         )
 
     async def delete(self, name: str) -> None:
-        """Deletes a schedule. An occurrence that was handed to its actor still runs."""
+        """Deletes a schedule. An occurrence that was already delivered to its actor still runs."""
         request = pb.DeleteScheduleRequest(system=self._system, name=name, request_id=uuid7())
         await self._unary(SchedulesService.DELETE_SCHEDULE, request, None)
 
@@ -217,7 +223,9 @@ class Schedules:
         count: int = 5,
         after: datetime | None = None,
     ) -> Sequence[datetime]:
-        """When a schedule would fire, from `after` or now on, without making it."""
+        """Returns the times at which a schedule would fire, without creating it. The times start at
+        `after`, by default the current time.
+        """
         spec = when.spec() if call is None else _spec(call, when)
         request = pb.PreviewScheduleRequest(spec=spec, count=count, after_ms=to_millis(after))
         answer = await self._unary(SchedulesService.PREVIEW_SCHEDULE, request, None)
@@ -228,7 +236,9 @@ def _spec(call: Call[Any], when: When) -> pb.ScheduleSpec:
     given = call.describe().options
     for option in ("timeout", "idempotency_key"):
         if option in given:
-            raise ValueError(f"a scheduled call has no {option}: nobody waits for its reply")
+            raise ValueError(
+                f"a scheduled call cannot have the option {option}, because it is a one-way call"
+            )
     spec = when.spec()
     fill_target(spec.target, call.target)
     spec.action = call.action.name

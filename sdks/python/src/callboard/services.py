@@ -1,4 +1,4 @@
-"""Plain gRPC calls of any service, by the methods in generated `_rpc` modules."""
+"""A plain gRPC client for any service, using the methods in generated `_rpc` modules."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from .rpcstatus import call_error
 from .telemetry import with_active_trace
 from .transport import Nodes
 
-#: A header holds ASCII only; the rest of a key or system is percent-encoded.
+#: Headers allow only ASCII, so other characters in a key or system are percent-encoded.
 _UNESCAPED = string.punctuation.replace("%", "")
 
 
 class ServiceClient:
-    """Calls `package.Service/Method` at a node, or at any other gRPC server. Use it as
-    `async with ServiceClient() as client`; the settings are those of `Client`.
+    """Calls `package.Service/Method` on a node or any other gRPC server. Use it as
+    `async with ServiceClient() as client`. The options are the same as for `Client`.
 
-    A call is made once. If its node cannot answer, the next call goes to another one.
+    Calls are not retried. If a node is unavailable, the next call goes to another node.
     """
 
     def __init__(
@@ -66,11 +66,12 @@ class ServiceClient:
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> Rep:
-        """Calls a unary method. `key` names the actor if no field of the request does, `metadata`
-        are more headers. Raises `CallError`.
+        """Calls a unary method. Raises `CallError`.
+
+        `key` is the actor's key, if the request has no key field. `metadata` adds headers.
         """
         if isinstance(method, StreamRpc):
-            raise TypeError(f"{method.path} answers a stream: use stream()")
+            raise TypeError(f"{method.path} is a streaming method: use stream()")
         with self._channel(method, request) as channel:
             reply: Rep = await method.unary(channel)(
                 request,
@@ -88,8 +89,8 @@ class ServiceClient:
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> AsyncGenerator[Rep, None]:
-        """Calls a method that answers a stream, as `call` does but without a timeout by default.
-        Closing the generator cancels the call.
+        """Calls a server-streaming method. Like `call`, but has no default timeout. Closing the
+        generator cancels the call.
         """
         with self._channel(method, request) as channel:
             headers = self._headers(key, metadata)
@@ -110,7 +111,9 @@ class ServiceClient:
         headers = {"callboard-system": self._system, **dict(self._access.metadata())}
         for name, value in with_active_trace(more).items():
             if not (value.isascii() and value.isprintable()):
-                raise ValueError(f"metadata {name!r}: gRPC takes printable ASCII only; encode it")
+                raise ValueError(
+                    f"metadata {name!r}: gRPC allows only printable ASCII; encode the value"
+                )
             headers[name.lower()] = value
         if key is not None:
             headers["callboard-actor-key"] = quote(key, safe=_UNESCAPED)
@@ -118,8 +121,8 @@ class ServiceClient:
 
     @contextmanager
     def _channel(self, method: Rpc[Req, Rep], request: Req) -> Iterator[grpc.aio.Channel]:
-        """The channel for one call, whose failure becomes a `CallError`."""
-        # gRPC would send another message's bytes, or log the mistake and send none.
+        """Provides the channel for one call, and converts gRPC errors to `CallError`."""
+        # Given the wrong type, gRPC would send its bytes anyway, or log an error and send nothing.
         if not isinstance(request, method.request):
             wanted, given = method.request.__name__, type(request).__name__
             raise TypeError(f"{method.path} takes {wanted}, not {given}")

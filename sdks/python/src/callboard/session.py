@@ -1,4 +1,4 @@
-"""One session of a host with a node: handshake, frames in, batched frames out."""
+"""A host's session with one node: the handshake, incoming frames and batched outgoing frames."""
 
 from __future__ import annotations
 
@@ -35,18 +35,18 @@ PROTOCOL_MAJOR = 1
 PROTOCOL_MINOR = 0
 HANDSHAKE_SECONDS = 10.0
 
-#: With them a node turns a host away; connecting again does not help by itself.
+#: The error reasons with which a node rejects a host. Reconnecting alone does not fix them.
 _REFUSALS = ("PROTOCOL_VERSION", "UNAUTHENTICATED", "PERMISSION_DENIED")
 
 
 @dataclass(frozen=True)
 class Offer:
-    """What a host brings to each of its sessions."""
+    """The host's settings and actor types, which all of its sessions share."""
 
     system: str
     definitions: tuple[ActorDef[Any], ...]
     instance_id: str
-    #: How many turns the host takes at a time, over all sessions.
+    #: The maximum number of turns in flight, across all sessions.
     credits: int
     #: In seconds.
     drain_timeout: float
@@ -54,7 +54,7 @@ class Offer:
     labels: Mapping[str, str] = field(default_factory=dict)
 
     def hello(self, credits: int) -> Hello:
-        """The first frame of a session that takes this many turns at a time."""
+        """Returns the first frame of a session with this many credits."""
         return Hello(
             protocol_major=PROTOCOL_MAJOR,
             protocol_minor=PROTOCOL_MINOR,
@@ -67,7 +67,7 @@ class Offer:
         )
 
     def register(self) -> Register:
-        """The actor types, with the descriptors of their messages."""
+        """Returns the frame that registers the actor types and their descriptors."""
         return Register(
             register_id=1,
             system=self.system,
@@ -77,24 +77,24 @@ class Offer:
 
 
 class SessionEnded(Exception):
-    """The session is over; the message says why."""
+    """The session has ended. The message gives the reason."""
 
 
 class Owner(Protocol):
-    """Who opens the sessions with one node."""
+    """The owner of the sessions with one node."""
 
     #: host:port of the node.
     address: str
 
     def welcomed(self, session: Session, welcome: Welcome) -> bool:
-        """The node answered Hello. False ends the session before it offers anything."""
+        """Handles the node's Welcome. Returning False ends the session before it registers."""
 
     def topology(self, topology: Topology) -> None:
-        """The nodes of the cluster changed."""
+        """Handles an update of the cluster's membership."""
 
 
 class Session:
-    """One stream. `run` ends when the stream does; the host then opens the next session."""
+    """One stream to a node. `run` returns when the stream ends, and the host then reconnects."""
 
     def __init__(self, offer: Offer, executor: Executor, owner: Owner, credits: int) -> None:
         self._offer = offer
@@ -109,13 +109,13 @@ class Session:
         self.state_bytes_max = 0
         self.message_bytes_max = 0
         self.protocol_minor = 0
-        #: True once the node greeted the host; from then on it is told when the host leaves.
+        #: True after the node's Welcome. From then on, the host must drain before it disconnects.
         self.welcomed = False
-        #: True if the node is served over another session.
+        #: True if another session already serves this node.
         self.superfluous = False
-        #: Set once the node took the actor types.
+        #: Set once the node has accepted the actor types.
         self.registered = asyncio.Event()
-        #: Set once the node said that it leaves, so that the host opens another session.
+        #: Set once the node has announced its shutdown, so that the host opens another session.
         self.leaving = asyncio.Event()
 
     @property
@@ -124,21 +124,21 @@ class Session:
         return self._owner.address
 
     def frame(self, size: int) -> HostFrame | None:
-        """A new frame in the outgoing batch; None if the session is broken."""
+        """Adds a frame to the outgoing batch. Returns None if the session is broken."""
         if self._broken:
             return None
         return self._outbox.batch(size).frames.add()
 
     def set_credits(self, credits: int) -> None:
-        """Sets how many turns may come at a time."""
+        """Sets how many turns the node may have in flight."""
         frame = self.frame(8) if credits != self._credits else None
         if frame is not None:
             self._credits = credits
             frame.credit.turns = credits
 
     async def run(self) -> None:
-        """Serves until the stream ends. Raises `HostError` if the node refused the host, else
-        `SessionEnded`.
+        """Serves turns until the stream ends. Raises `HostError` if the node rejected the host, and
+        `SessionEnded` otherwise.
         """
         channel: grpc.aio.Channel | None = None
         pump: asyncio.Task[None] | None = None
@@ -151,8 +151,8 @@ class Session:
                 response = await call.read()
                 if response is grpc.aio.EOF:
                     raise SessionEnded("the node closed the session")
-                if response is None:  # what grpc answers for bytes that it cannot decode
-                    raise SessionEnded("the node sent bytes that are no message")
+                if response is None:  # gRPC returns None for bytes that it cannot decode
+                    raise SessionEnded("the node sent a message that cannot be decoded")
                 for frame in response.frames:
                     self._take(frame)
         except grpc.aio.AioRpcError as error:
@@ -171,11 +171,11 @@ class Session:
                 await channel.close()
 
     def _open(self) -> tuple[grpc.aio.Channel, Any]:
-        """A channel to the node, and what the host says of itself."""
+        """Returns a channel to the node and the authentication metadata."""
         access = self._offer.access
         try:
             access.check_clear(self._owner.address)
-        except ValueError as error:  # only one that a node told, and there may be better ones
+        except ValueError as error:  # a discovered address; others may still work
             raise SessionEnded(str(error)) from error
         try:
             metadata = access.metadata()
@@ -192,7 +192,7 @@ class Session:
         await call.done_writing()
 
     async def drain(self, permanent: bool) -> None:
-        """Asks for no more turns, and returns when the last one is answered and sent."""
+        """Asks the node to stop sending turns, and waits until all turns have completed."""
         frame = self.frame(8)
         if frame is None:
             return
@@ -201,8 +201,8 @@ class Session:
         await self._turns.idle()
 
     def finish(self) -> None:
-        """Sends what is left, and ends this side of the stream. `run` returns when the node ends
-        the other side.
+        """Flushes the remaining frames and half-closes the stream. `run` returns when the node
+        closes its side.
         """
         self._outbox.close()
 
@@ -219,7 +219,7 @@ class Session:
         self._welcome(frames[0].welcome)
         if not self._owner.welcomed(self, frames[0].welcome):
             self.superfluous = True
-            raise SessionEnded("the node is served over another session")
+            raise SessionEnded("another session already serves this node")
         self.welcomed = True
         register = self._offer.register()
         features.check_types(register, self.protocol_minor)
@@ -231,7 +231,7 @@ class Session:
         if welcome.protocol_major != PROTOCOL_MAJOR:
             raise HostError(
                 f"the node ({welcome.server_version}) speaks protocol {welcome.protocol_major}, "
-                f"this SDK ({VERSION}) speaks {PROTOCOL_MAJOR}: use versions that belong together"
+                f"this SDK ({VERSION}) speaks {PROTOCOL_MAJOR}: use compatible versions"
             )
         self.protocol_minor = welcome.protocol_minor
         limits = welcome.limits
@@ -245,7 +245,7 @@ class Session:
         kind = frame.WhichOneof("frame")
         if kind == "run":
             if frame.run.HasField("state_token"):
-                # This host announced no state cache, so it holds none; the run comes again in full.
+                # This host has no state cache, so ask the node to resend the run with the state.
                 missing = self._outbox.batch(16).frames.add().state_missing
                 missing.turn_id = frame.run.turns[0].turn_id if frame.run.turns else 0
             else:
@@ -269,8 +269,7 @@ class Session:
             self.leaving.set()
         elif kind == "topology":
             self._owner.topology(frame.topology)
-        # Frames of later minor versions, and those that only concern hosts with a state cache, are
-        # ignored.
+        # Ignore frames of newer minor versions, and frames for hosts with a state cache.
 
 
 def _ended(error: grpc.aio.AioRpcError) -> Exception:

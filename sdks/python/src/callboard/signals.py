@@ -1,4 +1,4 @@
-"""Signals that end a program, heard beside whoever else listens to them."""
+"""Handles SIGTERM and SIGINT without displacing existing handlers."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ ENDING = (signal.SIGTERM, signal.SIGINT)
 
 @contextmanager
 def heard(stop: Callable[[WebServers], None]) -> Iterator[None]:
-    """Calls `stop` on the running loop at the first SIGTERM or SIGINT, with the servers that listen
-    then. Handlers that were there before, such as a web server's, are called too. A second signal
-    goes to them alone, or ends the process where there are none. Only for the main thread.
+    """Calls `stop` on the running loop at the first SIGTERM or SIGINT. Main thread only.
+
+    `stop` receives the web servers that were listening at that moment. Existing handlers, such as a
+    web server's, are called too. A second signal goes only to those handlers, or ends the process
+    if there are none.
     """
     loop = asyncio.get_running_loop()
     process = os.getpid()
@@ -36,14 +38,14 @@ def heard(stop: Callable[[WebServers], None]) -> Iterator[None]:
 
     def on_signal(number: int, frame: FrameType | None) -> None:
         if os.getpid() != process:
-            # A worker that was forked: its signals are its own, and end it as if we were not here.
+            # This is a forked worker, which inherited the handler. Apply the default action.
             signal.signal(number, signal.SIG_DFL)
             signal.raise_signal(number)
             return
         restore()
         old: Any = before[signal.Signals(number)]
         if first.acquire(blocking=False):
-            # The servers are listed now, before the other handler closes their sockets.
+            # List the servers before the other handler closes their sockets.
             loop.call_soon_threadsafe(stop, WebServers(_listens(old)))
         if _listens(old):
             old(number, frame)
@@ -59,7 +61,9 @@ def heard(stop: Callable[[WebServers], None]) -> Iterator[None]:
 
 
 def _listens(handler: Any) -> bool:
-    """False for what Python does by itself: it would end what is to be drained."""
+    """Returns whether the application installed this handler. The default handlers of Python and
+    asyncio do not count, because they would stop the host before it drains.
+    """
     if not callable(handler) or handler is signal.default_int_handler:
         return False
     bound = handler.func if isinstance(handler, functools.partial) else handler

@@ -1,29 +1,29 @@
-"""Exceptions as text, for the operators of a node."""
+"""Formats stack traces to send to the node."""
 
 from __future__ import annotations
 
 import re
 import traceback
 
-#: What a node keeps of a stack trace.
+#: The size at which a node truncates a stack trace.
 TRACE_BYTES_MAX = 8 * 1024
-#: Of a chain that is too long for it, the first cause and the last exceptions are shown.
+#: The number of chained exceptions kept in an oversized trace: the root cause and the last ones.
 EXCEPTIONS_MAX = 6
 CUT = b"[...]\n"
 
 _NEXT_EXCEPTION = re.compile(rb"^(?=The above exception was|During handling of the above)", re.M)
-#: Frames are indented, and the message behind them is not.
+#: Matches the frames of a traceback, which are indented, unlike the message after them.
 _FRAMES = re.compile(rb"^Traceback \(most recent call last\):\n(?: .*\n)*", re.M)
 
 
 def stack_trace(error: BaseException) -> str:
-    """The traceback as Python prints it. Where that is more than a node keeps, each exception of
-    the chain keeps its innermost frames and the beginning of its message.
+    """Formats a traceback as Python does. If it is too long for the node, keeps the innermost
+    frames and the start of the message of each chained exception.
     """
     try:
-        # No protobuf string holds lone surrogates.
+        # Protobuf strings cannot contain lone surrogates.
         text = "".join(traceback.format_exception(error)).encode("utf-8", "backslashreplace")
-    except Exception:  # attributes of an exception are the user's code; the turn has its answer
+    except Exception:  # formatting runs application code, which must not fail the turn
         return ""
     if len(text) > TRACE_BYTES_MAX:
         parts = _NEXT_EXCEPTION.split(text)

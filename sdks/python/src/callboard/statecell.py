@@ -1,6 +1,4 @@
-"""The state of an actor between the store and its actions: read before an action runs, written only
-if it can be read again as it is.
-"""
+"""Holds an actor's state during a run: decodes it for actions, and encodes and verifies changes."""
 
 from __future__ import annotations
 
@@ -15,8 +13,8 @@ S = TypeVar("S")
 
 
 class StateCell(Generic[S]):
-    """The state of one actor through a run of turns: decoded before its first action, encoded once
-    per turn that used it.
+    """The state of one actor during a run. It is decoded before the first action, and encoded once
+    for each turn that uses it.
     """
 
     __slots__ = (
@@ -36,24 +34,25 @@ class StateCell(Generic[S]):
     def __init__(self, form: StateForm[S], stored: Payload | None) -> None:
         """Raises `StateError` if the stored state cannot be read."""
         self._form = form
-        #: What is stored, in the present shape; None if nothing is.
+        #: The stored state, migrated to the current version. None if there is none.
         self._payload: Payload | None = None
-        #: What was read of it and nobody had yet, with the bytes that it is written as, if known.
+        #: A decoded state that no turn has used yet, and its encoding if known.
         self._spare: tuple[S, bytes | None] | None = None
-        #: The same of a turn that was not committed yet.
+        #: The decoded copy and the encoding of the current turn's state, until `keep` is called.
         self._again: tuple[S, bytes] | None = None
         if stored is not None:
             self._payload = form.current(stored)
             self._spare = (form.read(self._payload), None)
-        #: What an actor without a state began with. Somebody may have had an answer from it.
+        #: The encoded initial state of a new actor. It is reused because a reply may already depend
+        #: on it.
         self._first: bytes | None = None
         self._loaded = False
-        #: What the state was written as before the turn.
+        #: The encoding of the state before the turn, for detecting changes.
         self._base: bytes | None = None
         self._unknown: Unknown | None = None
-        #: Makes the state of an actor that has none; set before each turn.
+        #: The factory for the initial state. Set before each turn.
         self.initial: Any = None
-        #: True for a turn that changes nothing; set before each turn.
+        #: True for a read-only turn. Set before each turn.
         self.reading = False
         self.value: S
 
@@ -63,7 +62,7 @@ class StateCell(Generic[S]):
             self._form.check(self._payload)
 
     def get(self) -> S:
-        """The state to work on."""
+        """Returns the state, decoding it on first use."""
         if not self._loaded:
             self._load()
         return self.value
@@ -85,7 +84,7 @@ class StateCell(Generic[S]):
         self._loaded = True
 
     def _begin(self) -> None:
-        """The state of an actor that has none, the same for all turns of the run."""
+        """Loads the initial state, which is the same for all turns of the run."""
         if self._first is not None:
             self.value = self._form.decode(self._form.payload(self._first))
             return
@@ -94,36 +93,36 @@ class StateCell(Generic[S]):
             self._first = self._form.encode(self.value)
             self._form.again(self.value, self._first)
         except Exception:
-            self._first = None  # the action may complete it; what is wrong comes out at its end
+            self._first = None  # the action may still make it valid; it is checked afterwards
 
     def _beginning(self) -> bytes | None:
-        """What is stored of an actor that has no state after a turn that did not look at it."""
+        """Returns the initial state to store after a turn that did not access the state."""
         if self._first is None:
             try:
                 self._begin()
             except Exception:
-                return None  # it needs an action that gives it a state; this one did not ask
+                return None  # no valid initial state, but this action did not need one
         return self._first
 
     def _remember(self, stored: Payload, base: bytes | None) -> None:
-        """Keeps what the turn's changes are found by."""
+        """Records the baseline for detecting changes, and the state's unknown fields."""
         self._unknown = None
         try:
             self._base = base if base is not None else self._form.encode(self.value)
         except Exception:
-            self._base = None  # stored by an earlier version of the SDK, which refused less
+            self._base = None  # stored by an older SDK version, which was less strict
             return
         if self._base != stored.data and stored.content_type == JSON:
             self._unknown = Unknown.of(self.value, stored.data, self._base)
 
     def discard(self) -> None:
-        """Forgets what the turn did."""
+        """Discards the turn's changes."""
         self._loaded = False
         self._again = None
 
     def changed(self) -> bytes | None:
-        """The encoded state if it is to be stored, else None. Raises TypeError if it would not be
-        read again as it is.
+        """Returns the encoded state if it must be stored, or else None. Raises TypeError if it
+        would not survive a round trip.
         """
         if not self._loaded:
             return self._beginning() if self._payload is None else None
@@ -140,26 +139,24 @@ class StateCell(Generic[S]):
         return self._payload
 
     def written(self) -> str | None:
-        """Where the turn changed the state, as a path; None if it did not."""
+        """Returns the path of the turn's first change to the state, or None."""
         stored = self._stored() if self._loaded else None
         return None if stored is None else self._form.written(self.value, stored)
 
     def copy(self) -> S:
-        """The state after the newest turn, for whoever has no turn any more."""
+        """Returns a copy of the latest state, for a task that outlives its turn."""
         stored = self._stored()
         made: S = self.initial() if stored is None else self._form.read(stored)
         return made
 
     def keep(self, data: bytes) -> Payload:
-        """Makes the changed state the one that the next turn starts from, and answers it as it is
-        stored.
-        """
+        """Makes `data` the state for the next turn, and returns the payload to store."""
         stored = self._form.payload(data)
         self._payload = Payload(
             content_type=self._form.codec.content_type, type_url=stored.type_url, data=data
         )
         if self._again is not None or self._unknown is not None:
-            # The next turn gets what it would get if it came later: what was read again.
+            # Give the next turn the decoded copy, exactly as if it had run in a later run.
             self._spare, self._again, self._loaded = self._again, None, False
         self._base = data
         return stored

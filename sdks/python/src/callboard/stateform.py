@@ -1,4 +1,4 @@
-"""How the states of a type are stored: versions, migrations, and checks that nothing is lost."""
+"""Encodes and decodes stored states, with versioning, migrations and round-trip checks."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from .unknown import Unknown
 
 S = TypeVar("S")
 
-#: Brings a state of an earlier version into the present shape.
+#: Converts a state from an earlier version to the current one.
 Migrate = Callable[[Any, int], Any]
-#: The same from the bytes as they were stored.
+#: Like `Migrate`, but takes the raw stored bytes.
 MigrateBytes = Callable[[bytes, int], Any]
 
 _VERSION = re.compile(r";\s*version=(\d+)")
 
 
 def state_version(stored: Payload) -> int:
-    """The version that a stored state says it has; 0 for none."""
+    """Returns the version in a stored state's content type, or 0 if it has none."""
     found = _VERSION.search(stored.content_type)
     return int(found[1]) if found else 0
 
@@ -36,7 +36,7 @@ class StateError(PayloadError):
 
 
 class StateForm(Generic[S]):
-    """How the states of a type are stored."""
+    """Wraps a type's state codec with versioning, migration and round-trip checks."""
 
     def __init__(
         self,
@@ -49,17 +49,17 @@ class StateForm(Generic[S]):
         self._version = version
         self._migrate = migrate
         self._migrate_bytes = migrate_bytes
-        #: That of the states that are written.
+        #: The content type of stored states, including the version.
         self.content_type = codec.content_type + (f"; version={version}" if version else "")
         self._encode: Callable[[S], bytes] = getattr(codec, "encode_exactly", codec.encode)
-        #: JSON without types comes back as it was; whatever else users bring is tried.
+        #: Untyped JSON and protobuf always survive a round trip. Other states must be verified.
         kind = getattr(codec, "value_type", codec)
         self._tried = kind not in (None, Any, dict) and codec.content_type != PROTOBUF
-        #: Whether there may be something in it of which nobody said the type.
+        #: Whether the state type has untyped Pydantic fields. Computed lazily.
         self._unsaid: bool | None = None
 
     def current(self, payload: Payload) -> Payload:
-        """A stored state in the shape of the present version. Raises `StateError`."""
+        """Migrates a stored state to the current version. Raises `StateError`."""
         version = state_version(payload)
         if version > self._version:
             raise StateError(
@@ -68,7 +68,7 @@ class StateForm(Generic[S]):
             )
         content = media_type(payload.content_type)
         if version < self._version:
-            # With both, JSON goes to migrate: such a type was JSON before it was a message.
+            # If both exist, JSON goes to `migrate`: the type changed from JSON to protobuf.
             if self._migrate_bytes is not None and (content != JSON or self._migrate is None):
                 return self._from_bytes(self._migrate_bytes, payload, version)
             self._require_fit(payload, f"it has version {version}")
@@ -82,8 +82,8 @@ class StateForm(Generic[S]):
         return now
 
     def _need_no_migrate(self, payload: Payload, version: int) -> None:
-        """Refuses a state with members that are gone or renamed since. The next turn would store it
-        as one of this version, which no `migrate` that is written later would see.
+        """Rejects an old state with removed or renamed fields. Otherwise the next turn would store
+        it with the current version, and a `migrate` added later would never see it.
         """
         value = self.read(payload)
         try:
@@ -123,12 +123,12 @@ class StateForm(Generic[S]):
                 return Payload(content_type=codec.content_type, type_url=codec.type_url, data=new)
             if isinstance(new, Message) or new is not None:
                 return any_payload(new)
-            raise TypeError("it answered None; return the new state")
+            raise TypeError("it returned None; return the new state")
         except Exception as error:
             raise StateError(f"{failure}: {type(error).__name__}: {error}") from error
 
     def _fit(self, payload: Payload) -> Fit | None:
-        """None unless the payload would be parsed as the state's message."""
+        """Compares a payload with the state's protobuf schema. Returns None for other payloads."""
         message_type = getattr(self.codec, "message_type", None)
         if message_type is None or media_type(payload.content_type) != PROTOBUF:
             return None
@@ -145,14 +145,14 @@ class StateForm(Generic[S]):
             )
 
     def check(self, current: Payload) -> None:
-        """Raises `StateError` if a state in its present shape has data that this version would
-        misread or ignore. Turns keep unknown fields, because a newer host may have added them.
+        """Raises `StateError` if a migrated state has data that this version would misread or
+        ignore. Turns are more lenient: they keep unknown fields, which a newer host may have added.
         """
         self._require_fit(current, "it was written with another schema")
         fit = self._fit(current)
         names = set(fit.unknown if fit is not None else self._unknown_in_json(current))
         if names:
-            cure = "drop it there" if fit is None else "reserve its number"
+            cure = "drop it in the migration" if fit is None else "reserve its number"
             raise StateError(
                 f"it has fields that this code does not read: {', '.join(sorted(names))}; for a "
                 f"renamed field raise state_version and write a migration, for a removed one {cure}"
@@ -171,18 +171,18 @@ class StateForm(Generic[S]):
         return names if unknown is None else [*names, *unknown.names()]
 
     def read(self, payload: Payload) -> S:
-        """The value of a state in its present shape. Raises `StateError`."""
+        """Decodes a state that is already migrated. Raises `StateError`."""
         try:
             return self.codec.decode(payload)
         except Exception as error:
             raise StateError(str(error) or type(error).__name__) from error
 
     def decode(self, payload: Payload) -> S:
-        """The value of a stored state. Raises `StateError`."""
+        """Migrates and decodes a stored state. Raises `StateError`."""
         return self.read(self.current(payload))
 
     def encode(self, value: S) -> bytes:
-        """The bytes of a state. Raises `UnfitError`, or what the codec raises."""
+        """Encodes a state. Raises `UnfitError` or the codec's own error."""
         try:
             return self._encode(value)
         except UnfitError as error:
@@ -192,8 +192,8 @@ class StateForm(Generic[S]):
             raise jsontext.endless().within("state") from error
 
     def again(self, value: S, data: bytes) -> S | None:
-        """What is read from the bytes of a state; None where that need not be tried. Raises
-        `UnfitError` if it is not the same.
+        """Decodes `data` and raises `UnfitError` unless it equals `value`. Returns the decoded
+        copy, or None if this type needs no check.
         """
         if not self._tried:
             return None
@@ -208,7 +208,7 @@ class StateForm(Generic[S]):
             raise refused.within("state") from error
         found = jsonrecords.difference(value, back)
         if found is None:
-            if self._unsaid is None:  # only now are all types known that it names
+            if self._unsaid is None:  # forward references are resolvable only at this point
                 self._unsaid = jsonunsaid.holds(getattr(codec, "value_type", None))
             try:
                 if self._unsaid:
@@ -222,8 +222,8 @@ class StateForm(Generic[S]):
         raise UnfitError(how).within(f"state{path}")
 
     def written(self, value: S, stored: Payload) -> str | None:
-        """Where a value differs from the stored state that it was read from, as a path; None if it
-        does not.
+        """Returns the path of the first difference between a value and the stored
+        state, or None.
         """
         try:
             new = self.encode(value)
@@ -232,9 +232,9 @@ class StateForm(Generic[S]):
             before = self.read(stored)
             old = self.encode(before)
         except Exception:
-            return None  # it holds what could not be stored; perhaps an earlier version did
+            return None  # not encodable; an older SDK version may have stored it
         return reading.written(before, value, old, new, self.codec.content_type == JSON)
 
     def payload(self, data: bytes) -> Payload:
-        """The bytes of a state as they are stored."""
+        """Wraps an encoded state in a payload with the current version."""
         return Payload(content_type=self.content_type, type_url=self.codec.type_url, data=data)

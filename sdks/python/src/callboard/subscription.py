@@ -1,4 +1,4 @@
-"""What is said on channels, heard and said from outside."""
+"""Channel subscriptions for clients."""
 
 from __future__ import annotations
 
@@ -24,43 +24,45 @@ from .transport import ServerStream
 
 @dataclass(frozen=True, slots=True)
 class Published:
-    """A message was said on a channel."""
+    """The result of publishing a message."""
 
     request_id: str
-    #: How many actor types listen to the channel.
+    #: The number of actor types that subscribe to the channel.
     types: int
 
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What was said on a channel."""
+    """A message received from a channel."""
 
     channel: str
-    #: Names the message; the same if it comes twice.
+    #: The message's id, which is the same if it is delivered twice.
     id: str
-    #: A JSON value, a protobuf message of a type that this process knows, bytes of any other
+    #: A JSON value, a protobuf message whose type is imported in this process, bytes for any other
     #: content, or None.
     message: Any
     metadata: dict[str, str]
-    #: The actor that said it; None for messages from outside.
+    #: The actor that published the message, or None if a client did.
     source: ActorId | None
     published_at: datetime
 
 
 @dataclass(frozen=True, slots=True)
 class Missed:
-    """Messages were lost to this subscriber, because it was too slow or away for too long."""
+    """Reports that messages were lost, because the subscriber was too slow or disconnected for too
+    long.
+    """
 
-    #: How many; 0 if that is not known.
+    #: The number of lost messages, or 0 if unknown.
     messages: int
 
 
 class Subscription:
-    """What is said on channels from now on: `async with client.subscribe("news") as news`, then
-    `async for item in news`. Each message comes at least once, and a `Missed` where some did not.
+    """A stream of new channel messages: `async with client.subscribe("news") as news`, then `async
+    for item in news`. Each message arrives at least once, or a `Missed` item marks the gap.
 
-    When the stream breaks it is opened again where it ended, at another node if need be; only what
-    no retry can help is raised, as `CallError`.
+    If the stream breaks, the subscription reconnects and resumes, on another node if necessary.
+    Errors that cannot be retried are raised as `CallError`.
     """
 
     def __init__(
@@ -81,13 +83,13 @@ class Subscription:
 
     @property
     def resume_token(self) -> str:
-        """Where the subscription is; another one that begins with it goes on from here. Empty until
-        the node has answered.
+        """The current position. Pass it to `subscribe` to continue from here. Empty until the node
+        has responded.
         """
         return self._request.resume_token
 
     async def __aenter__(self) -> Subscription:
-        """Returns when the subscription holds: whatever is said from then on is heard."""
+        """Waits until the subscription is established, so that no later message is missed."""
         self._first = await self._next(wanted=False)
         return self
 
@@ -117,7 +119,9 @@ class Subscription:
         self._drop()
 
     async def _next(self, wanted: bool) -> Message | Missed | None:
-        """The next item; None once the subscription is closed, or holds and no item is wanted."""
+        """Returns the next item, or None once closed. If `wanted` is false, returns after the first
+        response even if it has no item.
+        """
         while not self._closed:
             try:
                 if self._stream is None:
@@ -160,7 +164,7 @@ def _body(message: ChannelMessage) -> Any:
     match message.WhichOneof("body"):
         case "json_text":
             return jsonvalue.loads(message.json_text.encode())
-        case "json":  # A node of an older version has no text.
+        case "json":  # Older nodes do not support json_text.
             return struct_value(message.json)
         case _:
             return any_value(message.payload)

@@ -1,6 +1,6 @@
-"""Joins the OpenTelemetry set-up of the program, if it has one.
+"""Integrates with OpenTelemetry if the application uses it.
 
-A program that has one has imported the API. Others pay a look into `sys.modules`, and no import.
+This module checks `sys.modules`, and never imports OpenTelemetry unless the application has.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ _ENTRIES = ("traceparent", "tracestate")
 
 
 def trace_of(metadata: Mapping[str, str]) -> dict[str, str]:
-    """The W3C trace context in metadata."""
+    """Returns the W3C trace context entries of the metadata."""
     return {name: metadata[name] for name in _ENTRIES if name in metadata}
 
 
 def with_active_trace(metadata: Mapping[str, str] | None) -> Mapping[str, str]:
-    """The metadata of a call with the active trace context, unless it has one."""
+    """Adds the active trace context to a call's metadata, unless it already has one."""
     given = metadata or {}
     if "traceparent" in given:
         return given
@@ -39,16 +39,16 @@ def with_active_trace(metadata: Mapping[str, str] | None) -> Mapping[str, str]:
 
 
 def active_trace() -> dict[str, str]:
-    """The active span in the W3C form, which nodes read, whatever propagator the program has."""
+    """Returns the active span's context in W3C format, regardless of the configured propagator."""
     api = _api()
     return {} if api is None else _entries(api.get_current_span())
 
 
 class TurnSpan:
-    """The span of a turn, which is the active one from `begin` to `end` in the task that runs it.
+    """The span of a turn, which is active in the turn's task from `begin` to `end`.
 
-    Where the program has no global provider, the node's span stands in for it: spans of providers
-    that the program keeps to itself hang under that.
+    Without a global tracer provider, the node's span is made active instead, so that spans from the
+    application's own providers become its children.
     """
 
     __slots__ = ("_span", "_token")
@@ -59,7 +59,7 @@ class TurnSpan:
 
     @staticmethod
     def begin(actor: ActorId, turn: Turn) -> TurnSpan | None:
-        """None if the program traces nothing."""
+        """Starts the span. Returns None if tracing is not in use."""
         api = _api()
         if api is None:
             return None
@@ -69,7 +69,7 @@ class TurnSpan:
                 return None
             from opentelemetry import context
 
-            # Not the active context: that is whatever the host was started in.
+            # Start from an empty context: the active one dates from the host's startup.
             parent = _propagator().extract(trace_of(turn.metadata), context.Context())
             if tracer is None:
                 return TurnSpan(api.get_current_span(parent), context.attach(parent))
@@ -84,18 +84,18 @@ class TurnSpan:
             name = f"{actor.type}/{turn.action}"
             span = tracer.start_span(name, parent, api.SpanKind.SERVER, attributes)
             return TurnSpan(span, context.attach(api.set_span_in_context(span, parent)))
-        except Exception:  # samplers and processors are the user's code, and cost no turn
-            LOG.debug("the span of a turn could not be begun", exc_info=True)
+        except Exception:  # a faulty sampler or processor must not fail the turn
+            LOG.debug("failed to start the span of a turn", exc_info=True)
             return None
 
     def entries(self) -> dict[str, str]:
-        """The trace context for what the action calls now. Threads of its own have no active span,
-        and get this one.
+        """Returns the trace context for the action's outgoing calls. Threads that the action
+        started have no active span, so they use the turn's.
         """
         return active_trace() or _entries(self._span)
 
     def failed(self, error: CallError | None, cause: BaseException | None, stack: str) -> None:
-        """Says how the turn failed; without an error it was cancelled."""
+        """Records the turn's error on the span. An `error` of None means cancellation."""
         from opentelemetry.trace import Status, StatusCode
 
         reason = "CANCELLED" if error is None else error.reason
@@ -114,11 +114,11 @@ class TurnSpan:
         try:
             self._span.end()
         except Exception:  # as in `begin`
-            LOG.debug("the span of a turn could not be ended", exc_info=True)
+            LOG.debug("failed to end the span of a turn", exc_info=True)
 
 
 def _api() -> Any:
-    """The module `opentelemetry.trace`; None unless it is imported, to its end."""
+    """Returns the module `opentelemetry.trace`, or None unless it is fully imported."""
     api = sys.modules.get("opentelemetry.trace")
     return api if hasattr(api, "get_tracer_provider") else None
 

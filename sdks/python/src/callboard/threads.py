@@ -1,4 +1,4 @@
-"""Where actions run that are plain functions."""
+"""The thread pool for plain (not async) actions."""
 
 from __future__ import annotations
 
@@ -14,40 +14,40 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 
-#: How many run at a time, unless the host says otherwise.
+#: The default number of plain actions that run at a time.
 THREADS = min(32, (os.cpu_count() or 1) + 4)
-#: How many begin while they keep a processor busy. They share it with the event loop, so more would
-#: be no faster, and would keep it from hearing of further turns.
+#: The concurrency limit while actions are CPU-bound. They share the GIL with the event loop, so
+#: more threads would be no faster and would delay incoming frames.
 BUSY_THREADS = 2
-#: A timer of the event loop that comes so much later had to wait for busy threads.
+#: An event loop timer that is late by more than this indicates CPU-bound threads.
 LATE_SECONDS = 0.001
-#: How long the use of the processor is added up.
+#: The period over which CPU time is measured.
 WINDOW_SECONDS = 0.1
-#: With those that wait for another actor.
+#: The total thread limit, including threads that are waiting for another actor.
 THREADS_MAX = 1024
 
-#: How long Python lets a busy thread run while others wait, by itself and in a host. All threads of
-#: actions come before the event loop has its turn again, which would be too late for the nodes.
+#: Python's default thread switch interval, and the shorter one that a host sets. With the default,
+#: the event loop would wait so long behind busy threads that nodes would time out.
 PYTHON_SWITCH_SECONDS = 0.005
 SWITCH_SECONDS = 0.0005
 
 
 class Threads:
-    """A place for each action that may run, and the threads. Belongs to one event loop."""
+    """A thread pool with a limited number of permits to run. Belongs to one event loop."""
 
     def __init__(self, places: int | None) -> None:
         self._places = asyncio.Semaphore(places or THREADS)
         self._pool: ThreadPoolExecutor | None = None
         self._running = 0
-        #: Seconds of the processor that actions took in the present window, and when it began, by
-        #: the clocks of the process and of the wall.
+        #: The CPU seconds that actions used in the current period. `_window` is the period's start
+        #: in process time and wall time.
         self._taken = 0.0
         self._window = (time.process_time(), time.monotonic())
-        #: True if actions took most of what the process did in the last window.
+        #: True if actions used most of the process's CPU time in the last period.
         self._busy = False
 
     async def enter(self) -> None:
-        """Waits for a place."""
+        """Acquires a permit."""
         await self._places.acquire()
         try:
             late = True
@@ -60,13 +60,13 @@ class Threads:
             raise
 
     def leave(self) -> None:
-        """Gives the place back."""
+        """Releases a permit."""
         self._places.release()
 
     async def run(self, method: Callable[..., Any], arguments: tuple[object, ...]) -> Any:
         """Runs a function in a thread, with the context variables of this task."""
         if self._pool is None:
-            # Those that wait for another actor keep their thread, but not their place.
+            # An action that waits for another actor keeps its thread but releases its permit.
             self._pool = ThreadPoolExecutor(THREADS_MAX, "callboard-action")
             if sys.getswitchinterval() == PYTHON_SWITCH_SECONDS:
                 sys.setswitchinterval(SWITCH_SECONDS)
@@ -88,8 +88,8 @@ class Threads:
             self._taken, self._window = 0.0, (process, wall)
 
     async def outside(self, awaitable: Awaitable[T]) -> T:
-        """Waits for something in the name of an action, whose place others may take meanwhile: they
-        may be whom it waits for.
+        """Awaits on behalf of an action, and releases its permit meanwhile, because the awaited
+        actor may need it.
         """
         self._running -= 1
         self.leave()
@@ -100,7 +100,7 @@ class Threads:
             self._running += 1
 
     def close(self) -> None:
-        """Starts no more. Threads that run end with their action."""
+        """Shuts the pool down without waiting. Running threads exit when their action returns."""
         if self._pool is not None:
             self._pool.shutdown(wait=False, cancel_futures=True)
 
@@ -110,7 +110,7 @@ def _finished(taken: list[float], method: Callable[..., Any], *arguments: object
     try:
         return method(*arguments)
     except (StopIteration, KeyboardInterrupt, GeneratorExit) as error:
-        # No future can carry the first, so that the turn would never end; the others would end the
+        # A future cannot carry StopIteration, so the turn would hang. The other two would stop the
         # event loop.
         raise RuntimeError(f"the action raised {type(error).__name__}") from error
     finally:

@@ -1,5 +1,5 @@
-"""The rules for named timers. A host checks them where an action sets or cancels a timer, so that
-the stack trace shows the call.
+"""Validates named timers when an action sets or cancels one, so that the stack trace shows the
+call.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Times and spans as the protocol has them: whole milliseconds, and 0 for none."""
+"""Converts times and durations to and from the protocol's milliseconds, where 0 means none."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from datetime import datetime, timedelta, timezone
 
 
 def to_millis(time: datetime | None) -> int:
-    """A time in milliseconds since 1970."""
+    """Converts a time to milliseconds since 1970."""
     if time is None:
         return 0
     if not isinstance(time, datetime):
-        raise TypeError(f"a time is a datetime with a time zone, not {time!r}")
+        raise TypeError(f"a time must be a datetime with a time zone, not {time!r}")
     if time.tzinfo is None:
         raise ValueError(f"{time} has no time zone; give it one")
     return round(time.timestamp() * 1000)
 
 
 def from_millis(millis: int) -> datetime | None:
-    """A time in UTC."""
+    """Converts milliseconds since 1970 to a time in UTC."""
     if not millis:
         return None
     try:
@@ -27,7 +27,7 @@ def from_millis(millis: int) -> datetime | None:
 
 
 def from_span(millis: int) -> timedelta:
-    """A span; those that are longer than a timedelta can be stand for no limit."""
+    """Converts milliseconds to a timedelta, saturating at `timedelta.max`."""
     try:
         return timedelta(milliseconds=millis)
     except OverflowError:
@@ -35,8 +35,8 @@ def from_span(millis: int) -> timedelta:
 
 
 def millis(span: timedelta | float) -> int:
-    """A span, as a timedelta or in seconds, in milliseconds; at least 1 unless it is nothing."""
+    """Converts a timedelta or seconds to milliseconds. A positive duration gives at least 1."""
     seconds = span.total_seconds() if isinstance(span, timedelta) else span
     if not seconds >= 0:
-        raise ValueError(f"a time span cannot be {span}")
+        raise ValueError(f"a duration must be zero or positive, not {span}")
     return max(1, round(seconds * 1000)) if seconds else 0

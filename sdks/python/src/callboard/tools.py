@@ -1,4 +1,4 @@
-"""What operators do with single actors."""
+"""Administrative operations on individual actors."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ S = TypeVar("S")
 
 @dataclass(frozen=True, slots=True)
 class Revision:
-    """A revision of an actor that is kept."""
+    """A revision in an actor's history."""
 
     revision: int
     committed_at: datetime | None
@@ -36,7 +36,7 @@ class Revision:
 class Past(Generic[S]):
     """The state of an actor at a revision."""
 
-    #: None if the actor had none.
+    #: The state, or None if the actor had no state.
     state: S | None
     revision: int
     committed_at: datetime | None
@@ -45,16 +45,16 @@ class Past(Generic[S]):
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """An actor has a former state again."""
+    """The result of restoring an earlier state."""
 
     #: The new revision.
     revision: int
-    #: The revision whose state it has.
+    #: The revision whose state was restored.
     restored: int
 
 
 class ActorTools:
-    """Tools for single actors: `client.actors`. An actor is named by its type, or its definition,
+    """Manages individual actors: `client.actors`. Identify an actor by its type name or definition,
     and its key. All methods raise `CallError`.
     """
 
@@ -68,21 +68,19 @@ class ActorTools:
     def list(
         self, actor: str | ActorDef[Any], **options: Unpack[ListOptions]
     ) -> AsyncIterator[ActorInfo]:
-        """The actors of a type by key, with one call per page: those that are stored, and those
-        that hold calls or a state.
+        """Yields the actors of a type by key, fetching one page at a time. Includes stored actors,
+        and actors that have calls or a state in memory.
         """
         name = actor if isinstance(actor, str) else actor.name
         return list_actors(self._unary, self._system, name, options)
 
     async def get(self, actor: str | ActorDef[Any], key: str) -> ActorInfo:
-        """What an actor is doing: which call runs and where, what waits, and what keeps it from
-        getting on.
-        """
+        """Returns an actor's status: its running call, its waiting calls and any blocking error."""
         request = pb.GetActorRequest(actor=self._actor(actor, key))
         return read_actor((await self._unary(ActorsService.GET_ACTOR, request, None)).actor)
 
     async def checkpoint(self, actor: str | ActorDef[Any], key: str) -> int:
-        """Saves a SNAPSHOT actor now, and answers the revision that is saved."""
+        """Saves a SNAPSHOT actor immediately, and returns the saved revision."""
         request = pb.CheckpointActorRequest(actor=self._other(actor, key, "ctx.checkpoint()"))
         done: pb.CheckpointActorResponse = await self._unary(
             ActorsService.CHECKPOINT_ACTOR, request, None
@@ -90,29 +88,30 @@ class ActorTools:
         return done.revision
 
     async def deactivate(self, actor: str | ActorDef[Any], key: str) -> None:
-        """Takes an actor out of memory once nothing waits for it."""
+        """Deactivates an actor once it has no waiting calls."""
         request = pb.DeactivateActorRequest(actor=self._other(actor, key, "ctx.deactivate()"))
         await self._unary(ActorsService.DEACTIVATE_ACTOR, request, None)
 
     async def delete(self, actor: str | ActorDef[Any], key: str) -> int:
-        """Deletes an actor's state, tags and history, and answers the revision of that. Its pending
-        effects still go; calls that come later meet a fresh actor.
+        """Deletes an actor's state, tags and history, and returns the revision of the deletion.
+        Pending effects are still delivered. A later call starts with the initial state.
         """
         request = pb.DeleteActorRequest(actor=self._other(actor, key, "ctx.delete()"))
         done: pb.DeleteActorResponse = await self._unary(ActorsService.DELETE_ACTOR, request, None)
         return done.revision
 
     async def cancel(self, actor: str | ActorDef[Any], key: str, request_id: str = "") -> bool:
-        """Cancels the call that runs at an actor, or the one with this request id, which may still
-        wait: its action hears of it, nothing of the turn counts, and the call does not come again.
-        False if there is no such call any more.
+        """Cancels an actor's running call, or the running or waiting call with `request_id`.
+
+        The action is cancelled, its turn is discarded, and the call is not retried. Returns False
+        if there is no such call.
         """
         request = pb.CancelCallRequest(actor=self._actor(actor, key), request_id=request_id)
         done: pb.CancelCallResponse = await self._unary(ActorsService.CANCEL_CALL, request, None)
         return done.cancelled
 
     async def history(self, actor: str | ActorDef[Any], key: str) -> AsyncIterator[Revision]:
-        """The revisions of an actor that are kept, the newest first."""
+        """Yields the revisions in an actor's history, newest first."""
         request = pb.ListRevisionsRequest(actor=self._actor(actor, key))
         while True:
             page = await self._unary(ActorsService.LIST_REVISIONS, request, None)
@@ -130,7 +129,7 @@ class ActorTools:
         revision: int | None = None,
         time: datetime | None = None,
     ) -> Past[S]:
-        """An actor's state at a kept revision, or at the newest one up to a time."""
+        """Returns an actor's state at a revision, or at the latest revision up to a time."""
         request = pb.GetRevisionRequest(actor=self._actor(actor, key))
         _fill_at(request, revision, time)
         answer: pb.GetRevisionResponse = await self._unary(
@@ -153,7 +152,7 @@ class ActorTools:
         revision: int | None = None,
         time: datetime | None = None,
     ) -> Restored:
-        """Gives an actor the state that it had, as a new revision."""
+        """Restores an earlier state, as a new revision."""
         request = pb.RestoreActorRequest(
             actor=self._other(actor, key, "state_at, and assign ctx.state")
         )
@@ -164,7 +163,9 @@ class ActorTools:
         return Restored(done.revision, done.restored)
 
     def _other(self, actor: str | ActorDef[Any], key: str, instead: str) -> type_pb2.ActorId:
-        """An actor that is not the one whose action asks: that would wait for itself."""
+        """Returns an actor's id. Raises `CallError` inside that actor's own turn, which would
+        deadlock.
+        """
         found = self._actor(actor, key)
         self._refuse_own(ActorId(found.type, found.key, found.system), instead)
         return found

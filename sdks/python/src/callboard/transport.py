@@ -1,7 +1,6 @@
-"""How a client's calls reach a node: all over one stream, or each as a unary call.
+"""Transports for a client's calls: one shared stream, or one unary RPC per call.
 
-Any node takes any call. A client stays with one until that one cannot answer, and then goes on to
-the next that it knows.
+Any node accepts any call. A client uses one node until it fails, and then moves to the next.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ from .protocol.callboard.gateway.v1.gateway_pb2 import (
 from .protocol.callboard.gateway.v1.gateway_rpc import GatewayService
 from .rpcstatus import call_error
 
-#: How much earlier than this process another one may think that a deadline passed.
+#: How much earlier than this process the node may see a deadline expire.
 CLOCKS_DIFFER_SECONDS = 0.1
 
 
-#: How long a node may take to end its side of a stream.
+#: How long to wait for the node to close its side of a stream.
 CLOSE_SECONDS = 0.5
 
 
@@ -38,14 +37,14 @@ class Transport(Protocol):
     """Sends one attempt of a call. Owned by one client and used on one event loop."""
 
     async def invoke(self, request: InvokeRequest, deadline: float) -> InvokeResponse:
-        """The response. Raises `CallError`, also when the loop's clock reaches `deadline`."""
+        """Returns the response. Raises `CallError` on failure or at `deadline` (loop time)."""
 
     async def close(self) -> None:
-        """Ends what is open; calls in flight fail."""
+        """Closes the connections. Calls in flight fail."""
 
 
 def deadline_exceeded(last: CallError | None = None) -> CallError:
-    """What a call gets whose own deadline passed."""
+    """Returns the error for a call whose deadline has passed."""
     why = f"; the last attempt failed: {last}" if last is not None else ""
     return CallError(
         Code.DEADLINE_EXCEEDED,
@@ -57,31 +56,31 @@ def deadline_exceeded(last: CallError | None = None) -> CallError:
 
 
 def connection_lost(why: str) -> CallError:
-    """What calls get whose connection broke before the reply."""
+    """Returns the error for a call whose connection broke before the reply."""
     return CallError(Code.UNAVAILABLE, "CONNECTION_LOST", why, retry=Retry.SAME_ID)
 
 
 def client_closed() -> CallError:
-    """The error of calls that are under way when their client is closed."""
+    """Returns the error for a call in flight when its client is closed."""
     return CallError(Code.CANCELLED, "CANCELLED", "the client was closed")
 
 
-#: Reasons of errors that no node gave. UNAVAILABLE is gRPC's own word, for a unary call without a
-#: connection.
+#: The reasons of errors that did not come from a node. gRPC reports UNAVAILABLE for a unary call
+#: without a connection.
 NO_ANSWER = frozenset({"CONNECTION_LOST", "UNAVAILABLE"})
 
-#: Reasons that are the node's own: another one may well answer.
+#: The reasons of errors that are specific to one node, and trigger failover.
 _LEAVES = NO_ANSWER | {"LEASE_LOST", "NOT_OWNER", "SHUTTING_DOWN", "STORE_UNAVAILABLE"}
 
 
 def _refused(error: CallError) -> bool:
-    """True if a node does not take the caller's word for who it is, or not any more."""
+    """Returns whether the node rejected the caller's credentials."""
     return error.reason == "UNAUTHENTICATED" and not error.from_actor
 
 
 class Nodes:
-    """The nodes that a client knows, and the one that it uses. Clients begin at different ones,
-    which spreads them.
+    """A client's node addresses and its current node. The first is chosen at random to spread the
+    load.
     """
 
     def __init__(self, addresses: Sequence[str]) -> None:
@@ -95,19 +94,21 @@ class Nodes:
 
     @property
     def many(self) -> bool:
-        """True if there is another one to go to."""
+        """True if there is another node to fail over to."""
         return len(self._addresses) > 1
 
     def failed(self, address: str, error: CallError) -> None:
-        """Goes on to the next node if `error`, which came from `address`, is the node's own."""
+        """Moves to the next node if `error`, which came from `address`, is specific to
+        that node.
+        """
         own = error.reason in _LEAVES and not error.from_actor
-        # Many calls fail together when a node goes; only the first of them moves the client.
+        # Many calls fail together when a node stops. Only the first one moves the client.
         if own and address == self.address:
             self._current = (self._current + 1) % len(self._addresses)
 
 
 class UnaryTransport:
-    """Each call is an rpc of its own."""
+    """Sends each call as a separate RPC."""
 
     def __init__(self, nodes: Nodes, access: Access) -> None:
         self._nodes = nodes
@@ -120,7 +121,7 @@ class UnaryTransport:
         return response
 
     async def call(self, rpc: Any, request: Any, timeout: float) -> Any:
-        """One attempt of any unary rpc, at the node in use. Raises `CallError`."""
+        """Makes one attempt of a unary RPC on the current node. Raises `CallError`."""
         metadata = self._access.metadata()
         address, channel = self._channel()
         loop = asyncio.get_running_loop()
@@ -130,8 +131,8 @@ class UnaryTransport:
         except grpc.aio.AioRpcError as error:
             facts = call_error(error, getattr(request, "request_id", ""))
             self._nodes.failed(address, facts)
-            # gRPC on either side may notice first that the time is over; it gives no details, such
-            # as that a retry is safe.
+            # gRPC on either side may detect the timeout first. Its error lacks the retry advice, so
+            # replace it.
             late = loop.time() >= deadline - CLOCKS_DIFFER_SECONDS
             bare = facts.reason == "DEADLINE_EXCEEDED" and facts.retry == Retry.NEVER
             if bare or (late and facts.reason == "CANCELLED"):
@@ -139,7 +140,7 @@ class UnaryTransport:
             raise facts from None
 
     def stream(self, rpc: Any, request: Any, timeout: float | None = None) -> ServerStream:
-        """Opens an rpc that answers a stream, at the node in use."""
+        """Opens a server-streaming RPC on the current node."""
         metadata = self._access.metadata()
         address, channel = self._channel()
         call = rpc.server_stream(channel)(request, timeout=timeout, metadata=metadata)
@@ -159,7 +160,7 @@ class UnaryTransport:
 
 
 class ServerStream:
-    """What a node answers to an rpc that answers a stream."""
+    """The response stream of a server-streaming RPC."""
 
     def __init__(self, nodes: Nodes, address: str, call: Any, renews: bool) -> None:
         self._nodes = nodes
@@ -170,8 +171,8 @@ class ServerStream:
         self._ended = False
 
     async def read(self) -> Any:
-        """The next message; None when the stream was ended, from either side. Raises `CallError`
-        when it breaks.
+        """Returns the next message, or None if either side ended the stream. Raises `CallError` if
+        the stream breaks.
         """
         try:
             item = await self._call.read()
@@ -179,19 +180,19 @@ class ServerStream:
             facts = call_error(error)
             self._nodes.failed(self._address, facts)
             if self._accepted and self._renews and _refused(facts):
-                raise connection_lost(f"the token is over: {facts}") from None
+                raise connection_lost(f"the token has expired or was revoked: {facts}") from None
             raise facts from None
         except asyncio.CancelledError:
             if self._ended:
                 return None
             raise
-        if item is None:  # what grpc answers for bytes that it cannot decode
-            raise connection_lost("the node sent bytes that are no message")
+        if item is None:  # gRPC returns None for bytes that it cannot decode
+            raise connection_lost("the node sent a message that cannot be decoded")
         self._accepted = True
         return None if item is grpc.aio.EOF else item
 
     def cancel(self) -> None:
-        """Ends the stream; a read that waits answers None."""
+        """Cancels the stream. A pending `read` returns None."""
         self._ended = True
         self._call.cancel()
 
@@ -201,13 +202,13 @@ class _Stream:
 
     def __init__(self, address: str, access: Access, metadata: Any, failover: bool) -> None:
         self.address = address
-        #: The token that the stream began with.
+        #: The authentication metadata with which the stream was opened.
         self.metadata = metadata
         self.outbox: Outbox[InvokeStreamRequest] = Outbox(InvokeStreamRequest)
         self.pending: dict[int, asyncio.Future[InvokeResponse]] = {}
         self.broken: CallError | None = None
         self._left = False
-        #: True once the node got something.
+        #: True once any data has reached the node.
         self._reached = False
         self._next_id = 1
         self._channel = access.open(address, failover=failover)
@@ -225,17 +226,17 @@ class _Stream:
         return stream_id, future
 
     def cancel(self, stream_id: int) -> None:
-        """Tells the node that nobody waits for the call."""
+        """Asks the node to cancel a call."""
         if self.broken is None:
             self.outbox.batch(8).cancels.append(stream_id)
 
     def leave(self) -> None:
-        """Ends the stream once its calls are answered; it gets no more."""
+        """Marks the stream to be closed once its calls have completed."""
         self._left = True
         self.rest()
 
     def rest(self) -> None:
-        """A call is over."""
+        """Closes a retired stream if it has no more calls."""
         if self._left and not self.pending:
             self.outbox.close()
 
@@ -248,13 +249,13 @@ class _Stream:
                 response: InvokeStreamResponse = await call.read()
                 if response is grpc.aio.EOF:
                     break
-                if response is None:  # what grpc answers for bytes that it cannot decode
-                    reason = connection_lost("the node sent bytes that are no message")
+                if response is None:  # gRPC returns None for bytes that it cannot decode
+                    reason = connection_lost("the node sent a message that cannot be decoded")
                     break
-                self._reached = True  # gRPC may tell of a write later than of its answer
+                self._reached = True  # a reply may arrive before its write completes
                 for reply in response.replies:
                     self._answer(reply)
-            if self.outbox.closed:  # and of the last write later than of the end
+            if self.outbox.closed:  # the stream may end before the last write completes
                 await asyncio.wait({pump}, timeout=CLOSE_SECONDS)
         except grpc.aio.AioRpcError as error:
             reason = call_error(error)
@@ -294,8 +295,8 @@ class _Stream:
         self.pending.clear()
 
     async def close(self) -> None:
-        """Ends the stream and its calls, in good order where the node is there: gRPC complains of
-        what ends after its event loop.
+        """Closes the stream and fails its calls. Closes gracefully if the node is reachable,
+        because gRPC logs errors for streams that outlive their event loop.
         """
         if self._reached and self.broken is None:
             for stream_id, future in self.pending.items():
@@ -313,16 +314,17 @@ class _Stream:
 
 
 class StreamTransport:
-    """All calls share one stream to the node in use; those that are made in one cycle of the event
-    loop share a message.
+    """Sends all calls over one stream to the current node. Calls made in the same event loop
+    iteration share a message.
     """
 
     def __init__(self, nodes: Nodes, access: Access) -> None:
         self._nodes = nodes
         self._access = access
-        #: By address. A node that only refuses calls keeps its stream for those that it has taken.
+        #: The streams by address. After a failover, the old stream stays open for its calls in
+        #: flight.
         self._streams: dict[str, _Stream] = {}
-        #: Streams whose token is over, which answer what they took before.
+        #: Streams with an outdated token, which stay open for their calls in flight.
         self._left: list[_Stream] = []
 
     async def invoke(self, request: InvokeRequest, deadline: float) -> InvokeResponse:
@@ -347,8 +349,8 @@ class StreamTransport:
         return stream
 
     def _renewed(self, old: _Stream) -> bool:
-        """True if there is another token than the one that a stream began with, and a stream with
-        it. Only then a refused call is worth another try.
+        """Opens a new stream if the token has changed since `old` was opened. Returns whether it
+        has changed, in which case a rejected call is worth retrying.
         """
         now = self._streams[old.address]
         if now is old and self._access.renews:

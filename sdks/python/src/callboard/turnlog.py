@@ -1,4 +1,4 @@
-"""Log records for turns that fail. A call that nobody waits for leaves no other trace."""
+"""Logs failed turns. For a one-way call, there is no caller to see the error."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ LOG = logs.logger("callboard.host")
 
 
 def crashed(running: Running, error: BaseException) -> None:
-    """The action raised an exception that it does not declare."""
+    """Logs an unexpected exception from an action."""
     actor, turn = running.actor, running.turn
     facts = (turn.action, actor.type, actor.key, turn.attempt)
     LOG.error("action %s of %s/%s failed (attempt %d)", *facts, exc_info=error)
 
 
 def uncaught(running: Running, error: CallError) -> None:
-    """The turn exceeded a limit, or the action did not catch the failure of a call that it made."""
+    """Logs an exceeded limit, or a failed nested call that the action did not catch."""
     if error.reason in (*REMEDIES, features.TOO_OLD):
         LOG.error("%s/%s: action %s (attempt %d) was discarded: %s", *_facts(running), error)
     elif not running.cancelling:
@@ -29,10 +29,10 @@ def uncaught(running: Running, error: CallError) -> None:
 
 
 def not_run(running: Running, error: CallError, cause: Exception | None) -> None:
-    """This host cannot run the turn."""
+    """Logs a turn that this host cannot run."""
     level, raised = logging.ERROR, None
     if isinstance(cause, StateError):
-        # Only what a user's own migrate or codec raised is worth its stack.
+        # Include a stack trace only for errors from the application's migration or codec.
         raised = None if isinstance(cause.__cause__, PayloadError) else cause.__cause__
     elif isinstance(cause, PayloadError) and cause._unexpected is not None:
         raised = cause._unexpected

@@ -1,8 +1,8 @@
-"""Runs turns: the same code behind a session to a node and behind the test kit.
+"""Executes turns, both for sessions with nodes and for the test kit.
 
-The turns of one activation run strictly one after the other in a lane; different ones run at the
-same time. A lane is one task for as long as runs of it wait, so turns that finish without
-suspending cost no task and no loop cycle each.
+Each activation has a queue whose turns run strictly in order. Different activations run
+concurrently. One task drains a queue, so a turn that does not suspend needs no task or loop
+iteration of its own.
 """
 
 from __future__ import annotations
@@ -37,16 +37,16 @@ LOG = logs.logger("callboard.host")
 NEVER = math.inf
 T = TypeVar("T")
 
-#: Every type has this action: it reads the state, and says whether it could.
+#: A built-in action of every type, which checks that the stored state is readable.
 CHECK = "$check"
 
-#: An activation belongs to one node. A node that was cut off may still wait for a turn of an actor
-#: that another node serves already, so one link never waits for another.
+#: Identifies an activation. It includes the link, so that a stale turn from a partitioned node
+#: cannot block the actor's turns from its new owner.
 _LaneKey = tuple[LinkTurns, int, str, str, str]
 
 
 class _Lane:
-    """The runs of one activation that wait, and the task that works them off."""
+    """The pending runs of one activation, and the task that executes them."""
 
     __slots__ = ("runs", "task")
 
@@ -56,7 +56,7 @@ class _Lane:
 
 
 class _Run:
-    """What the turns of one run have in common."""
+    """The data that the turns of one run share."""
 
     __slots__ = ("bound", "cell", "link", "run", "tags", "task", "unreadable")
 
@@ -73,7 +73,7 @@ class _Run:
         self.task = task
         self.tags = dict(run.tags)
         self.cell: StateCell[Any] | None = None
-        #: Why the stored state cannot be read; then none of the turns is run.
+        #: The error from decoding the stored state. If it is set, none of the turns run.
         self.unreadable: StateError | None = None
         if bound is not None:
             given = run.HasField("state_full") and run.state_full.content_type
@@ -84,7 +84,7 @@ class _Run:
 
 
 class Executor:
-    """Runs the turns of all links of one host. Belongs to one event loop; `clock` answers Unix
+    """Runs the turns of all links of one host. Belongs to one event loop. `clock` returns Unix
     seconds.
     """
 
@@ -98,7 +98,7 @@ class Executor:
         self.clock = clock
         self.loop = asyncio.get_running_loop()
         self.thread = threading.get_ident()
-        #: Turns of actions that are plain functions wait for a place here before they begin.
+        #: The thread pool for plain actions, whose turns need a permit before they start.
         self.threads = Threads(threads)
         self._lanes: dict[_LaneKey, _Lane] = {}
         self._links: set[LinkTurns] = set()
@@ -107,22 +107,22 @@ class Executor:
         self._closed = False
 
     def servers(self) -> set[str]:
-        """The nodes that the host has a session with."""
+        """Returns the addresses of the connected nodes."""
         return {turns.link.server for turns in self._links}
 
     def attach(self, link: Link) -> LinkTurns:
-        """Starts to take turns from a link."""
+        """Starts accepting turns from a link."""
         turns = LinkTurns(link)
         self._links.add(turns)
         return turns
 
     def detach(self, turns: LinkTurns) -> None:
-        """The link is gone: ends its turns, whose results nobody takes any more."""
+        """Removes a closed link and cancels its turns."""
         self._links.discard(turns)
         turns.abort()
 
     def run(self, run: TurnRun, link: LinkTurns) -> None:
-        """Queues a run of turns behind what its actor has to do already."""
+        """Queues a run behind the activation's earlier runs."""
         now = self.loop.time()
         admitted = [turn for turn in run.turns if link.admit(turn, now)]
         if not admitted:
@@ -139,7 +139,7 @@ class Executor:
         lane.runs.append((run, admitted, link))
 
     def close(self) -> None:
-        """Ends every turn. Threads that still run an action end with it."""
+        """Cancels all turns. Running threads exit when their action returns."""
         self._closed = True
         for lane in self._lanes.values():
             if lane.task is not None:
@@ -189,7 +189,7 @@ class Executor:
         except StateError as error:  # raised by the check
             self._not_run(running, answers.unreadable(error), error)
         except Exception as error:
-            # Whatever it is, the turn gets an answer and the lane goes on.
+            # Report any error as the turn's result, and continue with the next turn.
             LOG.exception("turn %d of %s failed", turn.turn_id, run.run.actor.type)
             self._fail(running, answers.crashed(error), error)
         finally:
@@ -203,7 +203,7 @@ class Executor:
     async def _run_action(
         self, run: _Run, turn: Turn, running: Running, bound: BoundActor, action: BoundAction
     ) -> None:
-        """Runs the action and answers, whatever comes of it."""
+        """Runs the action and sends its reply or error."""
         cell = run.cell
         assert cell is not None, "the state was read"
         TURN.set(running)
@@ -242,8 +242,8 @@ class Executor:
                 turnlog.uncaught(running, error)
                 self._fail(running, answers.uncaught(error), error)
         except (KeyboardInterrupt, GeneratorExit):
-            raise  # meant for the program
-        except BaseException as error:  # whoever calls sys.exit or pytest.fail means the action
+            raise  # these must stop the process
+        except BaseException as error:  # sys.exit and pytest.fail fail only the action
             cell.discard()
             turnlog.crashed(running, error)
             self._fail(running, answers.crashed(error), error)
@@ -279,7 +279,7 @@ class Executor:
         return reply
 
     def _interrupted(self, running: Running, run: _Run, turn: Turn, error: BaseException) -> None:
-        """The action was ended from outside, or ended itself with a cancellation."""
+        """Handles a CancelledError, whether the host requested it or the action raised it."""
         if running.task is not None and running.cancelling:
             _uncancel(running.task)
         elif self._closed and isinstance(error, asyncio.CancelledError):
@@ -290,7 +290,7 @@ class Executor:
             self._cancelled(running)
         else:
             LOG.error(
-                "action %s of %s ended with a cancellation of its own",
+                "action %s of %s raised CancelledError although its turn was not cancelled",
                 turn.action,
                 run.run.actor.type,
             )
@@ -339,14 +339,14 @@ class Executor:
             result.workflow.CopyFrom(workflow)
 
     def _not_run(self, running: Running, error: CallError, cause: Exception | None = None) -> None:
-        """Answers a turn that this host cannot run. Nobody else may ever see why: calls that were
-        told wait until a host comes that can.
+        """Fails a turn that this host cannot run, and logs why. The log may be the only sign,
+        because one-way calls keep waiting for a host that can run them.
         """
         turnlog.not_run(running, error, cause)
         self._fail(running, error, cause)
 
     def _fail(self, running: Running, error: CallError, cause: BaseException | None = None) -> None:
-        """Answers with an error; operators see the stack of its `cause`."""
+        """Sends an error result, with the stack trace of `cause` for operators."""
         if running.answered:
             return
         filled = error.to_proto()
@@ -378,8 +378,8 @@ class Executor:
         self._timer = self.loop.call_at(deadline, self._sweep)
 
     def _sweep(self) -> None:
-        """Ends the turns whose time is over, and speaks for those that wait. One timer for all
-        turns, because nearly none of them needs it.
+        """Cancels timed-out turns and sends heartbeats for queued ones. All turns share one timer,
+        because few of them ever need it.
         """
         self._timer = None
         self._timer_at = NEVER
@@ -406,8 +406,8 @@ class Executor:
 
 
 def _uncancel(task: asyncio.Task[None]) -> None:
-    """Takes the cancellation of one turn off its lane's task, which goes on with the next turn
-    (Python 3.11).
+    """Clears a turn's cancellation from the queue's task, so that it can run the next turn (Python
+    3.11 and newer).
     """
     uncancel = getattr(task, "uncancel", None)
     if uncancel is not None:

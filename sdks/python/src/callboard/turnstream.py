@@ -1,4 +1,4 @@
-"""The messages of a streaming action: taken from its generator as fast as the window allows."""
+"""Sends the messages of a streaming action, with flow control."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from .protocol.callboard.type.v1.type_pb2 import Payload
 from .running import Running, link_broken
 from .workflow import Next
 
-#: What a message takes from the window beside its data.
+#: The per-message overhead in bytes that counts against the window.
 MESSAGE_COST = 64
-#: A generator that never waits gives the event loop back so often, or nothing would be sent and no
-#: cancellation heard.
+#: How often to yield to the event loop. Otherwise a generator that never awaits would block sending
+#: and cancellation.
 SLICE_SECONDS = 0.005
 
 
 def cost(payload: Payload) -> int:
-    """What a message takes from the window."""
+    """Returns the number of window bytes that a message uses."""
     return len(payload.data) + MESSAGE_COST
 
 
@@ -37,22 +37,27 @@ class TurnStream:
         self.held = False
 
     def grant(self, size: int) -> None:
-        """The reader has read on."""
+        """Adds bytes to the window after the reader has consumed messages."""
         self._window += size
         self._granted.set()
 
     async def run(self, action: BoundAction, returned: object) -> None:
-        """Runs what the action returned to its end, and closes it whatever comes of that."""
+        """Sends all messages of the action's generator, and always closes it."""
         messages = await returned if inspect.isawaitable(returned) else returned
         if not isinstance(messages, AsyncIterable):
-            raise TypeError(f"{action.method} streams: write it with async def, and yield messages")
+            raise TypeError(
+                f"{action.method} is a streaming action: define it with async def, and yield "
+                "messages"
+            )
         rested = time.monotonic()
         try:
             async for message in messages:
                 if self._running.cancelling:  # the action caught its cancellation
                     break
                 if isinstance(message, Next):
-                    raise TypeError(f"{action.method} streams, so it cannot pipe or forward")
+                    raise TypeError(
+                        f"{action.method} is a streaming action, so it cannot pipe or forward"
+                    )
                 if self._running.turn.window_bytes:
                     await self._send(answers.output(action, message))
                 if time.monotonic() - rested >= SLICE_SECONDS:

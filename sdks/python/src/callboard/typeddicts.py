@@ -12,7 +12,7 @@ from typing import Any, Union
 
 
 def undeclared(kind: Any, stored: Any) -> Iterator[str]:
-    """The names of such fields, at any depth of a JSON value that is read as `kind`."""
+    """Yields the names of undeclared fields at any depth of a JSON value of type `kind`."""
     if not isinstance(stored, (dict, list)):
         return
     origin = typing.get_origin(kind)

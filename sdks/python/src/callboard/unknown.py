@@ -1,9 +1,9 @@
-"""Members of a stored state that this version of its type does not know.
+"""Preserves the fields of a stored state that this version of the code does not declare.
 
-While old and new hosts run side by side, a turn on an old one must not delete what the new one
-added. So unknown members stay with the object that they were read with, wherever it goes. Where a
-turn put another object in its place, that one gets them if it is the same thing changed, as
-`dataclasses.replace` makes it. What may be either gets nothing.
+While old and new hosts run side by side, a turn on an old host must not delete fields that a new
+host added. Unknown fields therefore stay with their object, even if it moves within the state. If a
+turn replaces the object with a modified copy, as `dataclasses.replace` does, the copy inherits
+them. If the match is ambiguous, they are dropped.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from .samething import Place, Record, recognise
 
 
 class Unknown:
-    """What is unknown of one state."""
+    """The unknown fields of one state."""
 
     def __init__(self, records: list[Record]) -> None:
-        #: All objects of the state, also those of which nothing is unknown.
+        #: All objects in the state, including those without unknown fields.
         self._records = records
 
     @staticmethod
     def of(value: Any, stored: bytes, seen: bytes) -> Unknown | None:
-        """What `stored` has beyond `seen`, which is what `value`, read from it, is written as. None
-        if that is nothing.
+        """Finds the fields that are in `stored` but not in `seen`, or returns None if there are
+        none. `value` is the decoded state, and `seen` is its encoding by this version.
         """
         records = list(_records(value, jsontext.loads(seen), jsontext.loads(stored), None, ()))
         for one in reversed(records):  # innermost first
@@ -40,11 +40,11 @@ class Unknown:
         return sorted({name for one in self._records for name in one.unknown})
 
     def added(self, value: Any, data: bytes) -> bytes:
-        """The bytes of the state after a turn, with what is unknown."""
+        """Adds the unknown fields to the encoded state after a turn."""
         plain = jsontext.loads(data)
         now = list(_records(value, plain, None, None, ()))
         owners = {id(one.owner): one for one in self._records if one.owner is not None}
-        #: What each object was before, by its id.
+        #: Maps the id of each new record to the old record of the same object.
         origins = {id(one): owners[id(one.owner)] for one in now if id(one.owner) in owners}
         kept = {*origins, *map(id, origins.values())}
         before = _by_place(self._records)
@@ -72,8 +72,8 @@ def _by_place(records: list[Record]) -> dict[tuple[int, Place], list[Record]]:
 def _records(
     value: Any, plain: Any, raw: Any, parent: Record | None, place: Place
 ) -> Iterator[Record]:
-    """The objects in a value, outermost first. `plain` is what it is written as, and `raw` what it
-    was read from, if that is known.
+    """Yields the objects in a value, outermost first. `plain` is the value's encoding, and `raw` is
+    the stored JSON that it was decoded from, if known.
     """
     if getattr(value, "__pydantic_root_model__", False):
         value = value.root
@@ -93,29 +93,30 @@ def _records(
         if not isinstance(items, list) or len(items) != len(plain):
             items = [None] * len(plain)
         for item, owner, stored in zip(plain, value, items, strict=False):
-            # Items of a set are written in another order.
+            # A set is encoded in sorted order, so its items cannot be matched by position.
             owner = None if unordered else owner
             yield from _records(owner, item, stored, parent, (*place, None))
 
 
 def _beyond(value: Any, plain: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
-    """The members of a stored object that are not in what this version makes of it."""
+    """Returns the fields of a stored object that this version's encoding lacks."""
     names = stored.keys() - plain.keys()
     if names and isinstance(value, Mapping):
-        # Keys of maps may be written in another way. Typed dicts in Pydantic models lose members.
+        # A map's keys may just be formatted differently, so require the known keys to match.
+        # TypedDicts inside Pydantic models do lose their unknown fields.
         return {name: stored[name] for name in names} if plain.keys() <= stored.keys() else {}
     names -= _aliases(type(value)) if names else set()
     return {name: item for name, item in stored.items() if name in names}
 
 
 def _agreeing(plain: list[Any], raw: Any) -> list[Any]:
-    """For each item of a set the stored one that says the same, as far as this version knows."""
+    """Returns, for each item of a set, the stored item with the same known fields."""
     names = next((list(one) for one in plain if isinstance(one, dict)), [])
     stored: dict[bytes, Any] = {}
     for one in raw if names and isinstance(raw, list) else ():
         if isinstance(one, dict):
             said = jsontext.text([one.get(name) for name in names])
-            stored[said] = None if said in stored else one  # several became one
+            stored[said] = None if said in stored else one  # duplicates are ambiguous
     return [
         stored.get(jsontext.text([one.get(name) for name in names]))
         if isinstance(one, dict)
@@ -125,7 +126,7 @@ def _agreeing(plain: list[Any], raw: Any) -> list[Any]:
 
 
 def _aliases(kind: type[Any]) -> set[str]:
-    """Other names of members that a Pydantic model knows."""
+    """Returns the field aliases of a Pydantic model."""
     names: set[str] = set()
     fields = getattr(kind, "model_fields", None)
     for field in fields.values() if isinstance(fields, dict) else ():

@@ -1,8 +1,4 @@
-"""Finds out when the web servers of this process have shut down.
-
-Their last requests may still call actors, so the host drains after them. No hook is common to
-uvicorn, aiohttp and others, but each closes its listening socket and then its connections.
-"""
+"""Detects when the web servers in this process have shut down."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ _Port = int | str
 
 
 class WebServers:
-    """The servers that listen in this process when the object is created."""
+    """The servers that are listening in this process when the object is created."""
 
     def __init__(self, signalled: bool) -> None:
         """`signalled` is true if the program has its own handler, which may shut them down."""

@@ -1,6 +1,4 @@
-"""What a turn sets going if it commits: effects, broadcasts, and the actor that answers in its
-place.
-"""
+"""The side effects of a turn: tells, broadcasts, timers, pipes and forwards."""
 
 from __future__ import annotations
 
@@ -21,34 +19,36 @@ if TYPE_CHECKING:
 Req_contra = TypeVar("Req_contra", contravariant=True)
 Rep_co = TypeVar("Rep_co", covariant=True)
 
-#: Most effects, broadcasts and changes of timers of one turn.
+#: The maximum total of effects, broadcasts and timer changes per turn.
 TURN_OUTPUTS_MAX = 1024
 
 
 class Next(Generic[Rep_co]):
-    """What an action returns to leave the answer to another actor."""
+    """A return value with which an action delegates its reply to another actor."""
 
     __slots__ = ("call",)
 
     def __init__(self, call: Call[Rep_co]) -> None:
-        #: Whom to call; its argument is that of the pipe, and nothing for a forward.
+        #: The call to make. A forward ignores its argument.
         self.call = call.describe()
 
 
 class Forward(Next[Rep_co], Generic[Req_contra, Rep_co]):
-    """Another actor gets this turn's own argument, a `Req`, and its reply is the caller's."""
+    """The result of `ctx.forward`: another actor gets this turn's argument and replies to the
+    caller.
+    """
 
     __slots__ = ()
 
 
 class Pipe(Next[Rep_co]):
-    """Another actor gets this turn's output, and its reply is the caller's."""
+    """The result of `ctx.pipe`: another actor gets a new argument and replies to the caller."""
 
     __slots__ = ()
 
 
 class Outputs:
-    """Effects and broadcasts of one turn, in the order in which it asked for them."""
+    """Collects the side effects of one turn, in order."""
 
     __slots__ = ("_metadata", "_payload_bytes_max", "_span", "workflow")
 
@@ -83,7 +83,9 @@ class Outputs:
         given = call.describe().options
         for name in ("timeout", "idempotency_key", "on_reply_metadata"):
             if name in given:
-                raise ValueError(f"a call that is told has no {name}: nobody waits for its reply")
+                raise ValueError(
+                    f"a one-way call cannot have the option {name}, because it has no reply"
+                )
         delay_ms, due_at_ms = later(delay, at)
         effect = Effect(
             action=call.action.name,
@@ -97,7 +99,7 @@ class Outputs:
         return effect
 
     def broadcast(self, channel: str, message: object, metadata: Mapping[str, str] | None) -> None:
-        """Adds a message to everybody who listens to a channel."""
+        """Adds a message to publish to a channel."""
         payload = message_payload(message)
         self._check("message", len(payload.data))
         self.workflow.broadcasts.add(
@@ -105,7 +107,7 @@ class Outputs:
         )
 
     def filled(self, following: Next[Any] | None) -> Workflow:
-        """The whole, with the actor that answers in this one's place."""
+        """Returns the side effects as protobuf, with the pipe or forward if there is one."""
         if following is not None:
             kind = self.workflow.pipe if isinstance(following, Pipe) else self.workflow.forward
             fill_target(kind.target, following.call.target)
@@ -113,7 +115,7 @@ class Outputs:
         return self.workflow
 
     def _trace(self) -> dict[str, str]:
-        """The trace context, which goes on from a turn to all that it sets going."""
+        """Returns the trace context that the turn's side effects inherit."""
         return (self._span and self._span.entries()) or trace_of(self._metadata)
 
     def _check(self, what: str, size: int) -> None:
@@ -132,36 +134,38 @@ class Outputs:
 
 
 def later(delay: timedelta | float | None, at: datetime | None) -> tuple[int, int]:
-    """A delay and a time as they travel, in milliseconds; zeros for at once."""
+    """Converts a delay and a due time to milliseconds. Zero means unset."""
     if delay is not None and at is not None:
         raise ValueError("give either delay or at, not both")
     return (0 if delay is None else millis(delay)), to_millis(at)
 
 
 def fill_target(message: Any, target: ActorId) -> None:
-    """Writes an actor's name into a message."""
+    """Writes an actor's id into a protobuf message."""
     message.system, message.type, message.key = target.system, target.type, target.key
 
 
-#: What to do about a value that is too large, by the reason of its error.
+#: The advice for each size error, by reason.
 REMEDIES = {
     "STATE_TOO_LARGE": "remove old data, split it over several actors, or store it elsewhere",
     "PAYLOAD_TOO_LARGE": "send it in parts, or store it elsewhere and send a reference",
     "METADATA_TOO_LARGE": "put large values into the reply",
 }
 
-#: Largest argument or message: what fits into one message to a node, which is 4 MiB, with the rest.
+#: The largest argument or message that fits, with its headers, into a 4 MiB gRPC message.
 PAYLOAD_BYTES_MAX = 4 * 1024 * 1024 - 64 * 1024
 
 
 def check_size(what: str, size: int) -> None:
-    """Refuses what no node takes: sent, it would end the connection and disturb its other calls."""
+    """Rejects a payload that no node accepts. Sending it would close the connection and disturb
+    other calls.
+    """
     if size > PAYLOAD_BYTES_MAX:
         raise too_large("PAYLOAD_TOO_LARGE", what, size, PAYLOAD_BYTES_MAX)
 
 
 def too_large(reason: str, what: str, size: int, limit: int) -> CallError:
-    """What a value over a limit of the node fails with."""
+    """Returns the error for a value that exceeds a limit of the node."""
     return CallError(
         Code.FAILED_PRECONDITION if reason == "STATE_TOO_LARGE" else Code.INVALID_ARGUMENT,
         reason,

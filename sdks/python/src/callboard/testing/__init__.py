@@ -1,7 +1,7 @@
-"""An in-process test kit: runs actors as a host and a node would, without either.
+"""An in-process test kit that runs actors without a node.
 
-Turns run through the SDK's own code and every state, argument and reply is encoded and decoded, so
-what passes here passes on a node. Time stands still unless the test advances it.
+Turns run through the same code as on a host, and every state, argument and reply is encoded and
+decoded. Time advances only when the test advances it.
 """
 
 from .clock import START, VirtualClock

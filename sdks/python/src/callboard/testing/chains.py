@@ -1,4 +1,4 @@
-"""Pipes and forwards of a test: who answers in whose place."""
+"""Simulates pipes and forwards, which delegate a reply to another actor."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import TurnResult
 from .lives import Effect, NextCall, Request
 
-#: Actors that a call may come through by pipes and forwards.
+#: The maximum number of pipes and forwards of one call.
 HOPS_MAX = 32
 
 
 def next_call(request: Request, result: TurnResult) -> NextCall:
-    """Where a turn left the answer to."""
+    """Returns the pipe or forward with which a turn ended."""
     kind: Literal["pipe", "forward"] = "pipe" if result.workflow.HasField("pipe") else "forward"
     call = result.workflow.pipe if kind == "pipe" else result.workflow.forward
     target = ActorId(call.target.type, call.target.key, call.target.system or request.target.system)
@@ -25,7 +25,7 @@ def next_call(request: Request, result: TurnResult) -> NextCall:
 
 
 def follow(request: Request, result: TurnResult) -> tuple[Effect, Request]:
-    """The call with which another actor answers in the place of one."""
+    """Builds the call to the target of a pipe or forward."""
     call = next_call(request, result)
     effect = Effect(call.target, call.action, call.argument, request.target)
     return effect, replace(
@@ -46,13 +46,16 @@ def follow(request: Request, result: TurnResult) -> tuple[Effect, Request]:
 
 
 def unless_endless(request: Request, result: TurnResult) -> TurnResult:
-    """The result, or an error if it pipes or forwards in a circle or too far."""
+    """Returns the result, or an error if its pipe or forward forms a cycle or too long a chain."""
     if not result.HasField("reply") or not result.workflow.WhichOneof("next"):
         return result
     call = next_call(request, result)
     hops = (*request.hops, (request.target, request.action))
     if (call.target, call.action) in hops:
-        text = f"{call.target} {call.action} was passed already; the turn is discarded"
+        text = (
+            f"the call has already passed through {call.target} {call.action}; the turn is "
+            "discarded"
+        )
         error = CallError(Code.FAILED_PRECONDITION, "CALL_CYCLE", text)
     elif len(hops) > HOPS_MAX:
         text = f"more than {HOPS_MAX} pipes and forwards; the turn is discarded"
@@ -65,7 +68,7 @@ def unless_endless(request: Request, result: TurnResult) -> TurnResult:
 
 
 def crashed_host() -> TurnResult:
-    """What a turn ends with that no host survives."""
+    """Returns the result of a turn that crashed or timed out on every attempt."""
     text = "each attempt of the turn timed out or lost its host; its changes are discarded"
     result = TurnResult()
     CallError(Code.ABORTED, "TURN_CRASHED_HOST", text).fill(result.error)

@@ -1,11 +1,11 @@
-"""Time that only moves when a test says so."""
+"""A virtual clock that the test controls."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta, timezone
 
-#: Where the clock starts unless a test says otherwise.
+#: The default start time.
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
 
@@ -19,23 +19,22 @@ class VirtualClock:
         self._advance = advance
 
     def now(self) -> datetime:
-        """The time, in UTC."""
+        """Returns the time in UTC."""
         return self._now
 
     def seconds(self) -> float:
-        """The time as Unix seconds."""
+        """Returns the Unix time in seconds."""
         return self._now.timestamp()
 
     async def advance(self, by: timedelta | float) -> None:
-        """Moves time forward, by a timedelta or seconds. What is due in between happens in its
-        order: delayed effects arrive, timers fire, actors that were idle long enough are
-        deactivated.
+        """Advances time by a timedelta or seconds, and runs everything that becomes due, in order:
+        delayed effects, timers, and the deactivation of idle actors.
         """
         step = by if isinstance(by, timedelta) else timedelta(seconds=by)
         if step < timedelta(0):
-            raise ValueError("time does not go back")
+            raise ValueError("the clock cannot be advanced by a negative duration")
         await self._advance(self._now + step)
 
     def set(self, now: datetime) -> None:
-        """Sets the time without anything happening; the kit's own."""
+        """Sets the time without running anything. For use by the kit itself."""
         self._now = now

@@ -1,4 +1,4 @@
-"""The test kit: one actor under test, in a world that the test controls."""
+"""The test kit, which runs an actor against a simulated node."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ Rep = TypeVar("Rep")
 
 @dataclass(frozen=True)
 class _Next:
-    """What the test wants to be special about its next call."""
+    """Overrides for the test's next call."""
 
     attempt: int = 1
     caller: ActorId | None = None
@@ -46,15 +46,15 @@ class _Next:
 
 
 class TestKit(Generic[S, R]):
-    """Runs one actor: `kit = TestKit(Counter, "u1")`, then `await
-    kit.ref.add(AddRequest(amount=1))`.
+    """Runs one actor: `kit = TestKit(Counter, "u1")`, then
+    `await kit.ref.add(AddRequest(amount=1))`.
 
-    `state` is the committed state to begin with, `now` the time to begin at. `stored` is a state as
-    another version of the type wrote it: JSON, a protobuf message or its bytes. `stored_version` is
-    its version.
+    `state` is the initial committed state, and `now` is the start time. To test a migration, pass
+    `stored`, a state that another version wrote (JSON, a protobuf message or its bytes), and its
+    `stored_version`.
     """
 
-    __test__ = False  # for pytest: this class is no test
+    __test__ = False  # stops pytest from collecting this class
 
     def __init__(
         self,
@@ -73,10 +73,10 @@ class TestKit(Generic[S, R]):
         self._system = system
         self._id = ActorId(bound.definition.name, key, system)
         self._next = _Next()
-        #: Calls the actor under test.
+        #: A reference to the actor under test.
         self.ref: R = cast(R, actor.reference(self, key))
         if bound.definition.kind == Kind.NAMED:
-            # It is there before it was ever called, under the key that the test gave it.
+            # A NAMED actor exists before its first call. Create it with the test's key.
             self._world.life(self._id)
         if state is not None:
             form = bound.definition.stored
@@ -98,14 +98,12 @@ class TestKit(Generic[S, R]):
 
     @property
     def clock(self) -> VirtualClock:
-        """The time that the actors see: `kit.clock.advance(timedelta(hours=1))`."""
+        """The actors' clock: `await kit.clock.advance(timedelta(hours=1))`."""
         return self._world.clock
 
     @property
     def state(self) -> S:
-        """The actor's committed state, decoded; its initial state if it has none. Changing it
-        changes nothing.
-        """
+        """A copy of the actor's committed state, or its initial state if it has none."""
         return cast(S, self.state_of(self._id))
 
     @property
@@ -127,19 +125,17 @@ class TestKit(Generic[S, R]):
 
     @property
     def revision(self) -> int:
-        """How many turns of the actor were committed."""
+        """The number of committed turns of the actor."""
         return self._life.revision
 
     @property
     def active(self) -> bool:
-        """Whether the actor is in memory. It leaves it by `restart`, or when it is idle for long
-        enough.
-        """
+        """Whether the actor is in memory. `restart` and the idle timeout deactivate it."""
         return self._life.active
 
     @property
     def activations(self) -> int:
-        """How often the actor came to life."""
+        """The number of times that the actor was activated."""
         return self._life.activations
 
     @property
@@ -149,7 +145,7 @@ class TestKit(Generic[S, R]):
 
     @property
     def effects(self) -> list[Effect]:
-        """The calls that committed turns told, in order."""
+        """The one-way calls that committed turns sent with `ctx.tell`, in order."""
         return self._world.outgoing.effects
 
     @property
@@ -159,41 +155,42 @@ class TestKit(Generic[S, R]):
 
     @property
     def broadcasts(self) -> list[Broadcast]:
-        """What committed turns said on channels, in order."""
+        """The messages that committed turns published to channels, in order."""
         return self._world.outgoing.broadcasts
 
     @property
     def next(self) -> NextCall | None:
-        """Where the actor's newest committed turn left the answer to; None if it answered."""
+        """The pipe or forward of the actor's latest committed turn, or None if it
+        replied itself.
+        """
         return self._world.outgoing.next.get(self._id)
 
     @property
     def failed(self) -> list[tuple[Effect, CallError]]:
-        """Effects, messages and timers whose action failed: nobody else sees their errors. What is
-        tried again, as the action's retry policy says, leaves the list once it is done.
+        """The effects, channel messages and timers whose action failed, with their errors. An entry
+        is removed when a retry succeeds.
         """
         return self._world.outgoing.failed
 
     def state_of(self, actor: ActorId) -> Any:
-        """The committed state of any actor of the kit."""
+        """Returns the committed state of any actor in the kit."""
         life = self._world.life(actor)
         if life.state is None:
             return life.bound.factory().initial()
         return life.bound.definition.stored.decode(life.state)
 
     def add(self, *actors: type[Actor[Any, Any]]) -> None:
-        """Runs further actor types, which the actor under test may call."""
+        """Adds actor types that the actor under test can call."""
         for actor in actors:
             self._world.add(bind(actor))
 
     def stub(
         self, actor: str | ActorDef[Any] | type[Actor[Any, Any]], answers: Mapping[str, Any]
     ) -> None:
-        """Answers calls to an actor type in its place.
+        """Replaces an actor type with a stub.
 
-        `answers` maps action names, as on the wire, to a reply, to an exception to raise, or to a
-        function that takes the
-        `Effect` and answers either.
+        `answers` maps each action's wire name to a reply, an exception to raise, or a function that
+        takes the `Effect` and returns either of them.
         """
         self._world.stubs[type_name(actor)] = answers
 
@@ -205,49 +202,49 @@ class TestKit(Generic[S, R]):
         fault: Fault | None = None,
         principal: str | None = None,
     ) -> None:
-        """Makes the next call special: a later attempt, a call from an actor, one with a `Fault`,
-        or one that somebody known made, as `key:web`. Only a call from an actor reaches an internal
-        action.
+        """Sets the attempt number, calling actor, `Fault` or principal (such as `key:web`) of the
+        next call. Set `caller` to call an internal action.
         """
         self._next = _Next(attempt, caller, fault, principal)
 
     def inject(self, fault: Callable[[Effect], Fault | None] | None) -> None:
-        """Asks `fault` for each turn from here on, of any actor, whether something goes wrong with
-        it: also those of effects, messages and timers. None asks no more.
+        """Installs a function that chooses a `Fault`, or None, for each later turn of any actor,
+        including turns for effects, messages and timers. Pass None to remove it.
         """
         self._world.inject = fault
 
     async def deliver(self) -> None:
-        """Delivers what is due of that which committed turns told and broadcast, and of that which
-        follows from it, to the actors of the kit and its stubs. `clock.advance` does so too.
+        """Delivers all due effects and broadcasts to the kit's actors and stubs, including any that
+        they trigger in turn. `clock.advance` does this too.
         """
         await self._world.settle()
 
     async def publish(
         self, channel: str, message: object = None, *, metadata: Mapping[str, str] | None = None
     ) -> None:
-        """Says something on a channel from outside; the actors of the kit that listen hear it."""
+        """Publishes a message as a client would, and delivers it to the kit's subscribers."""
         payload = message_payload(message)
         check_message(channel, payload, metadata or {})
         self._world.outgoing.say(None, channel, payload, metadata or {})
         await self._world.settle()
 
     async def play(self, file: str | os.PathLike[str]) -> Played:
-        """Runs each turn that `callboard trace --record` wrote by itself, on its recorded state,
-        and tells where replies, errors or states differ. Stubs and added actors answer its calls;
-        the kit's own actor stays as it is.
+        """Replays a file from `callboard trace --record`, and reports differing replies, errors and
+        states.
 
-        Raises ValueError if the file is no recording, or has no turn of the kit's type.
+        Each turn runs in isolation on its recorded state. Stubs and added actors handle its calls.
+        The actor under test is not changed. Raises ValueError if the file is not a recording or has
+        no turn of the kit's type.
         """
         return await play(file, self._world, self._world.actors[self._id.type])
 
     async def restart(self) -> None:
-        """Ends every activation, as a crash of all hosts would: only committed state is left."""
+        """Deactivates all actors, as after a crash. Only committed state remains."""
         for life in self._world.lives.values():
             life.active = False
 
     def actor_id(self, actor_type: str, key: str) -> ActorId:
-        """An actor of this kit."""
+        """Returns the id of an actor in this kit."""
         return ActorId(actor_type, key, self._system)
 
     async def call(
@@ -258,9 +255,10 @@ class TestKit(Generic[S, R]):
         principal: str | None = None,
         **options: Unpack[CallOptions],
     ) -> Any:
-        """Runs an action of the actor under test by its name on the wire, with the argument that it
-        takes. Its reply is what a client gets: a JSON value, or a protobuf message. `principal` is
-        who makes the call, for `ctx.principal`.
+        """Calls an action of the actor under test by its wire name.
+
+        Returns the reply as a client would see it: a JSON value or a protobuf message. `principal`
+        sets `ctx.principal`.
         """
         if principal is not None:
             self._next = replace(self._next, principal=principal)
@@ -277,7 +275,7 @@ class TestKit(Generic[S, R]):
         argument: Req | None,
         options: CallOptions,
     ) -> Rep:
-        """Runs an action of any actor of the kit; typed references use it. Raises `CallError`."""
+        """Calls an action of any actor in the kit. Used by references. Raises `CallError`."""
         request = self._request(target, action, argument, options)
         refuse_stream(self._world.actors[target.type], action.name)
         return read_reply(action, _reply(request, await self._run(request), options))
@@ -289,8 +287,8 @@ class TestKit(Generic[S, R]):
         argument: Req | None,
         options: CallOptions,
     ) -> AsyncGenerator[Rep, None]:
-        """Runs a streaming action, never more than one message ahead of the test; references use
-        it. Raises `CallError`.
+        """Runs a streaming action, at most one message ahead of the test. Used by references.
+        Raises `CallError`.
         """
         messages: asyncio.Queue[TurnMessage | None] = asyncio.Queue()
         request = self._request(target, action, argument, options)

@@ -101,8 +101,8 @@ def check_action(name: str) -> None:
 
 
 def checked(result: TurnResult, timers: Iterable[str]) -> TurnResult:
-    """The result, or the error with which a node discards its turn. `timers` are the names of the
-    actor's timers before the turn.
+    """Returns the result, or the error with which a node would discard the turn. `timers` are the
+    names of the actor's timers before the turn.
     """
     try:
         _check_metadata(result.reply_metadata)
@@ -182,7 +182,7 @@ def _check_metadata(metadata: Mapping[str, str]) -> None:
 
 
 def _stored_size(tags: Mapping[str, str]) -> int:
-    """A node counts tags as it stores them: their number and each length are varints."""
+    """Returns the size of tags as a node stores them, with varints for their count and lengths."""
     lengths = [len(text.encode()) for pair in tags.items() for text in pair]
     return sum(lengths) + sum(1 if number < 128 else 2 for number in (len(tags), *lengths))
 

@@ -1,4 +1,4 @@
-"""What a test knows of its actors: their lives, the calls to them, and what they set going."""
+"""The test kit's data types: actors, requests and recorded side effects."""
 
 from __future__ import annotations
 
@@ -14,10 +14,13 @@ from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import TurnMessage, TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 
-#: What goes wrong with a call: "before-commit" loses the first result before it is stored, so the
-#: turn is run again; "after-commit" stores it and loses the reply, so the caller gets an error that
-#: it may retry with the same key; "crashed-host" kills every host that runs the turn, so that the
-#: node gives it up with the stored error TURN_CRASHED_HOST.
+#: A fault to inject into a call.
+#:
+#: - "before-commit": the first result is lost before it is stored, so the turn runs again.
+#: - "after-commit": the result is stored but the reply is lost. The caller gets an error and may
+#:   retry with the same key.
+#: - "crashed-host": every attempt crashes its host, so the call fails with the stored error
+#:   TURN_CRASHED_HOST.
 Fault = Literal["before-commit", "after-commit", "crashed-host"]
 
 IDLE_TIMEOUT = timedelta(seconds=60)
@@ -25,7 +28,7 @@ IDLE_TIMEOUT = timedelta(seconds=60)
 
 @dataclass(frozen=True)
 class Effect:
-    """A call that an action made to another actor, or told."""
+    """A call or tell from an action to another actor."""
 
     target: ActorId
     action: str
@@ -33,16 +36,16 @@ class Effect:
     argument: Any
     #: The actor that made the call.
     caller: ActorId
-    #: When it is due, if it was told with a delay or a time.
+    #: The due time of a delayed tell.
     due: datetime | None = None
     metadata: Mapping[str, str] = field(default_factory=dict)
-    #: The request id of a call that the action waited for; two tries of one call have the same.
+    #: The request id of an awaited call. It is the same for each attempt.
     request_id: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
 class Broadcast:
-    """What an action said on a channel."""
+    """A message that an action published to a channel."""
 
     channel: str
     #: A protobuf message or a JSON value.
@@ -53,12 +56,12 @@ class Broadcast:
 
 @dataclass(frozen=True)
 class NextCall:
-    """Where a turn left the answer to."""
+    """The pipe or forward with which a turn ended."""
 
     kind: Literal["pipe", "forward"]
     target: ActorId
     action: str
-    #: What the next actor gets.
+    #: The argument for the next actor.
     argument: Any
 
 
@@ -75,30 +78,30 @@ class PendingTimer:
 
 @dataclass
 class Life:
-    """One actor of a test."""
+    """The simulated node's record of one actor."""
 
     bound: BoundActor
     state: Payload | None = None
     tags: dict[str, str] = field(default_factory=dict)
     revision: int = 0
-    #: From its first commit until it is deleted.
+    #: True from the actor's first commit until it is deleted.
     exists: bool = False
     active: bool = False
     activations: int = 0
     used: datetime | None = None
     outcomes: dict[str, tuple[bytes, TurnResult, datetime]] = field(default_factory=dict)
-    #: When the timers of the present activation fire next, by action.
+    #: The next due time of each interval timer, by action.
     timers: dict[str, datetime] = field(default_factory=dict)
-    #: A timer's call only runs while its name still refers to that timer.
+    #: The named timers. A timer's call runs only while its name still refers to that timer.
     named_timers: dict[str, PendingTimer] = field(default_factory=dict)
 
     def has_timer(self, timer: PendingTimer) -> bool:
-        """False once the timer was replaced or cancelled, or its call has ended."""
+        """Returns False if the timer was replaced or cancelled, or its call has completed."""
         return self.named_timers.get(timer.name) is timer
 
     @property
     def idle_at(self) -> datetime | None:
-        """When it is deactivated unless it is called; None if it stays."""
+        """The time at which the idle actor will be deactivated, or None."""
         definition = self.bound.definition
         stays = definition.kind == Kind.NAMED and definition.settings.timers
         if not self.active or self.used is None or stays:
@@ -108,36 +111,36 @@ class Life:
 
 @dataclass(frozen=True)
 class Request:
-    """One call to an actor, as the node would hold it."""
+    """A call to an actor, as the simulated node sees it."""
 
     target: ActorId
     action: str
     payload: Payload | None
     request_id: str
-    #: The timeout of the call; None if nobody waits for it.
+    #: The timeout of the call, or None for a one-way call.
     timeout: timedelta | Literal["default"] | None
     created_at: datetime
     metadata: Mapping[str, str] = field(default_factory=dict)
     caller: ActorId | None = None
-    #: Who outside made the call that this one serves.
+    #: The principal that made the original call.
     principal: str | None = None
     chain: tuple[ActorId, ...] = ()
     attempt: int = 1
     fault: Fault | None = None
-    #: The actors and actions that piped or forwarded it, up to this one.
+    #: The actors and actions that have piped or forwarded the call so far.
     hops: tuple[tuple[ActorId, str], ...] = ()
-    #: True for a timer's turn, which keeps nobody in memory.
+    #: True for an interval timer's turn, which does not reset the idle timeout.
     timer: bool = False
     #: The named timer that makes the call.
     named_timer: PendingTimer | None = None
-    #: True for a call that nobody waits for.
+    #: True for a one-way call.
     told: bool = False
-    #: Takes the messages of a streaming action.
+    #: The callback for the messages of a streaming action.
     reader: Callable[[TurnMessage], None] | None = None
 
 
 class Refused(Exception):
-    """A call got an error."""
+    """The simulated node failed a call with an error that is not a stored outcome."""
 
     def __init__(self, error: CallError) -> None:
         super().__init__(str(error))

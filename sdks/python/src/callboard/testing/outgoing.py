@@ -1,6 +1,4 @@
-"""What the actors of a test set going: effects, messages on channels, timers, and the time that
-they wait for.
-"""
+"""Records and delivers side effects in tests: tells, channel messages and timers."""
 
 from __future__ import annotations
 
@@ -26,19 +24,17 @@ from .rules import pause_after
 if TYPE_CHECKING:
     from .world import World
 
-#: How often a delivery that never reached its actor is tried.
+#: The number of attempts for a delivery that does not reach its actor.
 ATTEMPTS_MAX = 10
-#: More deliveries than this at one instant are actors that tell each other for ever.
+#: More deliveries than this at one instant indicate an endless loop of tells.
 DELIVERIES_MAX = 100_000
 
-#: True within what is being delivered, which must not wait for the deliveries.
+#: True during a delivery, which must not wait for other deliveries.
 _DELIVERING: ContextVar[bool] = ContextVar("callboard_delivering", default=False)
 
 
 class Outgoing:
-    """Records, and delivers when the test says so: `deliver` what is due at once, its clock what
-    comes later.
-    """
+    """Records side effects. `settle` delivers the due ones, and `advance` the delayed ones."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -46,18 +42,18 @@ class Outgoing:
         self.calls: list[Effect] = []
         self.effects: list[Effect] = []
         self.broadcasts: list[Broadcast] = []
-        #: By actor, where its newest committed turn left the answer to.
+        #: The pipe or forward of each actor's latest committed turn.
         self.next: dict[ActorId, NextCall] = {}
         self.failed: list[tuple[Effect, CallError]] = []
         self._queues = DeliveryQueues()
         self._settling = asyncio.Lock()
 
     def bind(self) -> None:
-        """Another event loop runs the test from here on."""
+        """Prepares for use on a new event loop."""
         self._settling = asyncio.Lock()
 
     def committed(self, request: Request, workflow: host_pb2.Workflow) -> None:
-        """A turn was committed."""
+        """Records and schedules the side effects of a committed turn."""
         for effect in workflow.effects:
             self._tell(request, effect)
         for change in workflow.timers:
@@ -117,7 +113,7 @@ class Outgoing:
         payload: Payload,
         metadata: Mapping[str, str],
     ) -> None:
-        """Something is said on a channel, by an actor or by the test."""
+        """Publishes a message from an actor or, if `source` is None, from the test."""
         if source is not None:
             said = Broadcast(channel, any_value(payload), source, dict(metadata))
             self.broadcasts.append(said)
@@ -142,7 +138,7 @@ class Outgoing:
         turn: Request | None = None,
         timer: PendingTimer | None = None,
     ) -> None:
-        """Schedules a tell or timer of `turn`, or without a turn the message of a channel."""
+        """Schedules a tell or timer of `turn`, or a channel message if `turn` is None."""
         # A time in the past counts as now, so that the call cannot overtake earlier ones.
         due = max(due, self._world.clock.now())
         request = Request(
@@ -164,7 +160,7 @@ class Outgoing:
     async def _deliver(
         self, effect: Effect, request: Request, queue: tuple[ActorId, ActorId] | None = None
     ) -> None:
-        """Once, and again after a pause if the action's retry policy says so, as a node does."""
+        """Attempts a delivery, and schedules a retry if the action's retry policy requires one."""
         error = await self._tried(effect, request)
         self.failed[:] = [one for one in self.failed if one[0] is not effect]
         pause = None
@@ -181,7 +177,7 @@ class Outgoing:
                 del life.named_timers[request.named_timer.name]
 
     async def _tried(self, effect: Effect, request: Request) -> CallError | None:
-        """How an attempt ended; one that was lost on the way is made again at once."""
+        """Makes an attempt and returns its error, if any. Lost calls are retried immediately."""
         for attempt in range(1, ATTEMPTS_MAX + 1):
             try:
                 result = await self._world.answer(effect, request)
@@ -193,7 +189,7 @@ class Outgoing:
         raise AssertionError("the last attempt returns")
 
     async def settle(self) -> None:
-        """Delivers what is due."""
+        """Delivers everything that is due."""
         if _DELIVERING.get():
             return
         async with self._settling:
@@ -206,10 +202,12 @@ class Outgoing:
                     await self._deliver(delivery.effect, delivery.request, delivery.queue)
             finally:
                 _DELIVERING.reset(token)
-        raise RuntimeError(f"more than {DELIVERIES_MAX} deliveries: do actors tell each other on?")
+        raise RuntimeError(
+            f"more than {DELIVERIES_MAX} deliveries at once; check for an endless loop of tells"
+        )
 
     async def advance(self, to: datetime) -> None:
-        """Moves time forward step by step: to each delivery, timer and deactivation in between."""
+        """Advances time, stopping at each delivery, timer and deactivation."""
         await self.settle()
         while (step := self._step(to)) is not None:
             self._world.clock.set(step)
@@ -221,7 +219,7 @@ class Outgoing:
         self._world.clock.set(to)
 
     def _step(self, to: datetime) -> datetime | None:
-        """The next time up to `to` at which something happens."""
+        """Returns the time of the next event up to `to`, or None."""
         due = self._queues.next_due
         times = [] if due is None else [due]
         for life in self._world.lives.values():

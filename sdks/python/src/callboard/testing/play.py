@@ -1,4 +1,4 @@
-"""Plays a recording against the code of today, and tells where it does something else."""
+"""Replays recorded turns against the current code and reports the differences."""
 
 from __future__ import annotations
 
@@ -24,49 +24,49 @@ from .world import World
 
 SHOWN_CHARS_MAX = 1000
 NOTHING = "nothing"
-#: None is JSON's null.
+#: Marks a missing value, because None means JSON null.
 _ABSENT = object()
 
 _What = Literal["error", "reply", "state"]
-#: A path, what was recorded there, and what was played.
+#: A path, the recorded value there, and the replayed value.
 _Place = tuple[str, str, str]
 
 
 @dataclass(frozen=True)
 class Difference:
-    """Where a turn does something else than was recorded."""
+    """A difference between a replayed turn and its recording."""
 
-    #: Its line, counted from 1.
+    #: The turn's line in the recording, starting at 1.
     line: int
     key: str
     action: str
-    #: With another error, or none, reply and state are not compared.
+    #: The part that differs. If the error differs, the reply and state are not compared.
     what: _What
-    #: The first place in the value that differs, `.items[2].price`; empty for the whole.
+    #: The path of the first difference, such as `.items[2].price`. Empty for the whole value.
     path: str
-    #: What was there, as JSON or as "REASON: message"; "nothing" if there was none. At most 1,000
-    #: characters.
+    #: The recorded value as JSON, as "REASON: message", or "nothing". At most 1,000 characters.
     recorded: str
-    #: What is there now.
+    #: The replayed value, in the same format.
     played: str
 
 
 @dataclass(frozen=True)
 class Played:
-    """What came of a recording."""
+    """The result of replaying a recording."""
 
     #: How many turns were run.
     played: int
-    #: How many were not: a value was cut, they never ended, or they are of another type.
+    #: The number of skipped turns: those with an omitted value, without a result, or of another
+    #: type.
     skipped: int
-    #: In the order of the lines.
+    #: The differences, in file order.
     differences: list[Difference]
-    #: The number of the last line if that is not whole; it is left out.
+    #: The number of the last line if it is truncated, and was therefore ignored.
     cut_line: int | None
 
 
 async def play(file: str | os.PathLike[str], world: World, bound: BoundActor) -> Played:
-    """Runs each turn of a type that a recording has."""
+    """Replays all recorded turns of one actor type."""
     recording = Recording(file)
     name = bound.definition.name
     differences: list[Difference] = []
@@ -81,8 +81,8 @@ async def play(file: str | os.PathLike[str], world: World, bound: BoundActor) ->
         for what, (path, was, now) in _compared(turn, result):
             where = (turn.line, turn.key, turn.action)
             differences.append(Difference(*where, what, path, _clipped(was), _clipped(now)))
-    if not own:  # a test that finds no differences there would show nothing
-        cut = f"; line {recording.cut_line} is not whole" if recording.cut_line else ""
+    if not own:  # otherwise the test would pass without checking anything
+        cut = f"; line {recording.cut_line} is truncated" if recording.cut_line else ""
         raise ValueError(f"{file} has no turn of {name}{cut}")
     return Played(played, skipped, differences, recording.cut_line)
 
@@ -117,7 +117,7 @@ def _compared(turn: RecordedTurn, result: TurnResult) -> Iterator[tuple[_What, _
 
 
 def _place(recorded: Payload | None, played: Payload | None) -> _Place | None:
-    """By value: the order of members, and of the entries of protobuf maps, is the writer's."""
+    """Compares payloads by value, because the order of fields and map entries may vary."""
     return None if recorded == played else _first(_value(recorded), _value(played), "")
 
 
@@ -143,7 +143,7 @@ def _first(recorded: Any, played: Any, path: str) -> _Place | None:
             if place:
                 return place
         return None
-    # True is 1 to Python, and not to JSON.
+    # In Python True equals 1, but in JSON they differ.
     if recorded == played and isinstance(recorded, bool) == isinstance(played, bool):
         return None
     return path, _shown(recorded), _shown(played)

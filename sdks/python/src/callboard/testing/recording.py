@@ -1,4 +1,4 @@
-"""Reads what `callboard trace --record` wrote: JSON Lines, a turn in each."""
+"""Reads the output of `callboard trace --record`: JSON Lines with one turn per line."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from ..protocol.callboard.type.v1.type_pb2 import Payload
 T = TypeVar("T")
 
 API_VERSION = "callboard.io/cli/v1"
-#: Far more than four of the largest values take.
+#: The line limit, which is well above the size of a turn's four values.
 LINE_BYTES_MAX = 16 * 1024 * 1024
-#: Reasons with which a turn ended that its action had no part in.
+#: The reasons of errors that were not caused by the turn's action.
 _FROM_OUTSIDE = ("HOST_LOST", "TURN_TIMED_OUT", "CANCELLED")
 _VALUES = ("argument", "reply", "stateBefore", "stateAfter")
 
@@ -26,7 +26,7 @@ _VALUES = ("argument", "reply", "stateBefore", "stateAfter")
 class RecordedTurn:
     """A turn of a recording."""
 
-    #: Counted from 1.
+    #: The line number, starting at 1.
     line: int
     type: str
     key: str
@@ -34,7 +34,7 @@ class RecordedTurn:
     request_id: str
     arrived_at_ms: int
     attempt: int
-    #: As `Type/key`; empty for calls from outside.
+    #: The calling actor as `Type/key`. Empty for a call from a client.
     caller: str
     #: Reason and message.
     error: tuple[str, str] | None
@@ -47,11 +47,12 @@ class RecordedTurn:
 
 
 class Recording:
-    """The turns of a file. Raises a ValueError that names a line which is no turn."""
+    """Iterates over the turns in a file. Raises ValueError with the number of an invalid line."""
 
     def __init__(self, file: str | os.PathLike[str]) -> None:
         self._file = file
-        #: Once all is read: the last line if it is not whole, as when the recorder was killed.
+        #: After iteration, the number of the last line if it is truncated, for example because the
+        #: recorder was killed.
         self.cut_line: int | None = None
 
     def __iter__(self) -> Iterator[RecordedTurn]:
@@ -61,12 +62,12 @@ class Recording:
                 if not text:
                     continue
                 if self.cut_line is not None:
-                    raise self._refusal(self.cut_line, "it is no JSON")
+                    raise self._refusal(self.cut_line, "it is not JSON")
                 try:
                     members = json.loads(text.decode())
                 except (ValueError, RecursionError):
                     if not text.startswith(b"{"):
-                        raise self._refusal(line, "it is no JSON") from None
+                        raise self._refusal(line, "it is not JSON") from None
                     self.cut_line = line
                     continue
                 try:
@@ -77,14 +78,14 @@ class Recording:
 
     def _refusal(self, line: int, why: str) -> ValueError:
         return ValueError(
-            f"line {line} of {self._file} is no turn as `callboard trace --record` writes it: {why}"
+            f"line {line} of {self._file} is not a turn from `callboard trace --record`: {why}"
         )
 
 
 def _turn(turn: Any, line: int) -> RecordedTurn:
     kind = (turn.get("apiVersion"), turn.get("kind")) if isinstance(turn, dict) else None
     if kind != (API_VERSION, "Turn"):
-        raise ValueError(f'it is no "Turn" of "{API_VERSION}"')
+        raise ValueError(f'it is not a "Turn" of "{API_VERSION}"')
     values: list[dict[str, Any]] = [_member(turn, name, dict, {}) for name in _VALUES]
     argument, reply, before, after = map(_payload, values)
     error: dict[str, Any] = _member(turn, "error", dict, {})
@@ -123,5 +124,5 @@ def _member(members: dict[str, Any], name: str, kind: type[T], absent: T | None 
     if value is None:
         value = absent
     if not isinstance(value, kind):
-        raise ValueError(f"{name} is no {kind.__name__}")
+        raise ValueError(f"{name} is not a {kind.__name__}")
     return value

@@ -1,4 +1,4 @@
-"""What a node goes by: how long turns take, what is an outcome and what comes again."""
+"""The node's rules for timeouts, stored outcomes and retries."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ CALL_TIMEOUT = timedelta(seconds=30)
 TURN_TIMEOUT = timedelta(seconds=30)
 OUTCOME_WINDOW = timedelta(minutes=10)
 
-#: What a retry policy leaves open.
+#: The defaults of a retry policy.
 ATTEMPTS = 10
 PAUSE = timedelta(seconds=1)
 MAX_PAUSE = timedelta(minutes=1)
 
-#: Another attempt would fail the same way.
+#: Errors that are not retried, because another attempt would fail the same way.
 TOO_LARGE = frozenset({"STATE_TOO_LARGE", "PAYLOAD_TOO_LARGE"})
 
 
 def turn_timeout(bound: BoundActor | None, action: str) -> timedelta:
-    """How long a turn of an action may take."""
+    """Returns the turn timeout of an action."""
     if bound is None:
         return TURN_TIMEOUT
     own = bound.actions[action].definition.turn_timeout if action in bound.actions else None
@@ -35,9 +35,7 @@ def turn_timeout(bound: BoundActor | None, action: str) -> timedelta:
 def pause_after(
     bound: BoundActor | None, action: str, error: CallError, attempt: int
 ) -> timedelta | None:
-    """How long a call that nobody waits for rests before its next attempt; None if this error is
-    its end.
-    """
+    """Returns the delay before a one-way call is retried, or None if the error is final."""
     found = None if bound is None else bound.actions.get(action)
     policy = (None if found is None else found.definition.retry) or RetryPolicy()
     wanted = error.crashed or error.retry == Retry.SAFE or error.reason in policy.reasons
@@ -53,8 +51,8 @@ def _span(given: timedelta | float | None) -> timedelta | None:
 
 
 def uncaught(result: TurnResult) -> None:
-    """Takes an error of Callboard, as from a call that the action made and whose failure it did not
-    catch, for a crash of the action.
+    """Marks a platform error that the action did not catch, such as from a nested call,
+    as a crash.
     """
     error = result.error if result.HasField("error") else None
     if error is not None and not error.from_actor and error.reason not in NOT_RUN | TOO_LARGE:
@@ -62,8 +60,8 @@ def uncaught(result: TurnResult) -> None:
 
 
 def is_outcome(bound: BoundActor, request: Request, result: TurnResult) -> bool:
-    """False for errors after which the call may be made again under its id: nothing was run, the
-    actor asked for it, or nobody waits and it is tried again.
+    """Returns whether the result is stored as the call's outcome. It is not if nothing was run, the
+    actor requested a retry, or a one-way call will be retried.
     """
     if not result.HasField("error"):
         return True
@@ -95,7 +93,7 @@ def refuse_internal(bound: BoundActor, name: str) -> None:
 
 
 def refuse_stream(bound: BoundActor | None, name: str) -> None:
-    """Raises `CallError` for whoever waits for one reply of a streaming action."""
+    """Raises `CallError` if a caller that expects a single reply calls a streaming action."""
     if streams(bound, name):
-        text = f"{name} streams; read it with ref.stream, or tell it. Nothing was run"
+        text = f"{name} is a streaming action; read it with ref.stream, or tell it. Nothing was run"
         raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)

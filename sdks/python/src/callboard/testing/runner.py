@@ -1,4 +1,4 @@
-"""Hands the turns of a test to the host's executor, with a node's timeouts and attempts."""
+"""Runs a test's turns on the host's executor, with a node's timeouts and attempts."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from .chains import crashed_host
 from .lives import Life, Refused, Request
 from .rules import CALL_TIMEOUT, turn_timeout, uncaught
 
-#: How often a turn that times out is run.
+#: The number of attempts for a turn that times out.
 TURN_ATTEMPTS_MAX = 3
 #: A node waits this long before the last attempt. The kit only counts it against the caller's time.
 LAST_ATTEMPT_PAUSE_SECONDS = 3.0
@@ -37,7 +37,7 @@ LAST_ATTEMPT_PAUSE_SECONDS = 3.0
 
 @dataclass
 class _Attempt:
-    """One run of a turn."""
+    """One attempt of a turn."""
 
     request: Request
     result: asyncio.Future[TurnResult]
@@ -71,12 +71,12 @@ class TurnRunner:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self, life: Life, request: Request) -> TurnResult:
-        """Runs a turn, again if it times out. Raises `Refused` if its caller gets no outcome."""
+        """Runs a turn, retrying on timeout. Raises `CallFailedError` if there is no outcome."""
         limit = turn_timeout(life.bound, request.action).total_seconds()
         given = CALL_TIMEOUT if isinstance(request.timeout, str) else request.timeout
         left = math.inf if given is None else given.total_seconds()
         for earlier in range(TURN_ATTEMPTS_MAX):
-            # The default timeout only limits the attempts: tests of long jobs need not name one.
+            # The default timeout limits only the retries, so tests of long jobs need not set one.
             cutoff = math.inf if request.timeout == "default" else left
             began, timeout = self.loop.time(), min(limit, cutoff)
             attempt = _Attempt(request, self.loop.create_future())
@@ -110,7 +110,7 @@ class TurnRunner:
                 self._turns.cancel(turn_id)
 
     def grant(self, turn_id: int, size: int) -> None:
-        """Lets a streaming action go on."""
+        """Adds bytes to the window of a streaming action."""
         self._turns.grant(turn_id, size)
 
     def frame(self, size: int) -> HostFrame | None:
@@ -126,7 +126,7 @@ class TurnRunner:
 
     def _flush(self) -> None:
         batch, self._batch = self._batch, ConnectRequest()
-        # What a session would send, it sends as bytes.
+        # Serialize the frames, as a real session would.
         for frame in ConnectRequest.FromString(batch.SerializeToString()).frames:
             if frame.HasField("result"):
                 uncaught(frame.result)
@@ -161,7 +161,7 @@ class TurnRunner:
 
 
 def _run_of(life: Life, request: Request, earlier: int, timeout: float) -> TurnRun:
-    """The frame for an attempt that follows `earlier` ones and may take `timeout` seconds."""
+    """Builds the frame for an attempt. `earlier` is the number of previous attempts."""
     run = TurnRun(activation_id=life.activations, epoch=1, tags=life.tags)
     _fill(run.actor, request.target)
     if life.state is not None:
@@ -176,7 +176,7 @@ def _run_of(life: Life, request: Request, earlier: int, timeout: float) -> TurnR
         metadata=_metadata(request),
         revision=life.revision + 1,
         read_only=action is not None and action.read_only,
-        # One message at a time. A turn is run again only if nobody saw any of its messages.
+        # Stream one message at a time. A turn is rerun only if none of its messages was read.
         window_bytes=1 if request.reader and request.fault != "before-commit" else 0,
     )
     if request.payload is not None:
@@ -189,7 +189,7 @@ def _run_of(life: Life, request: Request, earlier: int, timeout: float) -> TurnR
 
 
 def _metadata(request: Request) -> dict[str, str]:
-    """What the turn gets. Only the node says who made a call."""
+    """Returns the turn's metadata. Only the node may set the principal."""
     given = {name: one for name, one in request.metadata.items() if name != PRINCIPAL_ENTRY}
     return {**given, PRINCIPAL_ENTRY: request.principal} if request.principal else given
 

@@ -1,4 +1,4 @@
-"""The actors of a test: their lives, committed states and outcomes, and what they call."""
+"""Simulates a node for tests: activations, committed states, outcomes and nested calls."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from .runner import TurnRunner
 
 
 class World:
-    """Plays the node for every actor of one test kit."""
+    """The simulated node of one test kit."""
 
     def __init__(self, now: datetime, system: str) -> None:
         self.system = system
@@ -36,14 +36,14 @@ class World:
         self.actors: dict[str, BoundActor] = {}
         self.lives: dict[ActorId, Life] = {}
         self.stubs: dict[str, Mapping[str, Any]] = {}
-        #: Asked for each first attempt of a turn whether something goes wrong with it.
+        #: Chooses the fault, if any, for the first attempt of each turn.
         self.inject: Callable[[Effect], Fault | None] | None = None
         self._runner: TurnRunner | None = None
         self._locks: dict[ActorId, asyncio.Lock] = {}
 
     def life(self, actor: ActorId) -> Life:
-        """The actor, made if it was never called. Raises KeyError for a type that the kit does not
-        run.
+        """Returns an actor's record, creating it if necessary. Raises KeyError for an
+        unknown type.
         """
         life = self.lives.get(actor)
         if life is None:
@@ -51,14 +51,14 @@ class World:
         return life
 
     def begin_named(self) -> None:
-        """An actor of a NAMED type is there before it was ever called."""
+        """Creates the actors of NAMED types, which exist before their first call."""
         known = {actor.type for actor in self.lives}
         for name, bound in self.actors.items():
             if bound.definition.kind == Kind.NAMED and name not in known:
                 self.life(ActorId(name, name, self.system))
 
     def deactivate_idle(self) -> None:
-        """Ends the activations that nobody called for their idle timeout."""
+        """Deactivates the actors whose idle timeout has expired."""
         for life in self.lives.values():
             if life.idle_at is not None and life.idle_at <= self.clock.now():
                 life.active = False
@@ -74,8 +74,8 @@ class World:
         await self.outgoing.settle()
 
     async def call(self, request: Request) -> TurnResult:
-        """Runs one call to its end, with the actors that it is piped or forwarded to; errors are
-        results too, except what `Refused` carries.
+        """Runs a call to completion, following pipes and forwards. Returns a turn's error as a
+        result, and raises `CallFailedError` for other errors.
         """
         self._bind_loop()
         request = self._with_fault(request)
@@ -95,7 +95,7 @@ class World:
         return result
 
     async def alone(self, life: Life, request: Request) -> TurnResult:
-        """Runs a turn by itself, at the time of its call. Nothing of it is committed."""
+        """Runs a turn in isolation, at the time of its call, without committing it."""
         self._bind_loop()
         now = self.clock.now()
         self.clock.set(request.created_at)
@@ -105,7 +105,7 @@ class World:
             self.clock.set(now)
 
     async def answer(self, effect: Effect, request: Request) -> TurnResult:
-        """What an actor of the kit, or a stub, answers to a call of another actor."""
+        """Runs an actor's call on another actor of the kit or on a stub."""
         if effect.target.type not in self.stubs and effect.target.type in self.actors:
             return await self.call(request)
         result = TurnResult()
@@ -153,11 +153,13 @@ class World:
         self.actors[bound.definition.name] = bound
 
     def grant(self, turn_id: int, size: int) -> None:
-        """Lets a streaming action go on."""
+        """Adds bytes to the window of a streaming action."""
         self._bind_loop().grant(turn_id, size)
 
     def _bind_loop(self) -> TurnRunner:
-        """Tests may use one kit from several `asyncio.run`."""
+        """Returns the runner for the current loop. A test may use one kit in several `asyncio.run`
+        calls.
+        """
         if self._runner is None or self._runner.loop is not asyncio.get_running_loop():
             self._runner = TurnRunner(self.actors, self.clock.seconds, self._in_turn)
             self._locks.clear()
@@ -236,7 +238,7 @@ class World:
             life.outcomes[request.request_id] = (_fingerprint(request), result, self.clock.now())
 
     def _committed(self, life: Life, request: Request, result: TurnResult) -> None:
-        """What a committed turn sets going."""
+        """Applies the side effects of a committed turn."""
         self.outgoing.next.pop(request.target, None)
         if result.workflow.WhichOneof("next"):
             self.outgoing.next[request.target] = next_call(request, result)
@@ -259,7 +261,8 @@ class World:
             raise CallError(
                 Code.FAILED_PRECONDITION,
                 "CALL_CYCLE",
-                f"{target} waits for this call itself; nothing was run",
+                f"the call to {target} forms a cycle, because that actor is waiting for it; "
+                "nothing was run",
             )
         if len(chain) > CHAIN_MAX:
             text = f"a chain of calls has at most {CHAIN_MAX} actors that wait; use tell"
@@ -311,7 +314,7 @@ class World:
 
 
 def type_name(actor: str | ActorDef[Any] | type[Any]) -> str:
-    """The actor type that a test names by its name, its definition or its class."""
+    """Returns the name of an actor type that is given as a name, definition or class."""
     if isinstance(actor, str):
         return actor
     definition = actor if isinstance(actor, ActorDef) else getattr(actor, "definition", None)
