@@ -14,7 +14,10 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
-/** Checks that every code sample in the README is part of a compiled source file. */
+/**
+ * Checks that every code sample in the README is part of a compiled source file. The block that is marked "java spring" is the
+ * exception, because this build does not depend on Spring.
+ */
 class ReadmeTest {
   private static final Pattern BLOCK = Pattern.compile("```(java|xml)\n(.*?)```", Pattern.DOTALL);
 
@@ -37,7 +40,7 @@ class ReadmeTest {
       String snippet = blocks.group(2);
       assertTrue(sources.stream().anyMatch(source -> source.contains(snippet)), "in no file:\n" + snippet);
     }
-    assertEquals(22, count, "snippets in README.md");
+    assertEquals(25, count, "snippets in README.md");
   }
 
   @Test

@@ -41,7 +41,7 @@ final class Calling {
         if (item instanceof ChannelMessage message) {
           System.out.println(message.message(Orders.PAYMENTS).amount());
         } else if (item instanceof Missed missed) {
-          System.out.println(missed.messages() + " messages were lost; look at the state itself");
+          System.out.println(missed.messages() + " messages were lost; read the state to catch up");
         }
       }
     }

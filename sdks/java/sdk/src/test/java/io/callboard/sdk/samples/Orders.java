@@ -7,7 +7,7 @@ import io.callboard.sdk.Deliver;
 import io.callboard.sdk.JsonActor;
 import java.time.Duration;
 
-/** The README's samples of side effects, channels and schedules. */
+/** The README's samples of side effects and type settings. */
 final class Orders {
   record State(long paid, int prices) {}
 

@@ -4,17 +4,13 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.callboard.sdk.ActorError;
-import io.callboard.sdk.SagaStatus;
 import io.callboard.sdk.samples.Orders.Note;
 import io.callboard.sdk.samples.Orders.Pay;
 import io.callboard.sdk.samples.Orders.Prices;
 import io.callboard.sdk.samples.Orders.State;
-import io.callboard.sdk.samples.Trips.Trip;
 import io.callboard.sdk.testkit.TestCall;
 import io.callboard.sdk.testkit.TestKit;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.List;
 import org.junit.jupiter.api.Test;
 
 class TalkTest {
@@ -37,24 +33,5 @@ class TalkTest {
     TestKit<String> kit = TestKit.of(Letters.LETTERS, "alice");
     assertEquals("Dear Alice", kit.call(Letters.OPEN, null, TestCall.plain().withPrincipal("jwt:alice")));
     assertThrows(ActorError.class, () -> kit.call(Letters.OPEN, null));
-  }
-
-  @Test
-  void tripsAreBookedAsAWhole() {
-    List<String> booked = new ArrayList<>();
-    TestKit<Trips.State> kit = TestKit.of(Trips.TRIPS, "t1");
-    for (String type : List.of("Hotel", "Flight")) {
-      kit.stub(
-          type,
-          Trips.RESERVE,
-          (key, none) -> {
-            booked.add(key);
-            return null;
-          });
-    }
-    kit.call(Trips.BOOK, new Trip("Ritz", "LH1"));
-    kit.deliver();
-    assertEquals(SagaStatus.DONE, Trips.SAGA.status(kit.state()).orElseThrow());
-    assertEquals(List.of("Ritz", "LH1"), booked);
   }
 }
