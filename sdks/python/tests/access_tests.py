@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from callboard import CallError, Client, Host, HostError, Message
-from callboard.access import Access
+from callboard.connectionconfig import ConnectionConfig
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
     ChannelMessage,
     InvokeRequest,
@@ -222,8 +222,8 @@ def a_token_goes_in_the_clear_only_where_nobody_listens_or_somebody_said_so() ->
         with pytest.raises(ValueError, match=r"use https://.* or set the CA .* use http://"):
             Client(server, token=SECRET)
     for server in ("localhost:1", "[::1]:1", "dns:///127.0.0.1:1", "http://node1:7070"):
-        Access(server, token=SECRET)
-    Access("http://node1:7070", token=SECRET).check_clear("10.0.0.2:7070")
+        ConnectionConfig(server, token=SECRET)
+    ConnectionConfig("http://node1:7070", token=SECRET).check_plaintext("10.0.0.2:7070")
 
 
 def all_servers_are_reached_in_the_same_way(made: Certificates) -> None:
@@ -295,7 +295,7 @@ async def a_token_that_no_header_can_have_is_refused_and_not_shown(token: str) -
         ]
         for ask in asked:
             with pytest.raises(
-                ValueError, match="token from the token option (is|contains)"
+                ValueError, match=r"token from the token option (is|contains)"
             ) as refused:
                 await ask()  # type: ignore[misc]
             assert SECRET not in repr(refused.value)

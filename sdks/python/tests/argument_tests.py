@@ -11,7 +11,7 @@ import pytest
 
 from callboard import CallError, Context, JsonActor, action
 from callboard.testing import TestKit
-from real_node import PATIENCE, served
+from real_node import TIMEOUT, served
 
 
 class Pages(JsonActor[dict[str, Any]]):
@@ -31,7 +31,7 @@ class Pages(JsonActor[dict[str, Any]]):
 async def an_empty_body_means_the_default_unless_the_type_accepts_none(server: str) -> None:
     def post(name: str) -> Any:
         url = f"http://{server.removeprefix('http://')}/v1/default/Pages/p/{name}"
-        with build_opener(ProxyHandler({})).open(url, b"", PATIENCE) as response:
+        with build_opener(ProxyHandler({})).open(url, b"", TIMEOUT) as response:
             return json.load(response)
 
     async with served(server, Pages):

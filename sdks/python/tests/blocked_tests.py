@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 
-from callboard.blocked import Watch
+from callboard.loopmonitor import LoopMonitor
 
 
 class Heard(logging.Handler):
@@ -25,7 +25,7 @@ async def a_blocked_event_loop_is_told_with_the_line_that_blocks_it() -> None:
     heard = Heard()
     log = logging.getLogger("callboard.host")
     log.addHandler(heard)
-    watch = Watch(limit=0.05)
+    watch = LoopMonitor(limit=0.05)
     try:
         # Blocks the loop until the log says so.
         assert heard.one.wait(60)

@@ -29,9 +29,9 @@ from callboard.protocol.callboard.control.v1 import insight_pb2
 from callboard.protocol.callboard.control.v1.control_rpc import ActorsService
 from callboard.protocol.callboard.control.v1.insight_rpc import InsightService
 from callboard.rpc import Rpc
-from callboard.stacks import stack_trace
+from callboard.stacktraces import stack_trace
 from fake_node import OWN_PORT
-from real_node import PATIENCE, served, until
+from real_node import TIMEOUT, served, until
 
 HELD, OPEN = asyncio.Event(), asyncio.Event()
 
@@ -162,7 +162,7 @@ async def a_trace_has_the_turns_that_were_asked_for_and_ends_at_its_count(server
 
 async def a_blocking_client_lists_and_traces(server: str) -> None:
     def look() -> None:
-        with BlockingClient(server, timeout=PATIENCE) as blocking:
+        with BlockingClient(server, timeout=TIMEOUT) as blocking:
             blocking.call("Shelf", "blocking", "put", "x")
             (one,) = blocking.each(blocking.client.actors.list("Shelf", prefix="blocking"))
             assert one.revision == 1
@@ -188,7 +188,7 @@ async def scripted(
     port = node.add_insecure_port("127.0.0.1:0")
     await node.start()
     try:
-        async with Client(f"127.0.0.1:{port}", timeout=PATIENCE) as client:
+        async with Client(f"127.0.0.1:{port}", timeout=TIMEOUT) as client:
             yield client
     finally:
         await node.stop(None)

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from callboard import CallError, Code, Context, Host, HostError, JsonActor, Retry, action
-from callboard.access import Access
 from callboard.backoff import Backoff
+from callboard.connectionconfig import ConnectionConfig
 from callboard.protocol.callboard.host.v1.host_pb2 import Drained, NodeFrame
 from callboard.retries import retried
 from callboard.testing import TestKit
@@ -166,7 +166,7 @@ def a_variable_from_an_env_file_is_read_without_its_wrapping(
     values = {"SERVER": "localhost:1", "TOKEN": "cb_1", "HOST_VERSION": "v2"}
     for name, value in {**values, "CA": "", "CERT": "", "CERT_KEY": ""}.items():
         monkeypatch.setenv(f"CALLBOARD_{name}", form.format(value))
-    access = Access()
+    access = ConnectionConfig()
     assert access.addresses == ["localhost:1"]
     assert access.metadata() == (("authorization", "Bearer cb_1"),)
     host: Any = Host(Cart)

@@ -26,7 +26,7 @@ from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest
 from callboard.protocol.callboard.type.v1 import type_pb2
 from callboard.transport import StreamTransport, UnaryTransport
 from fake_node import FakeNode
-from real_node import PATIENCE, served, until
+from real_node import TIMEOUT, served, until
 
 
 class Scene:
@@ -133,7 +133,7 @@ async def calls_that_wait_in_the_queue_are_limited_and_end_with_their_client(
         retry = 2 if pause else 1
         return type_pb2.CallError(code=8, reason="FULL", retry=retry, retry_after_ms=pause)
 
-    async with FakeNode() as node, Client(node.address, timeout=PATIENCE) as client:
+    async with FakeNode() as node, Client(node.address, timeout=TIMEOUT) as client:
         node.answer = refuse
         first = asyncio.create_task(client.call("T", "a", "first"))
         for _ in range(2):  # after these round trips, the first call has its refusal
@@ -179,7 +179,7 @@ async def calls_keep_their_order_when_the_mailbox_is_full(
 
     monkeypatch.setattr(kind, "invoke", counted)
     numbers = list(range(400))
-    async with served(server, Feed), Client(server, transport=name, timeout=PATIENCE) as client:
+    async with served(server, Feed), Client(server, transport=name, timeout=TIMEOUT) as client:
 
         def call(number: int) -> Any:
             make = client.send if number % 3 else client.call

@@ -12,7 +12,7 @@ import pytest
 
 from callboard import Client
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, InvokeResponse
-from callboard.signals import heard
+from callboard.signals import on_shutdown_signal
 from fake_node import NOBODY, FakeNode
 
 
@@ -84,7 +84,7 @@ async def a_signal_reaches_the_host_and_who_listened_before() -> None:
     stop = asyncio.Event()
     before = signal.signal(signal.SIGTERM, lambda number, frame: told.append(number))
     try:
-        with heard(lambda _: stop.set()):
+        with on_shutdown_signal(lambda _: stop.set()):
             signal.raise_signal(signal.SIGTERM)
             await stop.wait()
             assert told == [signal.SIGTERM]

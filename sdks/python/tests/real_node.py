@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 ROOT = Path(__file__).parents[3]
 #: Many times what anything here takes on a busy machine.
-PATIENCE = 120
+TIMEOUT = 120
 POLL = 0.02
 
 
@@ -57,7 +57,7 @@ async def served(server: str, *actors: type[Actor[Any, Any]]) -> AsyncIterator[C
     """A client of a node, while a host runs these actors there."""
     async with Host(*actors, server=server, version="v7") as host:
         await host.ready()
-        async with Client(server, timeout=PATIENCE) as client:
+        async with Client(server, timeout=TIMEOUT) as client:
             yield client
 
 

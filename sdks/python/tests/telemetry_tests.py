@@ -16,7 +16,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from callboard import ActorError, BlockingClient, Context, JsonActor, action
 from callboard.testing import TestKit
-from real_node import PATIENCE, served
+from real_node import TIMEOUT, served
 
 TRACEPARENT = f"00-{'1' * 32}-{'2' * 16}-01"
 EXPORTER = InMemorySpanExporter()
@@ -123,7 +123,7 @@ async def a_blocking_call_carries_the_span_of_its_thread_unless_it_was_given_one
     remote = trace.NonRecordingSpan(trace.SpanContext(3, 4, True, trace.TraceFlags(1), state))
 
     def call() -> list[Any]:
-        with BlockingClient(server, timeout=PATIENCE) as blocking, trace.use_span(remote):
+        with BlockingClient(server, timeout=TIMEOUT) as blocking, trace.use_span(remote):
             given: list[dict[str, str]] = [{}, {"traceparent": TRACEPARENT}]
             return [blocking.call("Clerk", "c", "ask", metadata=one) for one in given]
 

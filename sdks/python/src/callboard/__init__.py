@@ -5,6 +5,7 @@ proto. Run it with `serve`, call it through `Client`, and test it with `callboar
 """
 
 from .actor import Actor, Answer, JsonActor, MaybeAwaitable, action, provide, timer
+from .actortools import ActorTools, Past, Restored, Revision
 from .blocking import BlockingClient
 from .client import Client, Stored
 from .codec import Codec, JsonCodec, ProtoCodec
@@ -36,7 +37,7 @@ from .health import HostHealth
 from .host import Host, run, serve
 from .ids import ActorId, FencingToken
 from .insight import ActionActivity, Activity, Failures, HostInfo, Hosts, Timing, TypeActivity
-from .jsonforms import json_type
+from .jsonconverters import json_type
 from .jsontext import JsonNumber
 from .listing import ActorInfo, Condition, HeldCall, ListOptions, PendingCall
 from .livetrace import EndedTurn, HostRef, Trace, TracedValue
@@ -55,10 +56,9 @@ from .ref import (
 from .saga import Progress, Saga, SagaError, SagaTurn, Step
 from .schedules import Overlap, Schedule, Schedules, When
 from .services import ServiceClient
+from .sideeffects import Forward, Pipe
 from .subscription import Message, Missed, Published, Subscription
-from .tools import ActorTools, Past, Restored, Revision
 from .version import VERSION as __version__
-from .workflow import Forward, Pipe
 
 __all__ = [
     "Accepted",

@@ -17,9 +17,9 @@ from .protocol.callboard.gateway.v1.gateway_pb2 import (
     StreamActionResponse,
 )
 from .protocol.callboard.gateway.v1.gateway_rpc import GatewayService
-from .ref import CallOptions, read_reply, tell_reply_metadata
-from .retries import PATIENCE_SECONDS, age, retried
-from .running import timeout_millis
+from .ref import CallOptions, read_reply, report_reply_metadata
+from .retries import GRACE_SECONDS, age, retried
+from .runningturn import timeout_millis
 from .transport import ServerStream, UnaryTransport, connection_lost
 
 Rep = TypeVar("Rep")
@@ -39,7 +39,7 @@ async def read_action(
         request.timeout_ms = max(1, round(remaining * 1000))
         request.age_ms = age(request)
         call = StreamActionRequest(call=request)
-        stream = transport.stream(GatewayService.STREAM_ACTION, call, remaining + PATIENCE_SECONDS)
+        stream = transport.stream(GatewayService.STREAM_ACTION, call, remaining + GRACE_SECONDS)
         try:
             return stream, await _item(stream)
         except BaseException:
@@ -49,10 +49,10 @@ async def read_action(
     stream, item = await retried(attempt, timeout, request.request_id)
     try:
         while item.HasField("message"):
-            tell_reply_metadata(options, item.message.metadata)
+            report_reply_metadata(options, item.message.metadata)
             yield read_reply(action, item.message.payload)
             item = await _item(stream)
-        tell_reply_metadata(options, item.end.metadata)
+        report_reply_metadata(options, item.end.metadata)
     except CallError as error:
         error.request_id = request.request_id
         raise

@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 
 from .codec import Codec, JsonCodec, ProtoCodec
 from .context import Context, ReadContext
+from .decorators import action, actions, by_wire_name, timer, with_options, with_timers
 from .definition import (
     ActionDef,
     ActorDef,
@@ -24,10 +25,9 @@ from .definition import (
     Settings,
 )
 from .jsoncontainers import empty
-from .methods import action, actions, by_wire_name, timer, with_options, with_timers
 from .ref import ActorRef, JsonRef
-from .stateform import Migrate
-from .workflow import Forward, Pipe
+from .sideeffects import Forward, Pipe
+from .statecodec import Migrate
 
 S = TypeVar("S")
 R = TypeVar("R", bound=ActorRef)
@@ -92,13 +92,13 @@ class Actor(ABC, Generic[S, R]):
         if base is not None:
             made = with_options(cls, with_timers(cls, base))
             settings = made.settings
-            heard = [
+            subscribed = [
                 by_wire_name(made, Channel(one) if isinstance(one, str) else one)
                 for one in channels
             ]
             settings = dataclasses.replace(
                 settings,
-                channels=(*settings.channels, *heard),
+                channels=(*settings.channels, *subscribed),
                 pooled=pooled or settings.pooled,
                 history=history or settings.history,
                 outcomes=outcomes or settings.outcomes,

@@ -27,7 +27,7 @@ class CallOrder:
             _wake(waiter)
 
 
-class Place:
+class QueueSlot:
     """A call's position in the queue of calls to its actor."""
 
     __slots__ = ("_call", "_may_send", "_name", "_order", "_queue", "_request", "_waiter")

@@ -53,7 +53,7 @@ def _keepalive(seconds: int, timeout_ms: int) -> list[tuple[str, int]]:
 _TIMEOUTS_MS = (10_007, 5_007)
 
 # Without keepalive, a half-open connection would hang forever.
-_PATIENT_OPTIONS = _keepalive(20, _TIMEOUTS_MS[0])
+_DEFAULT_KEEPALIVE = _keepalive(20, _TIMEOUTS_MS[0])
 # Detects a dead node early enough to retry calls on another node within the default timeout.
 _FAILOVER_OPTIONS = _keepalive(10, _TIMEOUTS_MS[1])
 
@@ -64,7 +64,7 @@ def open_channel(
     """Opens a channel to a node, in plain text if there are no credentials. Set `failover` if other
     nodes are available, to detect an unresponsive node sooner.
     """
-    options = [*_OPTIONS, *(_FAILOVER_OPTIONS if failover else _PATIENT_OPTIONS)]
+    options = [*_OPTIONS, *(_FAILOVER_OPTIONS if failover else _DEFAULT_KEEPALIVE)]
     if is_loopback(server):  # an HTTP proxy cannot reach a loopback address
         options.append(("grpc.enable_http_proxy", 0))
     check_fork()
@@ -81,7 +81,7 @@ def check_fork() -> None:
     """Raises `ForkedError` if a fork has made gRPC unusable in this process. Calls would otherwise
     hang until they time out.
     """
-    if _poisoned == os.getpid():
+    if _unusable_pid == os.getpid():
         raise ForkedError(
             "this process was forked while its parent had connections to Callboard, and gRPC does "
             "not survive a fork; use the start method spawn or forkserver, or connect only after "
@@ -96,17 +96,17 @@ class ForkedError(RuntimeError):
 #: The channels that have not been garbage collected yet.
 _channels: weakref.WeakSet[Any] = weakref.WeakSet()
 #: The id of the forked process in which gRPC is unusable, or 0.
-_poisoned = 0
+_unusable_pid = 0
 
 
 def _forked() -> None:
-    global _poisoned
+    global _unusable_pid
     if len(_channels):
-        _poisoned = os.getpid()
-        _let_go()
+        _unusable_pid = os.getpid()
+        _release_sockets()
 
 
-def _let_go() -> None:
+def _release_sockets() -> None:
     """Releases the SDK's inherited sockets in a forked process.
 
     A node notices that a host was killed only when no process holds the host's connection, and the
@@ -160,7 +160,7 @@ def _no_grpc_in_forks() -> Iterator[None]:
         os.environ.pop(_FORKS, None)
 
 
-class Outbox(Generic[B]):
+class SendBuffer(Generic[B]):
     """Collects outgoing entries into batches. A batch is sent after the event loop has run the
     callbacks that were ready.
 

@@ -16,17 +16,18 @@ import grpc
 from google.protobuf import json_format
 
 from . import jsontext
-from .access import Access, Token
 from .actionstream import read_action
-from .callorder import CallOrder, Place
+from .actortools import ActorTools
+from .callorder import CallOrder, QueueSlot
 from .channel import check_fork
 from .codec import any_value, fill_payload, message_payload, struct_value
+from .connectionconfig import ConnectionConfig, Token
+from .currentturn import reject_self_call
 from .deadletters import DeadLetters
 from .definition import ActionDef, ActorDef
 from .errors import CallError
 from .ids import ActorId
 from .insight import Insight
-from .ownturn import refuse_own
 from .pem import FilePath
 from .protocol.callboard.gateway.v1.gateway_pb2 import (
     GetStateRequest,
@@ -50,15 +51,15 @@ from .ref import (
     SendOptions,
     json_action,
     read_reply,
+    report_reply_metadata,
     request_id,
-    tell_reply_metadata,
 )
-from .retries import AGAIN, PATIENCE_SECONDS, SAFE, age, retried
-from .running import timeout_millis
+from .retries import AGAIN, GRACE_SECONDS, SAFE, age, retried
+from .runningturn import timeout_millis
 from .schedules import Schedules
+from .sideeffects import check_size, fill_target, later
 from .subscription import Published, Subscription
 from .telemetry import with_active_trace
-from .tools import ActorTools
 from .transport import (
     Nodes,
     ServerStream,
@@ -66,7 +67,6 @@ from .transport import (
     Transport,
     UnaryTransport,
 )
-from .workflow import check_size, fill_target, later
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -113,7 +113,7 @@ class Client(Insight):
         cert_key: FilePath | None = None,
         token: Token | None = None,
     ) -> None:
-        self._access = Access(
+        self._access = ConnectionConfig(
             server, credentials=credentials, ca=ca, cert=cert, cert_key=cert_key, token=token
         )
         self._nodes = Nodes(self._access.addresses)
@@ -127,7 +127,7 @@ class Client(Insight):
         #: Manages schedules.
         self.schedules = Schedules(self._unary, system)
         #: Manages actors: list, inspect, checkpoint, deactivate, delete, and read history.
-        self.actors = ActorTools(self._unary, system, self._refuse_own)
+        self.actors = ActorTools(self._unary, system, self._reject_self_call)
         #: Manages dead letters: effects that could not be delivered.
         self.dead_letters = DeadLetters(self._unary, system)
 
@@ -201,7 +201,7 @@ class Client(Insight):
         options: CallOptions,
     ) -> Rep:
         """Calls an action and returns its reply. Used by references. Raises `CallError`."""
-        self._refuse_own(target, "the method itself, or client.send")
+        self._reject_self_call(target, "the method itself, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
         response = await self._attempts(request, options)
@@ -217,7 +217,7 @@ class Client(Insight):
         """Calls a streaming action and yields its messages. Used by references. Raises
         `CallError`.
         """
-        self._refuse_own(target, "the method itself, or client.send")
+        self._reject_self_call(target, "the method itself, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
         return read_action(self._plain(), request, action, options, self._timeout)
@@ -267,8 +267,8 @@ class Client(Insight):
             raise TypeError("subscribe needs at least one channel")
         return Subscription(self._open_stream, self._system, channels, resume_token)
 
-    def _refuse_own(self, target: ActorId, instead: str) -> None:
-        refuse_own(target, self._nodes.address, instead)
+    def _reject_self_call(self, target: ActorId, instead: str) -> None:
+        reject_self_call(target, self._nodes.address, instead)
 
     def _open_stream(self, request: SubscribeRequest) -> ServerStream:
         return self._plain().stream(GatewayService.SUBSCRIBE, request)
@@ -367,13 +367,13 @@ class Client(Insight):
             return transport.invoke(request, deadline)
 
         self._order = self._order or CallOrder()
-        place = None if request.delay_ms or request.due_at_ms else Place(self._order, request)
+        slot = None if request.delay_ms or request.due_at_ms else QueueSlot(self._order, request)
         try:
-            response = await retried(attempt, timeout, request.request_id, place=place)
+            response = await retried(attempt, timeout, request.request_id, slot=slot)
         finally:
-            if place is not None:
-                place.leave(answered=False)
-        tell_reply_metadata(options, response.metadata)
+            if slot is not None:
+                slot.leave(answered=False)
+        report_reply_metadata(options, response.metadata)
         return response
 
     async def _unary(self, rpc: Any, request: Any, timeout: float | None) -> Any:
@@ -387,7 +387,7 @@ class Client(Insight):
                 request.timeout_ms = max(1, round(remaining * 1000))
             if hasattr(request, "age_ms"):
                 request.age_ms = age(request)
-            return queries.call(rpc, request, remaining + PATIENCE_SECONDS)
+            return queries.call(rpc, request, remaining + GRACE_SECONDS)
 
         request_id = getattr(request, "request_id", None)
         again = SAFE if request_id == "" else AGAIN

@@ -8,7 +8,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from google.protobuf import descriptor_pool, json_format, message_factory
 from google.protobuf.message import DecodeError, Message
 
-from . import jsontext, jsonvalue, lookalikes
+from . import jsontext, jsonvalue, unionchecks
 from .errors import PayloadError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 
@@ -110,13 +110,13 @@ class JsonCodec(Generic[T]):
                 back = self._read(jsonvalue.loads(data))
             except Exception:  # Let the host reject the value with the usual error.
                 return data
-            lookalikes.check(value, back, self._records_in_unions)
+            unionchecks.check(value, back, self._records_in_unions)
         return data
 
     @functools.cached_property
     def _records_in_unions(self) -> frozenset[type[Any]]:
         try:
-            return lookalikes.records_in_unions(self.value_type)
+            return unionchecks.records_in_unions(self.value_type)
         except Exception:  # for example an annotation that only the host can resolve
             return frozenset()
 

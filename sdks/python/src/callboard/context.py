@@ -12,16 +12,16 @@ from . import logs
 from .definition import ActionDef
 from .ids import ActorId, FencingToken
 from .ref import Call, CallOptions, JsonRef, json_action, read_reply
+from .sideeffects import Forward, Pipe
 from .timers import TIMER_ENTRY, check_timer
-from .workflow import Forward, Pipe
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from .callnames import CallNames
+    from .callids import CallIds
     from .protocol.callboard.host.v1.host_pb2 import Turn, TurnRun
     from .protocol.callboard.type.v1 import type_pb2
-    from .running import Running
+    from .runningturn import RunningTurn
     from .statecell import StateCell
 
 LOG = logs.logger("callboard.host")
@@ -64,7 +64,7 @@ class ReadContext(Generic[S]):
 
     __slots__ = ("_cell", "_copy", "_log", "_run", "_running", "_turn")
 
-    def __init__(self, running: Running, run: TurnRun, turn: Turn, cell: StateCell[S]) -> None:
+    def __init__(self, running: RunningTurn, run: TurnRun, turn: Turn, cell: StateCell[S]) -> None:
         self._running = running
         self._run = run
         self._turn = turn
@@ -186,8 +186,8 @@ class ReadContext(Generic[S]):
         A plain `def` action can poll this and stop early; its return value is then ignored. An
         async action gets `CancelledError` instead.
         """
-        self._running.told = self._running.cancelling
-        return self._running.told
+        self._running.cancel_seen = self._running.cancelling
+        return self._running.cancel_seen
 
     def heartbeat(self) -> None:
         """Restarts the turn's timeout. You can call this as often as you like: the host sends at
@@ -306,7 +306,7 @@ class Context(ReadContext[S]):
         Example: `ctx.tell(AuditRef(ctx, "main").overflow(request))`.
         To run the call later, pass `delay` (a timedelta or seconds) or `at`.
         """
-        self._running.going().tell(call, delay, at)
+        self._running.side_effects().tell(call, delay, at)
 
     def set_timer(
         self,
@@ -323,20 +323,20 @@ class Context(ReadContext[S]):
         ValueError if the call is to another actor or the type is not durable.
         """
         check_timer(self._running.definition, self.self, name, call.describe())
-        self._running.going().set_timer(name, call, delay, at)
+        self._running.side_effects().set_timer(name, call, delay, at)
 
     def cancel_timer(self, name: str) -> None:
         """Cancels a named timer when this turn commits, even if the timer is already due. Does
         nothing if the timer does not exist.
         """
         check_timer(self._running.definition, self.self, name, None)
-        self._running.going().cancel_timer(name)
+        self._running.side_effects().cancel_timer(name)
 
     def broadcast(
         self, channel: str, message: object = None, *, metadata: Mapping[str, str] | None = None
     ) -> None:
         """Publishes a protobuf message or JSON value to a channel after this turn commits."""
-        self._running.going().broadcast(channel, message, metadata)
+        self._running.side_effects().broadcast(channel, message, metadata)
 
     def pipe(self, call: Call[Rep]) -> Pipe[Rep]:
         """Delegates the reply to another actor, with a new argument.
@@ -357,19 +357,19 @@ class Context(ReadContext[S]):
 
     def checkpoint(self) -> None:
         """Saves a SNAPSHOT actor's state with this turn, without waiting for its interval."""
-        self._running.going().workflow.checkpoint = True
+        self._running.side_effects().workflow.checkpoint = True
 
     def deactivate(self) -> None:
         """Deactivates the actor once this turn has committed and no calls are waiting."""
-        self._running.going().workflow.deactivate = True
+        self._running.side_effects().workflow.deactivate = True
 
     def delete(self) -> None:
         """Deletes the actor's state, tags and history when this turn commits. The reply and the
         turn's side effects are still delivered.
         """
-        self._running.going().workflow.delete = True
+        self._running.side_effects().workflow.delete = True
 
-    def _begin_step(self, names: CallNames) -> dict[str, str]:
+    def _begin_step(self, names: CallIds) -> dict[str, str]:
         """Starts a saga step, whose calls take their ids from `names`. Returns the current tags for
         `_undo_step`.
         """

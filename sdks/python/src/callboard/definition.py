@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 from .codec import Codec, ProtoCodec
 from .jsonschemas import JsonSchemas
 from .protocol.callboard.type.v1 import type_pb2
-from .stateform import Migrate, MigrateBytes, StateForm
+from .statecodec import Migrate, MigrateBytes, StateCodec
 from .times import millis
 
 S = TypeVar("S")
@@ -279,9 +279,9 @@ class ActorDef(Generic[S]):
             )
 
     @functools.cached_property
-    def stored(self) -> StateForm[S]:
+    def stored(self) -> StateCodec[S]:
         """The codec for stored states, including versioning and migration."""
-        return StateForm(self.state, self.settings.state_version, self.migrate, self.migrate_bytes)
+        return StateCodec(self.state, self.settings.state_version, self.migrate, self.migrate_bytes)
 
     @property
     def durable(self) -> bool:

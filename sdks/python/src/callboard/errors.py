@@ -18,7 +18,7 @@ from google.protobuf.message import Message
 from .protocol.callboard.type.v1 import type_pb2
 
 M = TypeVar("M", bound=Message)
-P = TypeVar("P", bound="_Placed")
+P = TypeVar("P", bound="_PathError")
 
 
 class Code(enum.IntEnum):
@@ -202,7 +202,7 @@ def _restored(kind: type[CallError], args: tuple[Any, ...]) -> CallError:
     return kind.__new__(kind, *args)
 
 
-class _Placed(Exception):
+class _PathError(Exception):
     """An error that carries the path of the offending part of a value."""
 
     def __init__(self, text: str = "") -> None:
@@ -222,7 +222,7 @@ class _Placed(Exception):
         return f"{self.path.lstrip('.')}: {text}" if self.path else text
 
 
-class PayloadError(_Placed, ValueError):
+class PayloadError(_PathError, ValueError):
     """A value cannot be decoded as the requested type."""
 
     #: An unexpected exception that application code raised during decoding. Its text may contain
@@ -235,7 +235,7 @@ class PayloadError(_Placed, ValueError):
         return str(self) if self._unexpected is None else self._with_path(self._redacted_text)
 
 
-class UnfitError(_Placed, TypeError):
+class UnfitError(_PathError, TypeError):
     """A value cannot be encoded without loss. The message gives its path and suggests a fix."""
 
 

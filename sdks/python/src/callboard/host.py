@@ -17,17 +17,17 @@ from uuid import uuid4
 import grpc
 
 from . import environment, logs
-from .access import Access, Token
 from .actor import Actor, bind
-from .blocked import Watch
+from .connectionconfig import ConnectionConfig, Token
+from .connections import Connections
 from .definition import INIT_ACTIONS
 from .errors import HostError
-from .fleet import Fleet
+from .executor import Executor
 from .health import HostHealth
+from .loopmonitor import LoopMonitor
 from .pem import FilePath
-from .session import Offer
-from .signals import heard
-from .turns import Executor
+from .session import HostConfig
+from .signals import on_shutdown_signal
 from .webservers import WebServers
 
 LOG = logs.logger("callboard.host")
@@ -74,10 +74,10 @@ class Host:
         self._actors = {one.definition.name: one for one in bound}
         if len(self._actors) != len(bound):
             raise TypeError("two actor classes have the same actor type name")
-        access = Access(
+        access = ConnectionConfig(
             server, credentials=credentials, ca=ca, cert=cert, cert_key=cert_key, token=token
         )
-        self._offer = Offer(
+        self._config = HostConfig(
             system=system,
             definitions=tuple(one.definition for one in bound),
             instance_id=str(uuid4()),
@@ -94,8 +94,8 @@ class Host:
         if not self._discovers and len(self._servers) > 1:
             raise ValueError(f"a sidecar host serves one node, not {', '.join(self._servers)}")
         self._executor: Executor | None = None
-        self._fleet: Fleet | None = None
-        self._watch: Watch | None = None
+        self._connections: Connections | None = None
+        self._monitor: LoopMonitor | None = None
         self._stopping: asyncio.Event = asyncio.Event()
 
     @property
@@ -105,8 +105,10 @@ class Host:
 
     async def __aenter__(self) -> Host:
         self._executor = Executor(self._actors, time.time, self._threads)
-        self._fleet = Fleet(self._offer, self._executor, self._servers, self._discovers)
-        self._watch = Watch()
+        self._connections = Connections(
+            self._config, self._executor, self._servers, self._discovers
+        )
+        self._monitor = LoopMonitor()
         for name, bound in self._actors.items():
             # The author of an action named setup may not expect it to run automatically.
             for setup in (one for one in INIT_ACTIONS if one.lower() == "setup"):
@@ -130,16 +132,16 @@ class Host:
 
     def health(self) -> HostHealth:
         """Returns whether the host is connected to a node and, if not, why. Thread-safe."""
-        if self._fleet is None:
+        if self._connections is None:
             return HostHealth(False, reason="the host has not been started")
-        return self._fleet.health()
+        return self._connections.health()
 
     async def serve(self, *, handle_signals: bool | None = None) -> None:
         """Runs the host until SIGTERM or SIGINT, like the function `serve`."""
         if handle_signals is None:
             handle_signals = threading.current_thread() is threading.main_thread()
         signalled: asyncio.Future[WebServers] = asyncio.get_running_loop().create_future()
-        with heard(signalled.set_result) if handle_signals else nullcontext():
+        with on_shutdown_signal(signalled.set_result) if handle_signals else nullcontext():
             async with self:
                 closed = asyncio.create_task(self.closed())
                 either: set[asyncio.Future[Any]] = {signalled, closed}
@@ -148,13 +150,13 @@ class Host:
                     if closed.done():
                         closed.result()
                     else:
-                        await self._outlast(signalled.result())
+                        await self._wait_for_servers(signalled.result())
                 finally:
                     closed.cancel()
         LOG.info("drained")
 
-    async def _outlast(self, servers: WebServers) -> None:
-        timeout = self._offer.drain_timeout
+    async def _wait_for_servers(self, servers: WebServers) -> None:
+        timeout = self._config.drain_timeout
         if not await servers.closed(timeout):
             LOG.warning("a web server has not shut down in %.0f s; draining the host", timeout)
 
@@ -162,11 +164,11 @@ class Host:
         """Waits until the host has a session with a node. Raises `HostError` if the node rejected
         the actor types, or if the host has been drained.
         """
-        await self._or_failure(lambda fleet: fleet.ready)
+        await self._or_failure(lambda connections: connections.ready)
 
     async def closed(self) -> None:
         """Waits until `drain` is called. Raises `HostError` if the node rejected the host."""
-        await self._or_failure(lambda fleet: self._stopping)
+        await self._or_failure(lambda connections: self._stopping)
 
     async def drain(self, *, permanent: bool = False) -> None:
         """Stops accepting turns, waits up to the drain timeout for running turns, and disconnects.
@@ -174,29 +176,29 @@ class Host:
         `permanent` notifies the node that no replacement host is expected.
         """
         self._stopping.set()
-        if self._fleet is None or self._executor is None:
+        if self._connections is None or self._executor is None:
             return
         try:
-            await self._fleet.leave(permanent)
+            await self._connections.leave(permanent)
         finally:
             self._executor.close()
-            if self._watch is not None:
-                self._watch.stop()
+            if self._monitor is not None:
+                self._monitor.stop()
 
-    async def _or_failure(self, pick: Callable[[Fleet], asyncio.Event]) -> None:
-        fleet = self._fleet
-        if fleet is None:
+    async def _or_failure(self, pick: Callable[[Connections], asyncio.Event]) -> None:
+        connections = self._connections
+        if connections is None:
             raise RuntimeError(
                 "the host has not been started; enter it with `async with`, or call serve()"
             )
-        waiting = asyncio.ensure_future(pick(fleet).wait())
-        either: set[asyncio.Future[Any]] = {waiting, fleet.failure}
+        waiting = asyncio.ensure_future(pick(connections).wait())
+        either: set[asyncio.Future[Any]] = {waiting, connections.failure}
         await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         if not waiting.done():
             waiting.cancel()
-            if fleet.failure.cancelled():
+            if connections.failure.cancelled():
                 raise HostError("the host has been drained")
-            fleet.failure.result()
+            connections.failure.result()
 
 
 def _labels(labels: Mapping[str, str], version: str | None) -> dict[str, str]:

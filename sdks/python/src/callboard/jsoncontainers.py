@@ -10,9 +10,9 @@ from typing import Any, Literal, Union
 
 from . import jsontext
 from .errors import PayloadError, UnfitError
-from .jsonforms import ANY, Form, expected, form, misfit, shown, text_key
+from .jsonconverters import ANY, Converter, expected, form, shown, text_key, type_mismatch
 from .jsontext import in_order, member
-from .jsontimes import same_moment
+from .jsontimes import same_instant
 
 _EXTRA = ("Required", "NotRequired", "ReadOnly", "Final")
 #: Types that are decoded as a list. The abstract ones also accept a tuple for encoding.
@@ -20,7 +20,7 @@ _LISTS = (list, Sequence, Collection, Iterable)
 _MAPS = (dict, Mapping, Counter, OrderedDict, defaultdict)
 
 
-def build(kind: Any) -> Form | None:
+def build(kind: Any) -> Converter | None:
     """Returns the converter for a container type, or None for other types."""
     origin = typing.get_origin(kind)
     args = typing.get_args(kind)
@@ -43,7 +43,7 @@ def build(kind: Any) -> Form | None:
     return None
 
 
-def _bare(kind: Any) -> Form | None:
+def _bare(kind: Any) -> Converter | None:
     """Returns the converter for a container type without type arguments."""
     if not isinstance(kind, type):
         return None
@@ -53,7 +53,7 @@ def _bare(kind: Any) -> Form | None:
         hints = typing.get_type_hints(kind, include_extras=True)
         return sequence(kind, [form(hints.get(name, Any)) for name in kind._fields])
     if kind is dict or kind is Mapping:
-        return Form(_read_object, _write_object)
+        return Converter(_read_object, _write_object)
     if issubclass(kind, Mapping):
         return _map(kind)
     if issubclass(kind, (list, tuple, deque, Set)) or kind in _LISTS:
@@ -69,12 +69,12 @@ def _read_object(value: Any) -> Any:
 
 def _write_object(value: Any) -> Any:
     if not isinstance(value, dict):
-        raise misfit("a dict", value)
+        raise type_mismatch("a dict", value)
     jsontext.check(value)
     return value
 
 
-def _items(origin: Any, item: Any) -> Form:
+def _items(origin: Any, item: Any) -> Converter:
     made = form(item)
     loose = origin in (Sequence, Collection, Iterable)
     container = list if loose else set if origin is Set else origin
@@ -89,7 +89,7 @@ def _items(origin: Any, item: Any) -> Form:
 
     def write(value: Any) -> list[Any]:
         if not isinstance(value, takes):
-            raise misfit(f"a {container.__name__}", value)
+            raise type_mismatch(f"a {container.__name__}", value)
         if getattr(value, "maxlen", None) is not None:
             raise UnfitError(
                 f"{shown(value)} would be read back without its maxlen; use an unbounded deque, "
@@ -98,10 +98,10 @@ def _items(origin: Any, item: Any) -> Form:
         written = _each(made.write, value)
         return in_order(written) if unordered else written
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def sequence(kind: type[Any], items: Sequence[Form]) -> Form:
+def sequence(kind: type[Any], items: Sequence[Converter]) -> Converter:
     """Returns the converter for a fixed-length tuple. Missing trailing items take a named tuple's
     defaults.
     """
@@ -116,14 +116,14 @@ def sequence(kind: type[Any], items: Sequence[Form]) -> Form:
 
     def write(value: Any) -> list[Any]:
         if type(value) is not kind or len(value) != len(items):
-            raise misfit(f"a {kind.__name__} of {len(items)}", value)
+            raise type_mismatch(f"a {kind.__name__} of {len(items)}", value)
         pairs = zip(items, value, strict=True)
         return [_within(f"[{at}]", one.write, v) for at, (one, v) in enumerate(pairs)]
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Form:
+def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Converter:
     if origin is Counter:
         value_kind = int
     keys, values = form(key_kind), form(value_kind)
@@ -140,9 +140,9 @@ def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Form:
 
     def write(value: Any) -> dict[str, Any]:
         if not isinstance(value, Mapping) or (make is None and type(value) not in (dict, origin)):
-            raise misfit("a dict", value)
+            raise type_mismatch("a dict", value)
         if make is not None and type(value) is not origin:
-            raise misfit(f"a {origin.__name__}", value)
+            raise type_mismatch(f"a {origin.__name__}", value)
         if write_key is None:
             raise UnfitError(
                 f"{shown(key_kind)} cannot be a key in JSON; use str keys, or a list of pairs"
@@ -152,7 +152,7 @@ def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Form:
             raise UnfitError("two of its keys convert to the same JSON string")
         return written
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
 def _map_maker(origin: Any, value_kind: Any) -> Callable[[dict[Any, Any]], Any] | None:
@@ -179,13 +179,13 @@ def empty(kind: Any) -> Callable[[], Any] | None:
     return kind if records else None
 
 
-def _typed_dict(kind: Any) -> Form:
+def _typed_dict(kind: Any) -> Converter:
     """Returns the converter for a TypedDict. Missing keys stay missing, and unknown
     keys are kept.
     """
-    members: dict[str, Form] = {}  # filled lazily, to support recursive types
+    members: dict[str, Converter] = {}  # filled lazily, to support recursive types
 
-    def known() -> dict[str, Form]:
+    def known() -> dict[str, Converter]:
         if not members:
             hints = typing.get_type_hints(kind, include_extras=True)
             members.update({name: form(hint) for name, hint in hints.items()})
@@ -202,7 +202,7 @@ def _typed_dict(kind: Any) -> Form:
 
     def write(value: Any) -> Any:
         if not isinstance(value, dict):
-            raise misfit("a dict", value)
+            raise type_mismatch("a dict", value)
         forms = known()
         return {
             _within(member(name), text_key, name): _within(
@@ -211,10 +211,10 @@ def _typed_dict(kind: Any) -> Form:
             for name, item in value.items()
         }
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _literal(args: tuple[Any, ...]) -> Form:
+def _literal(args: tuple[Any, ...]) -> Converter:
     def of(value: Any) -> Any:
         # 1 == True, but they are not the same literal.
         return next((one for one in args if one == value and type(one) is type(value)), _NONE)
@@ -227,16 +227,16 @@ def _literal(args: tuple[Any, ...]) -> Form:
 
     def write(value: Any) -> Any:
         if of(value) is _NONE:
-            raise misfit("one of " + ", ".join(map(repr, args)), value)
+            raise type_mismatch("one of " + ", ".join(map(repr, args)), value)
         return value
 
-    return Form(read, write, read, write)
+    return Converter(read, write, read, write)
 
 
 _NONE = object()
 
 
-def _union(args: tuple[Any, ...]) -> Form:
+def _union(args: tuple[Any, ...]) -> Converter:
     some = [form(one) for one in args if one is not type(None)]
     optional = len(some) < len(args)
     one = some[0] if len(some) == 1 else _either(some)
@@ -247,10 +247,10 @@ def _union(args: tuple[Any, ...]) -> Form:
     def write(value: Any) -> Any:
         return None if value is None and optional else one.write(value)
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _either(forms: list[Form]) -> Form:
+def _either(forms: list[Converter]) -> Converter:
     """Returns the converter for a union.
 
     Decoding picks the first type that would encode back to the same JSON, or else the type that
@@ -286,7 +286,7 @@ def _either(forms: list[Form]) -> Form:
                 problems.append(str(error))
                 continue
             back = read(written)
-            if type(back) is type(value) and (back == value or same_moment(back, value)):
+            if type(back) is type(value) and (back == value or same_instant(back, value)):
                 return written
             problems.append(
                 f"{shown(value)} would be read back as {type(back).__name__}; give the types a "
@@ -294,7 +294,7 @@ def _either(forms: list[Form]) -> Form:
             )
         raise UnfitError("; ".join(problems))
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
 def _none_fits(problems: list[Exception]) -> PayloadError:

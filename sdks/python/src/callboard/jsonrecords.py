@@ -12,12 +12,12 @@ from typing import Any, Union
 from . import jsontext
 from .errors import PayloadError, UnfitError
 from .generics import field_types
-from .jsonforms import Form, expected, form, misfit, rejected, shown
+from .jsonconverters import Converter, expected, form, rejected, shown, type_mismatch
 from .jsontext import JsonNumber, in_order, member
-from .jsontimes import same_moment
+from .jsontimes import same_instant
 
 
-def build(kind: Any) -> Form | None:
+def build(kind: Any) -> Converter | None:
     """Returns the converter for a record type, or None for other types."""
     record = typing.get_origin(kind) or kind
     if not isinstance(record, type):
@@ -32,7 +32,7 @@ def build(kind: Any) -> Form | None:
     return None
 
 
-def _model_like(kind: Any) -> Form:
+def _model_like(kind: Any) -> Converter:
     """Returns the converter for a non-Pydantic class with `model_validate` and `model_dump`."""
 
     def read(value: Any) -> Any:
@@ -43,18 +43,18 @@ def _model_like(kind: Any) -> Form:
 
     def write(value: Any) -> Any:
         if not isinstance(value, kind) or not hasattr(value, "model_dump"):
-            raise misfit(f"a {kind.__name__} with model_dump", value)
+            raise type_mismatch(f"a {kind.__name__} with model_dump", value)
         return value.model_dump(mode="json")
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _dataclass(kind: type[Any], declared: Any) -> Form:
+def _dataclass(kind: type[Any], declared: Any) -> Converter:
     """Returns the converter for a dataclass. `declared` includes any type arguments."""
-    members: dict[str, Form] = {}  # filled lazily, to support recursive types
+    members: dict[str, Converter] = {}  # filled lazily, to support recursive types
     later = [one.name for one in dataclasses.fields(kind) if not one.init]
 
-    def known() -> dict[str, Form]:
+    def known() -> dict[str, Converter]:
         if not members:
             hints = field_types(declared)
             found = {}
@@ -87,7 +87,7 @@ def _dataclass(kind: type[Any], declared: Any) -> Form:
 
     def write(value: Any) -> dict[str, Any]:
         if type(value) is not kind:
-            raise misfit(f"a {kind.__name__}", value)
+            raise type_mismatch(f"a {kind.__name__}", value)
         written = {}
         for name, one in known().items():
             try:
@@ -97,13 +97,13 @@ def _dataclass(kind: type[Any], declared: Any) -> Form:
                 raise
             except AttributeError as error:
                 raise UnfitError(f"{kind.__name__} has no value for its field {name}") from error
-        _nothing_else(value, kind, members)
+        _reject_undeclared(value, kind, members)
         return written
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _nothing_else(value: Any, kind: type[Any], members: dict[str, Form]) -> None:
+def _reject_undeclared(value: Any, kind: type[Any], members: dict[str, Converter]) -> None:
     """Rejects attributes that are not declared fields, such as typos, which would be lost."""
     own = getattr(value, "__dict__", members)
     if len(own) <= len(members):
@@ -120,7 +120,7 @@ def _nothing_else(value: Any, kind: type[Any], members: dict[str, Form]) -> None
 _MASK = "**********"
 
 
-def _pydantic(kind: Any) -> Form:
+def _pydantic(kind: Any) -> Converter:
     """Returns the converter for a Pydantic type.
 
     Decoding validates, and accepts field names and aliases. Encoding uses field names, omits
@@ -140,10 +140,10 @@ def _pydantic(kind: Any) -> Form:
 
     def write(value: Any) -> Any:
         if not isinstance(value, kind):
-            raise misfit(f"a {name}", value)
+            raise type_mismatch(f"a {name}", value)
         return model(value, adapter)
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
 def _invalid(name: str, error: ValueError) -> PayloadError:
@@ -171,7 +171,7 @@ def model(value: Any, adapter: Any = None) -> Any:
     try:
         plain = adapter.dump_python(value, mode="json", **options)
         if masked(plain):
-            plain = _revealed(plain, _parts(value, dump))
+            plain = _unmask(plain, _parts(value, dump))
         plain = with_sets_in_order(plain, value, dump)
     except ValueError as error:
         advice = ""
@@ -221,7 +221,7 @@ def _has_items(plain: Any) -> bool:
 
 def _in_order(plain: Any, value: Any) -> Any:
     if isinstance(plain, dict) and isinstance(value, dict):
-        return {name: _in_order(item, inner) for name, item, inner in _beside(plain, value)}
+        return {name: _in_order(item, inner) for name, item, inner in _pair_fields(plain, value)}
     groups = (list, tuple, set, frozenset, deque)
     if isinstance(plain, list) and isinstance(value, groups) and len(plain) == len(value):
         items = [_in_order(item, inner) for item, inner in zip(plain, value, strict=True)]
@@ -229,7 +229,7 @@ def _in_order(plain: Any, value: Any) -> Any:
     return plain
 
 
-def _beside(plain: dict[str, Any], value: dict[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
+def _pair_fields(plain: dict[str, Any], value: dict[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
     """Yields each field's name, JSON value and original value. Fields are matched by name, or by
     position if the names differ.
     """
@@ -247,16 +247,16 @@ def masked(plain: Any) -> bool:
     return bool(plain == _MASK)
 
 
-def _revealed(plain: Any, value: Any) -> Any:
+def _unmask(plain: Any, value: Any) -> Any:
     """Replaces the masks in Pydantic's output with the real secrets."""
     secret = getattr(value, "get_secret_value", None)
     if secret is not None:
         found = secret()
         return found.decode() if isinstance(found, bytes) else found
     if isinstance(plain, dict) and isinstance(value, dict):
-        return {name: _revealed(item, inner) for name, item, inner in _beside(plain, value)}
+        return {name: _unmask(item, inner) for name, item, inner in _pair_fields(plain, value)}
     if isinstance(plain, list) and isinstance(value, (list, tuple)):
-        return [_revealed(item, inner) for item, inner in zip(plain, value, strict=True)]
+        return [_unmask(item, inner) for item, inner in zip(plain, value, strict=True)]
     return plain
 
 
@@ -280,7 +280,7 @@ def difference(before: Any, after: Any) -> str | None:
             return None
     except Exception:  # for example, `==` on numpy arrays does not return a bool
         return None
-    if same_moment(before, after):
+    if same_instant(before, after):
         return None
     names = _members(before) if type(before) is type(after) else None
     if names is not None:

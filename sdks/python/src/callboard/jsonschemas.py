@@ -20,7 +20,7 @@ from typing import Any, Literal, Union
 from uuid import UUID
 
 from .codec import Codec, JsonCodec, ReplyCodec
-from .jsonforms import is_registered
+from .jsonconverters import is_registered
 from .jsonvalue import plain
 
 Schema = dict[str, Any]

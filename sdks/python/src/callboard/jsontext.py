@@ -45,9 +45,9 @@ def text(plain: Any) -> bytes:
         except _Exact:
             return "".join(_written(plain)).encode()
     except UnicodeEncodeError as error:
-        raise _half(plain) from error
+        raise _surrogate_error(plain) from error
     except RecursionError as error:
-        raise endless() from error
+        raise recursion_error() from error
     except ValueError as error:
         check(plain)  # raises with the path if the cause is NaN or infinity
         raise UnfitError(f"{error}; use a string instead") from error
@@ -110,7 +110,7 @@ def has_long_numbers(value: Any) -> bool:
     return isinstance(value, JsonNumber) or (isinstance(value, int) and abs(value) > 2**53)
 
 
-def endless() -> UnfitError:
+def recursion_error() -> UnfitError:
     """Returns the error for a circular or too deeply nested value."""
     return UnfitError("it contains itself, or is nested too deeply")
 
@@ -180,7 +180,7 @@ def _constant(name: str) -> Any:
     raise ValueError(f"JSON cannot represent {name}")
 
 
-def _half(plain: Any) -> UnfitError:
+def _surrogate_error(plain: Any) -> UnfitError:
     """Returns an error with the path of the string that contains a lone surrogate."""
     steps: list[tuple[str, Any]] = []
     if isinstance(plain, (dict, MappingProxyType)):
@@ -191,7 +191,7 @@ def _half(plain: Any) -> UnfitError:
         try:
             _ENCODER.encode(item).encode()
         except UnicodeEncodeError:
-            return _half(item).within(step)
+            return _surrogate_error(item).within(step)
         except _Exact:
             continue
     return UnfitError("a string contains half of a surrogate pair, which JSON in UTF-8 cannot hold")

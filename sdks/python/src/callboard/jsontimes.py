@@ -11,7 +11,7 @@ _DURATION = re.compile(
 )
 
 
-def moment_text(value: datetime) -> str:
+def format_datetime(value: datetime) -> str:
     """Formats a datetime as Java and JavaScript do: Z for UTC, and 0, 3 or 6 fraction digits."""
     text = value.isoformat(timespec="auto" if value.microsecond % 1000 else _needed(value))
     return text[:-6] + "Z" if text.endswith("+00:00") else text
@@ -21,12 +21,12 @@ def _needed(value: datetime) -> str:
     return "milliseconds" if value.microsecond else "seconds"
 
 
-def moment(text: str) -> datetime:
+def parse_datetime(text: str) -> datetime:
     """Parses a datetime. Digits beyond microseconds are dropped."""
     return datetime.fromisoformat(_micros(text))
 
 
-def same_moment(one: object, other: object) -> bool:
+def same_instant(one: object, other: object) -> bool:
     """Returns whether two aware datetimes are the same instant. `==` returns False across time
     zones during the repeated hour at the end of daylight saving time.
     """
@@ -37,7 +37,7 @@ def same_moment(one: object, other: object) -> bool:
     return one.astimezone(timezone.utc) == other.astimezone(timezone.utc)
 
 
-def time_of_day(text: str) -> time:
+def parse_time(text: str) -> time:
     """Parses a time of day. Digits beyond microseconds are dropped."""
     return time.fromisoformat(_micros(text))
 
@@ -48,7 +48,7 @@ def _micros(text: str) -> str:
     return _FRACTION.sub(lambda found: "." + found[1][:6].ljust(6, "0"), text)
 
 
-def span_text(value: timedelta) -> str:
+def format_duration(value: timedelta) -> str:
     """Formats a duration as Java does: `PT1H30M`."""
     micros = value // timedelta(microseconds=1)
     if not micros:
@@ -65,7 +65,7 @@ def span_text(value: timedelta) -> str:
     return text
 
 
-def span(value: object) -> timedelta:
+def parse_duration(value: object) -> timedelta:
     """Parses an ISO 8601 duration, or a number of seconds as older SDK versions stored it."""
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         return timedelta(seconds=value)

@@ -18,8 +18,8 @@ from uuid import UUID
 
 from . import jsonrecords, jsontext
 from .errors import UnfitError
-from .jsonforms import Form, form, registered
-from .jsontext import JsonNumber, endless, in_order, loads, member, unfit
+from .jsonconverters import Converter, form, registered
+from .jsontext import JsonNumber, in_order, loads, member, recursion_error, unfit
 
 #: Scalar types that are encoded by their standard converter.
 _BY_TYPE = (datetime, date, time, timedelta, UUID, bytes, bytearray, Decimal)
@@ -42,7 +42,7 @@ def dumps(value: Any, *, secrets: bool = False) -> bytes:
         except UnfitError:
             value = plain(value, secrets)
     except RecursionError as error:
-        raise endless() from error
+        raise recursion_error() from error
     return jsontext.text(value)
 
 
@@ -53,7 +53,7 @@ def dumps_reply(value: Any, kind: Any) -> bytes:
     try:
         return jsontext.text(_reply(value, kind))
     except RecursionError as error:
-        raise endless() from error
+        raise recursion_error() from error
 
 
 def _reply(value: Any, kind: Any) -> Any:
@@ -136,7 +136,7 @@ def _members(value: Mapping[Any, Any], secrets: bool) -> dict[str, Any]:
 def _key(name: Any) -> str:
     if type(name) is str:
         return name
-    known: Form = registered(name) or form(type(name))
+    known: Converter = registered(name) or form(type(name))
     if name is None or known.write_key is None:
         raise UnfitError(f"{name!r} cannot be a key in JSON; use str keys, or a list of pairs")
     return known.write_key(name)

@@ -91,7 +91,7 @@ def request_id(options: CallOptions, known: frozenset[str] = CALL_OPTIONS) -> st
     return key
 
 
-def tell_reply_metadata(options: CallOptions, entries: Mapping[str, str]) -> None:
+def report_reply_metadata(options: CallOptions, entries: Mapping[str, str]) -> None:
     """Passes reply metadata to the `on_reply_metadata` callback, if there is one."""
     if "on_reply_metadata" in options and entries:
         options["on_reply_metadata"](dict(entries))

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from .backoff import RECONNECT_SECONDS_MAX, Backoff
-from .callorder import Place
+from .callorder import QueueSlot
 from .errors import CallError, Code, Retry
 from .protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, PublishRequest
 from .transport import NO_ANSWER, deadline_exceeded
@@ -20,7 +20,7 @@ RETRY_SECONDS_MAX = 300.0
 
 #: How many seconds a client waits beyond the call's timeout, because the node's timeout error is
 #: more informative than a local one.
-PATIENCE_SECONDS = 0.5
+GRACE_SECONDS = 0.5
 
 #: The delay before a retry is not shortened to less than this, in seconds.
 LAST_ATTEMPT_SECONDS = 0.05
@@ -40,7 +40,7 @@ async def retried(
     timeout: float,
     request_id: str,
     again: Sequence[Retry] = AGAIN,
-    place: Place | None = None,
+    slot: QueueSlot | None = None,
 ) -> T:
     """Runs `attempt`, retrying errors of the classes in `again` until the timeout. With a `place`,
     the call's queue decides when each attempt is sent.
@@ -52,7 +52,7 @@ async def retried(
     last: CallError | None = None
     was_sent = False
     while True:
-        may_send = place is None or await place.wait(deadline)
+        may_send = slot is None or await slot.wait(deadline)
         remaining = deadline - loop.time()
         if remaining <= 0 or not may_send:
             expired = deadline_exceeded(last) if was_sent or may_send else _never_sent()
@@ -60,16 +60,16 @@ async def retried(
             raise expired
         was_sent = True
         try:
-            result = await attempt(deadline + PATIENCE_SECONDS, remaining)
+            result = await attempt(deadline + GRACE_SECONDS, remaining)
         except CallError as error:
-            if place is not None and error.reason == "OUT_OF_ORDER" and not error.from_actor:
-                place.out_of_order()
+            if slot is not None and error.reason == "OUT_OF_ORDER" and not error.from_actor:
+                slot.out_of_order()
                 continue
-            if place is not None and (error.from_actor or error.retry not in again):
+            if slot is not None and (error.from_actor or error.retry not in again):
                 # Leave the queue even if the action requested a retry: it has already run in order,
                 # and may be waiting for one of the later calls.
-                place.leave(answered=True)
-                place = None
+                slot.leave(answered=True)
+                slot = None
             error.request_id = request_id
             late = loop.time() >= deadline and error.reason not in NO_ANSWER
             if error.retry not in again or late:
@@ -83,16 +83,16 @@ async def retried(
                 raise
             last = error
         else:
-            if place is not None:
-                place.leave(answered=True)
+            if slot is not None:
+                slot.leave(answered=True)
             return result
         remaining = deadline - loop.time()
         if delay > remaining / 2 > LAST_ATTEMPT_SECONDS and not last.retry_after:
             delay = remaining / 2  # leave time for one more attempt
-        if place is None:
+        if slot is None:
             await asyncio.sleep(min(delay, max(0.0, remaining)))
         else:
-            place.refused(delay)
+            slot.refused(delay)
 
 
 def _never_sent() -> CallError:

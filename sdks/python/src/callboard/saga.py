@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Union
 
-from .callnames import CallNames, is_crash
+from .callids import CallIds, is_crash
 from .errors import ActorError, CallError, Code, Retry, UnfitError
 from .ids import uuid7
 from .jsontext import text
@@ -30,7 +30,7 @@ Status = Literal["running", "done", "compensating", "compensated", "failed"]
 Do = Callable[["Context[S]", D], Union[D, Awaitable[Union[D, None]], None]]
 
 #: The statuses in which a saga continues automatically.
-_UNDER_WAY = ("running", "compensating")
+_IN_PROGRESS = ("running", "compensating")
 
 RETRY_SECONDS_FIRST = 0.2
 
@@ -176,7 +176,7 @@ class Saga(Generic[S, D]):
         SAGA_RUNNING if an earlier saga is still running or compensating.
         """
         old = self._load(ctx.state)
-        if old is not None and old.status in _UNDER_WAY:
+        if old is not None and old.status in _IN_PROGRESS:
             raise ActorError(
                 Code.FAILED_PRECONDITION,
                 "SAGA_RUNNING",
@@ -217,7 +217,7 @@ class Saga(Generic[S, D]):
         progress = self._load(ctx.state)
         if progress is None or progress.id != saga:
             return
-        if progress.status not in _UNDER_WAY:
+        if progress.status not in _IN_PROGRESS:
             return
         if progress.step not in self._places:
             # A newer version of the code added the step, or the step was renamed.
@@ -230,7 +230,7 @@ class Saga(Generic[S, D]):
             if watch:
                 self._tell_watch(ctx, progress)
         elif watch:
-            self._watched(ctx, progress, watch)
+            self._on_watchdog(ctx, progress, watch)
         elif turn == progress.turn:
             await self._run(ctx, progress)
 
@@ -241,7 +241,7 @@ class Saga(Generic[S, D]):
         if undo:
             key += f"/undo{progress.refused or ''}"
         body = step.compensate if undo else step.action
-        names = CallNames(key, progress.again, undo)
+        names = CallIds(key, progress.again, undo)
         before = ctx._begin_step(names)
         try:
             data = self._read(progress.data)
@@ -259,13 +259,13 @@ class Saga(Generic[S, D]):
             failed = self._failed(dataclasses.replace(progress, again=names.again()), error)
             ctx.log.warning("step %s of saga %s failed: %r", progress.step, progress.id, error)
             self._save(ctx.state, failed)
-            if failed.status in _UNDER_WAY:
+            if failed.status in _IN_PROGRESS:
                 self._tell(ctx, failed, self._delay(failed.attempt, error))
             return
         ctx._end_step()
-        self._went_well(ctx, dataclasses.replace(progress, data=plain))
+        self._advance(ctx, dataclasses.replace(progress, data=plain))
 
-    def _went_well(self, ctx: Context[S], progress: Progress) -> None:
+    def _advance(self, ctx: Context[S], progress: Progress) -> None:
         following = self._following(progress)
         if following is None:
             over: Status = "done" if progress.status == "running" else "compensated"
@@ -295,7 +295,7 @@ class Saga(Generic[S, D]):
         """Returns the progress after a failure of the current step. `error` is None for a lost
         turn.
         """
-        refused = _refuses(error)
+        refused = _had_no_effect(error)
         attempt = progress.attempt + 1
         given_up = attempt >= self._attempts
         # Keep the error that caused the compensation, unless the compensation fails permanently.
@@ -318,11 +318,11 @@ class Saga(Generic[S, D]):
             return dataclasses.replace(failed, status="compensated")
         return dataclasses.replace(failed, status="compensating", step=back)
 
-    def _watched(self, ctx: Context[S], progress: Progress, watch: int) -> None:
+    def _on_watchdog(self, ctx: Context[S], progress: Progress, watch: int) -> None:
         if progress.turn == watch:
             progress = self._failed(progress, None)
             self._save(ctx.state, progress)
-            if progress.status not in _UNDER_WAY:
+            if progress.status not in _IN_PROGRESS:
                 return
             self._tell(ctx, progress, 0.0)
         self._tell_watch(ctx, progress)
@@ -370,7 +370,7 @@ def _read_argument(argument: Any) -> tuple[str, int, int]:
     return argument.saga, argument.turn, argument.watch
 
 
-def _refuses(error: BaseException | None) -> bool:
+def _had_no_effect(error: BaseException | None) -> bool:
     """Returns whether the error proves that the step had no effect."""
     if not isinstance(error, CallError) or is_crash(error):
         return False

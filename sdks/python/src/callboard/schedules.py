@@ -14,8 +14,8 @@ from .ids import ActorId, uuid7
 from .protocol.callboard.control.v1 import schedules_pb2 as pb
 from .protocol.callboard.control.v1.schedules_rpc import SchedulesService
 from .ref import Call
+from .sideeffects import check_size, fill_target
 from .times import from_millis, from_span, millis, to_millis
-from .workflow import check_size, fill_target
 
 
 class Overlap(enum.IntEnum):

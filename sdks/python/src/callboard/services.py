@@ -10,8 +10,8 @@ from urllib.parse import quote
 import grpc
 import grpc.aio
 
-from .access import Access, Token
 from .client import DEFAULT_TIMEOUT
+from .connectionconfig import ConnectionConfig, Token
 from .errors import CallError, Code
 from .pem import FilePath
 from .rpc import Rep, Req, Rpc, StreamRpc
@@ -42,7 +42,7 @@ class ServiceClient:
         cert_key: FilePath | None = None,
         credentials: grpc.ChannelCredentials | None = None,
     ) -> None:
-        self._access = Access(
+        self._access = ConnectionConfig(
             server, token=token, ca=ca, cert=cert, cert_key=cert_key, credentials=credentials
         )
         self._nodes = Nodes(self._access.addresses)

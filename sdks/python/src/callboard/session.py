@@ -11,10 +11,11 @@ from typing import Any, Protocol
 import grpc.aio
 
 from . import features, logs
-from .access import Access
-from .channel import ForkedError, Outbox
+from .channel import ForkedError, SendBuffer
+from .connectionconfig import ConnectionConfig
 from .definition import ActorDef, descriptor_set
 from .errors import CallError, HostError
+from .executor import Executor
 from .protocol.callboard.host.v1.host_pb2 import (
     ConnectRequest,
     ConnectResponse,
@@ -27,7 +28,6 @@ from .protocol.callboard.host.v1.host_pb2 import (
 )
 from .protocol.callboard.host.v1.host_rpc import HostService
 from .rpcstatus import call_error
-from .turns import Executor
 from .version import VERSION
 
 LOG = logs.logger("callboard.host")
@@ -40,7 +40,7 @@ _REFUSALS = ("PROTOCOL_VERSION", "UNAUTHENTICATED", "PERMISSION_DENIED")
 
 
 @dataclass(frozen=True)
-class Offer:
+class HostConfig:
     """The host's settings and actor types, which all of its sessions share."""
 
     system: str
@@ -50,7 +50,7 @@ class Offer:
     credits: int
     #: In seconds.
     drain_timeout: float
-    access: Access
+    access: ConnectionConfig
     labels: Mapping[str, str] = field(default_factory=dict)
 
     def hello(self, credits: int) -> Hello:
@@ -96,13 +96,13 @@ class Owner(Protocol):
 class Session:
     """One stream to a node. `run` returns when the stream ends, and the host then reconnects."""
 
-    def __init__(self, offer: Offer, executor: Executor, owner: Owner, credits: int) -> None:
-        self._offer = offer
+    def __init__(self, config: HostConfig, executor: Executor, owner: Owner, credits: int) -> None:
+        self._config = config
         self._owner = owner
         self._credits = credits
         self._executor = executor
         self._turns = executor.attach(self)
-        self._outbox: Outbox[ConnectRequest] = Outbox(ConnectRequest)
+        self._send_buffer: SendBuffer[ConnectRequest] = SendBuffer(ConnectRequest)
         self._broken = False
         self._drained = asyncio.Event()
         self.payload_bytes_max = 0
@@ -112,7 +112,7 @@ class Session:
         #: True after the node's Welcome. From then on, the host must drain before it disconnects.
         self.welcomed = False
         #: True if another session already serves this node.
-        self.superfluous = False
+        self.duplicate = False
         #: Set once the node has accepted the actor types.
         self.registered = asyncio.Event()
         #: Set once the node has announced its shutdown, so that the host opens another session.
@@ -127,7 +127,7 @@ class Session:
         """Adds a frame to the outgoing batch. Returns None if the session is broken."""
         if self._broken:
             return None
-        return self._outbox.batch(size).frames.add()
+        return self._send_buffer.batch(size).frames.add()
 
     def set_credits(self, credits: int) -> None:
         """Sets how many turns the node may have in flight."""
@@ -172,9 +172,9 @@ class Session:
 
     def _open(self) -> tuple[grpc.aio.Channel, Any]:
         """Returns a channel to the node and the authentication metadata."""
-        access = self._offer.access
+        access = self._config.access
         try:
-            access.check_clear(self._owner.address)
+            access.check_plaintext(self._owner.address)
         except ValueError as error:  # a discovered address; others may still work
             raise SessionEnded(str(error)) from error
         try:
@@ -188,7 +188,7 @@ class Session:
             raise HostError(str(error)) from error
 
     async def _send(self, call: grpc.aio.StreamStreamCall[ConnectRequest, ConnectResponse]) -> None:
-        await self._outbox.pump(call.write)
+        await self._send_buffer.pump(call.write)
         await call.done_writing()
 
     async def drain(self, permanent: bool) -> None:
@@ -204,12 +204,12 @@ class Session:
         """Flushes the remaining frames and half-closes the stream. `run` returns when the node
         closes its side.
         """
-        self._outbox.close()
+        self._send_buffer.close()
 
     async def _handshake(
         self, call: grpc.aio.StreamStreamCall[ConnectRequest, ConnectResponse]
     ) -> None:
-        self._outbox.batch(256).frames.add().hello.CopyFrom(self._offer.hello(self._credits))
+        self._send_buffer.batch(256).frames.add().hello.CopyFrom(self._config.hello(self._credits))
         first = await asyncio.wait_for(call.read(), HANDSHAKE_SECONDS)
         if first is grpc.aio.EOF or first is None:
             raise SessionEnded("the node closed the session before Welcome")
@@ -218,12 +218,12 @@ class Session:
             raise SessionEnded("the node did not begin with Welcome")
         self._welcome(frames[0].welcome)
         if not self._owner.welcomed(self, frames[0].welcome):
-            self.superfluous = True
+            self.duplicate = True
             raise SessionEnded("another session already serves this node")
         self.welcomed = True
-        register = self._offer.register()
+        register = self._config.register()
         features.check_types(register, self.protocol_minor)
-        self._outbox.batch(register.ByteSize()).frames.add().register.CopyFrom(register)
+        self._send_buffer.batch(register.ByteSize()).frames.add().register.CopyFrom(register)
         for frame in frames[1:]:
             self._take(frame)
 
@@ -239,14 +239,16 @@ class Session:
         self.state_bytes_max = limits.state_bytes_max
         self.message_bytes_max = limits.message_bytes_max
         if limits.message_bytes_max:
-            self._outbox.bytes_max = min(self._outbox.bytes_max, limits.message_bytes_max // 2)
+            self._send_buffer.bytes_max = min(
+                self._send_buffer.bytes_max, limits.message_bytes_max // 2
+            )
 
     def _take(self, frame: NodeFrame) -> None:
         kind = frame.WhichOneof("frame")
         if kind == "run":
             if frame.run.HasField("state_token"):
                 # This host has no state cache, so ask the node to resend the run with the state.
-                missing = self._outbox.batch(16).frames.add().state_missing
+                missing = self._send_buffer.batch(16).frames.add().state_missing
                 missing.turn_id = frame.run.turns[0].turn_id if frame.run.turns else 0
             else:
                 self._executor.run(frame.run, self._turns)
@@ -257,7 +259,7 @@ class Session:
         elif kind == "window":
             self._turns.grant(frame.window.turn_id, frame.window.bytes)
         elif kind == "ping":
-            self._outbox.batch(8).frames.add().pong.nonce = frame.ping.nonce
+            self._send_buffer.batch(8).frames.add().pong.nonce = frame.ping.nonce
         elif kind == "registered":
             if frame.registered.HasField("error"):
                 error = CallError.from_proto(frame.registered.error)

@@ -18,7 +18,7 @@ ENDING = (signal.SIGTERM, signal.SIGINT)
 
 
 @contextmanager
-def heard(stop: Callable[[WebServers], None]) -> Iterator[None]:
+def on_shutdown_signal(stop: Callable[[WebServers], None]) -> Iterator[None]:
     """Calls `stop` on the running loop at the first SIGTERM or SIGINT. Main thread only.
 
     `stop` receives the web servers that were listening at that moment. Existing handlers, such as a
@@ -34,7 +34,7 @@ def heard(stop: Callable[[WebServers], None]) -> Iterator[None]:
     def restore() -> None:
         for number, old in before.items():
             if signal.getsignal(number) is on_signal:
-                signal.signal(number, old if _listens(old) else signal.SIG_DFL)
+                signal.signal(number, old if _is_app_handler(old) else signal.SIG_DFL)
 
     def on_signal(number: int, frame: FrameType | None) -> None:
         if os.getpid() != process:
@@ -46,8 +46,8 @@ def heard(stop: Callable[[WebServers], None]) -> Iterator[None]:
         old: Any = before[signal.Signals(number)]
         if first.acquire(blocking=False):
             # List the servers before the other handler closes their sockets.
-            loop.call_soon_threadsafe(stop, WebServers(_listens(old)))
-        if _listens(old):
+            loop.call_soon_threadsafe(stop, WebServers(_is_app_handler(old)))
+        if _is_app_handler(old):
             old(number, frame)
 
     for number in ENDING:
@@ -60,7 +60,7 @@ def heard(stop: Callable[[WebServers], None]) -> Iterator[None]:
                 signal.signal(number, old)
 
 
-def _listens(handler: Any) -> bool:
+def _is_app_handler(handler: Any) -> bool:
     """Returns whether the application installed this handler. The default handlers of Python and
     asyncio do not count, because they would stop the host before it drains.
     """

@@ -6,8 +6,8 @@ from typing import Any, Generic, TypeVar
 
 from .codec import JSON
 from .protocol.callboard.type.v1.type_pb2 import Payload
-from .stateform import StateForm
-from .unknown import Unknown
+from .statecodec import StateCodec
+from .unknownfields import UnknownFields
 
 S = TypeVar("S")
 
@@ -18,12 +18,12 @@ class StateCell(Generic[S]):
     """
 
     __slots__ = (
-        "_again",
         "_base",
         "_first",
         "_form",
         "_loaded",
         "_payload",
+        "_round_tripped",
         "_spare",
         "_unknown",
         "initial",
@@ -31,7 +31,7 @@ class StateCell(Generic[S]):
         "value",
     )
 
-    def __init__(self, form: StateForm[S], stored: Payload | None) -> None:
+    def __init__(self, form: StateCodec[S], stored: Payload | None) -> None:
         """Raises `StateError` if the stored state cannot be read."""
         self._form = form
         #: The stored state, migrated to the current version. None if there is none.
@@ -39,7 +39,7 @@ class StateCell(Generic[S]):
         #: A decoded state that no turn has used yet, and its encoding if known.
         self._spare: tuple[S, bytes | None] | None = None
         #: The decoded copy and the encoding of the current turn's state, until `keep` is called.
-        self._again: tuple[S, bytes] | None = None
+        self._round_tripped: tuple[S, bytes] | None = None
         if stored is not None:
             self._payload = form.current(stored)
             self._spare = (form.read(self._payload), None)
@@ -49,7 +49,7 @@ class StateCell(Generic[S]):
         self._loaded = False
         #: The encoding of the state before the turn, for detecting changes.
         self._base: bytes | None = None
-        self._unknown: Unknown | None = None
+        self._unknown: UnknownFields | None = None
         #: The factory for the initial state. Set before each turn.
         self.initial: Any = None
         #: True for a read-only turn. Set before each turn.
@@ -91,7 +91,7 @@ class StateCell(Generic[S]):
         self.value = self.initial()
         try:
             self._first = self._form.encode(self.value)
-            self._form.again(self.value, self._first)
+            self._form.round_trip(self.value, self._first)
         except Exception:
             self._first = None  # the action may still make it valid; it is checked afterwards
 
@@ -113,12 +113,12 @@ class StateCell(Generic[S]):
             self._base = None  # stored by an older SDK version, which was less strict
             return
         if self._base != stored.data and stored.content_type == JSON:
-            self._unknown = Unknown.of(self.value, stored.data, self._base)
+            self._unknown = UnknownFields.of(self.value, stored.data, self._base)
 
     def discard(self) -> None:
         """Discards the turn's changes."""
         self._loaded = False
-        self._again = None
+        self._round_tripped = None
 
     def changed(self) -> bytes | None:
         """Returns the encoded state if it must be stored, or else None. Raises TypeError if it
@@ -129,8 +129,8 @@ class StateCell(Generic[S]):
         data = self._form.encode(self.value)
         if self._payload is not None and data == self._base:
             return None
-        back = self._form.again(self.value, data)
-        self._again = None if back is None else (back, data)
+        back = self._form.round_trip(self.value, data)
+        self._round_tripped = None if back is None else (back, data)
         return data if self._unknown is None else self._unknown.added(self.value, data)
 
     def _stored(self) -> Payload | None:
@@ -155,8 +155,8 @@ class StateCell(Generic[S]):
         self._payload = Payload(
             content_type=self._form.codec.content_type, type_url=stored.type_url, data=data
         )
-        if self._again is not None or self._unknown is not None:
+        if self._round_tripped is not None or self._unknown is not None:
             # Give the next turn the decoded copy, exactly as if it had run in a later run.
-            self._spare, self._again, self._loaded = self._again, None, False
+            self._spare, self._round_tripped, self._loaded = self._round_tripped, None, False
         self._base = data
         return stored

@@ -35,8 +35,8 @@ SWITCH_SECONDS = 0.0005
 class Threads:
     """A thread pool with a limited number of permits to run. Belongs to one event loop."""
 
-    def __init__(self, places: int | None) -> None:
-        self._places = asyncio.Semaphore(places or THREADS)
+    def __init__(self, permits: int | None) -> None:
+        self._permits = asyncio.Semaphore(permits or THREADS)
         self._pool: ThreadPoolExecutor | None = None
         self._running = 0
         #: The CPU seconds that actions used in the current period. `_window` is the period's start
@@ -48,7 +48,7 @@ class Threads:
 
     async def enter(self) -> None:
         """Acquires a permit."""
-        await self._places.acquire()
+        await self._permits.acquire()
         try:
             late = True
             while late and self._busy and self._running >= BUSY_THREADS:
@@ -61,7 +61,7 @@ class Threads:
 
     def leave(self) -> None:
         """Releases a permit."""
-        self._places.release()
+        self._permits.release()
 
     async def run(self, method: Callable[..., Any], arguments: tuple[object, ...]) -> Any:
         """Runs a function in a thread, with the context variables of this task."""

@@ -12,8 +12,8 @@ from typing import Any, Protocol
 
 import grpc.aio
 
-from .access import Access
-from .channel import Outbox
+from .channel import SendBuffer
+from .connectionconfig import ConnectionConfig
 from .errors import CallError, Code, Retry
 from .protocol.callboard.gateway.v1.gateway_pb2 import (
     InvokeRequest,
@@ -70,7 +70,7 @@ def client_closed() -> CallError:
 NO_ANSWER = frozenset({"CONNECTION_LOST", "UNAVAILABLE"})
 
 #: The reasons of errors that are specific to one node, and trigger failover.
-_LEAVES = NO_ANSWER | {"LEASE_LOST", "NOT_OWNER", "SHUTTING_DOWN", "STORE_UNAVAILABLE"}
+_FAILOVER_REASONS = NO_ANSWER | {"LEASE_LOST", "NOT_OWNER", "SHUTTING_DOWN", "STORE_UNAVAILABLE"}
 
 
 def _refused(error: CallError) -> bool:
@@ -101,7 +101,7 @@ class Nodes:
         """Moves to the next node if `error`, which came from `address`, is specific to
         that node.
         """
-        own = error.reason in _LEAVES and not error.from_actor
+        own = error.reason in _FAILOVER_REASONS and not error.from_actor
         # Many calls fail together when a node stops. Only the first one moves the client.
         if own and address == self.address:
             self._current = (self._current + 1) % len(self._addresses)
@@ -110,7 +110,7 @@ class Nodes:
 class UnaryTransport:
     """Sends each call as a separate RPC."""
 
-    def __init__(self, nodes: Nodes, access: Access) -> None:
+    def __init__(self, nodes: Nodes, access: ConnectionConfig) -> None:
         self._nodes = nodes
         self._access = access
         self._channels: dict[str, grpc.aio.Channel] = {}
@@ -200,11 +200,13 @@ class ServerStream:
 class _Stream:
     """One InvokeStream and the calls in flight on it."""
 
-    def __init__(self, address: str, access: Access, metadata: Any, failover: bool) -> None:
+    def __init__(
+        self, address: str, access: ConnectionConfig, metadata: Any, failover: bool
+    ) -> None:
         self.address = address
         #: The authentication metadata with which the stream was opened.
         self.metadata = metadata
-        self.outbox: Outbox[InvokeStreamRequest] = Outbox(InvokeStreamRequest)
+        self.send_buffer: SendBuffer[InvokeStreamRequest] = SendBuffer(InvokeStreamRequest)
         self.pending: dict[int, asyncio.Future[InvokeResponse]] = {}
         self.broken: CallError | None = None
         self._left = False
@@ -220,7 +222,7 @@ class _Stream:
         self._next_id += 1
         future: asyncio.Future[InvokeResponse] = asyncio.get_running_loop().create_future()
         self.pending[stream_id] = future
-        call = self.outbox.batch(len(request.payload.data) + 128).calls.add()
+        call = self.send_buffer.batch(len(request.payload.data) + 128).calls.add()
         call.stream_id = stream_id
         call.call.CopyFrom(request)
         return stream_id, future
@@ -228,17 +230,17 @@ class _Stream:
     def cancel(self, stream_id: int) -> None:
         """Asks the node to cancel a call."""
         if self.broken is None:
-            self.outbox.batch(8).cancels.append(stream_id)
+            self.send_buffer.batch(8).cancels.append(stream_id)
 
-    def leave(self) -> None:
+    def retire(self) -> None:
         """Marks the stream to be closed once its calls have completed."""
         self._left = True
-        self.rest()
+        self.close_if_idle()
 
-    def rest(self) -> None:
+    def close_if_idle(self) -> None:
         """Closes a retired stream if it has no more calls."""
         if self._left and not self.pending:
-            self.outbox.close()
+            self.send_buffer.close()
 
     async def _run(self) -> None:
         call: Any = GatewayService.INVOKE_STREAM.stream(self._channel)(metadata=self.metadata)
@@ -255,7 +257,7 @@ class _Stream:
                 self._reached = True  # a reply may arrive before its write completes
                 for reply in response.replies:
                     self._answer(reply)
-            if self.outbox.closed:  # the stream may end before the last write completes
+            if self.send_buffer.closed:  # the stream may end before the last write completes
                 await asyncio.wait({pump}, timeout=CLOSE_SECONDS)
         except grpc.aio.AioRpcError as error:
             reason = call_error(error)
@@ -284,7 +286,7 @@ class _Stream:
             await call.write(batch)
             self._reached = True
 
-        await self.outbox.pump(write)
+        await self.send_buffer.pump(write)
         await call.done_writing()
 
     def _fail(self, reason: CallError) -> None:
@@ -304,7 +306,7 @@ class _Stream:
                 if not future.done():
                     future.set_exception(client_closed())
             self.pending.clear()
-            self.outbox.close()
+            self.send_buffer.close()
             await asyncio.wait({self._task}, timeout=CLOSE_SECONDS)
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
@@ -318,7 +320,7 @@ class StreamTransport:
     iteration share a message.
     """
 
-    def __init__(self, nodes: Nodes, access: Access) -> None:
+    def __init__(self, nodes: Nodes, access: ConnectionConfig) -> None:
         self._nodes = nodes
         self._access = access
         #: The streams by address. After a failover, the old stream stays open for its calls in
@@ -358,7 +360,7 @@ class StreamTransport:
             if metadata != old.metadata:
                 now = self._open(old.address, metadata)
                 self._left = [one for one in (*self._left, old) if one.broken is None]
-                old.leave()
+                old.retire()
         return bool(now.metadata != old.metadata)
 
     async def _invoke(
@@ -377,7 +379,7 @@ class StreamTransport:
             # Still pending: the caller was cancelled, or its deadline passed.
             if stream.pending.pop(stream_id, None) is not None:
                 stream.cancel(stream_id)
-            stream.rest()
+            stream.close_if_idle()
 
     async def close(self) -> None:
         streams = [*self._streams.values(), *self._left]

@@ -6,21 +6,21 @@ import logging
 
 from . import features, logs
 from .errors import CallError, Code, PayloadError
-from .running import Running
-from .stateform import StateError
-from .workflow import REMEDIES
+from .runningturn import RunningTurn
+from .sideeffects import REMEDIES
+from .statecodec import StateError
 
 LOG = logs.logger("callboard.host")
 
 
-def crashed(running: Running, error: BaseException) -> None:
+def crashed(running: RunningTurn, error: BaseException) -> None:
     """Logs an unexpected exception from an action."""
     actor, turn = running.actor, running.turn
     facts = (turn.action, actor.type, actor.key, turn.attempt)
     LOG.error("action %s of %s/%s failed (attempt %d)", *facts, exc_info=error)
 
 
-def uncaught(running: Running, error: CallError) -> None:
+def uncaught(running: RunningTurn, error: CallError) -> None:
     """Logs an exceeded limit, or a failed nested call that the action did not catch."""
     if error.reason in (*REMEDIES, features.TOO_OLD):
         LOG.error("%s/%s: action %s (attempt %d) was discarded: %s", *_facts(running), error)
@@ -28,7 +28,7 @@ def uncaught(running: Running, error: CallError) -> None:
         crashed(running, error)
 
 
-def not_run(running: Running, error: CallError, cause: Exception | None) -> None:
+def not_run(running: RunningTurn, error: CallError, cause: Exception | None) -> None:
     """Logs a turn that this host cannot run."""
     level, raised = logging.ERROR, None
     if isinstance(cause, StateError):
@@ -43,5 +43,5 @@ def not_run(running: Running, error: CallError, cause: Exception | None) -> None
     LOG.log(level, "%s/%s: action %s (attempt %d) was not run: %s", *facts, exc_info=raised)
 
 
-def _facts(running: Running) -> tuple[str, str, str, int]:
+def _facts(running: RunningTurn) -> tuple[str, str, str, int]:
     return running.actor.type, running.actor.key, running.turn.action, running.turn.attempt

@@ -7,11 +7,11 @@ import inspect
 import time
 from collections.abc import AsyncGenerator, AsyncIterable
 
-from . import answers
+from . import turnresults
 from .actor import BoundAction
 from .protocol.callboard.type.v1.type_pb2 import Payload
-from .running import Running, link_broken
-from .workflow import Next
+from .runningturn import RunningTurn, link_broken
+from .sideeffects import Next
 
 #: The per-message overhead in bytes that counts against the window.
 MESSAGE_COST = 64
@@ -28,7 +28,7 @@ def cost(payload: Payload) -> int:
 class TurnStream:
     """The stream of one turn."""
 
-    def __init__(self, running: Running) -> None:
+    def __init__(self, running: RunningTurn) -> None:
         self._running = running
         self._window = running.turn.window_bytes
         self._granted = asyncio.Event()
@@ -59,7 +59,7 @@ class TurnStream:
                         f"{action.method} is a streaming action, so it cannot pipe or forward"
                     )
                 if self._running.turn.window_bytes:
-                    await self._send(answers.output(action, message))
+                    await self._send(turnresults.output(action, message))
                 if time.monotonic() - rested >= SLICE_SECONDS:
                     await asyncio.sleep(0)
                     rested = time.monotonic()
@@ -72,7 +72,7 @@ class TurnStream:
     async def _send(self, payload: Payload) -> None:
         running = self._running
         link = running.link.link
-        problem = answers.over_limit(link, payload.data, None, len(payload.data))
+        problem = turnresults.over_limit(link, payload.data, None, len(payload.data))
         if problem is not None:
             raise problem
         self.held = True

@@ -6,8 +6,8 @@ decoded. Time advances only when the test advances it.
 
 from .clock import START, VirtualClock
 from .kit import TestKit
-from .lives import Broadcast, Effect, Fault, NextCall, PendingTimer
-from .play import Difference, Played
+from .model import Broadcast, Effect, Fault, NextCall, PendingTimer
+from .replay import Difference, Played
 
 __all__ = [
     "START",

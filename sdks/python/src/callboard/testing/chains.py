@@ -9,7 +9,7 @@ from ..codec import any_value
 from ..errors import CallError, Code
 from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import TurnResult
-from .lives import Effect, NextCall, Request
+from .model import Effect, NextCall, Request
 
 #: The maximum number of pipes and forwards of one call.
 HOPS_MAX = 32
@@ -45,7 +45,7 @@ def follow(request: Request, result: TurnResult) -> tuple[Effect, Request]:
     )
 
 
-def unless_endless(request: Request, result: TurnResult) -> TurnResult:
+def check_chain(request: Request, result: TurnResult) -> TurnResult:
     """Returns the result, or an error if its pipe or forward forms a cycle or too long a chain."""
     if not result.HasField("reply") or not result.workflow.WhichOneof("next"):
         return result

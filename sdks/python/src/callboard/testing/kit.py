@@ -16,15 +16,24 @@ from ..errors import CallError
 from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import TurnMessage, TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
-from ..ref import ActorRef, CallOptions, json_action, read_reply, request_id, tell_reply_metadata
-from ..stateform import state_version
+from ..ref import ActorRef, CallOptions, json_action, read_reply, report_reply_metadata, request_id
+from ..statecodec import state_version
 from ..turnstream import cost
 from .clock import START, VirtualClock
 from .limits import check_call, check_message
-from .lives import Broadcast, Effect, Fault, Life, NextCall, PendingTimer, Refused, Request
-from .play import Played, play
+from .model import (
+    ActorRecord,
+    Broadcast,
+    CallFailedError,
+    Effect,
+    Fault,
+    NextCall,
+    PendingTimer,
+    Request,
+)
+from .replay import Played, play
 from .rules import refuse_internal, refuse_stream
-from .world import World, type_name
+from .simulatednode import SimulatedNode, type_name
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -68,8 +77,8 @@ class TestKit(Generic[S, R]):
         system: str = "default",
     ) -> None:
         bound = bind(actor)
-        self._world = World(now, system)
-        self._world.add(bound)
+        self._node = SimulatedNode(now, system)
+        self._node.add(bound)
         self._system = system
         self._id = ActorId(bound.definition.name, key, system)
         self._next = _Next()
@@ -77,29 +86,29 @@ class TestKit(Generic[S, R]):
         self.ref: R = cast(R, actor.reference(self, key))
         if bound.definition.kind == Kind.NAMED:
             # A NAMED actor exists before its first call. Create it with the test's key.
-            self._world.life(self._id)
+            self._node.record(self._id)
         if state is not None:
             form = bound.definition.stored
-            self._life.state = form.payload(form.codec.encode(state))
+            self._record.state = form.payload(form.codec.encode(state))
         if stored is not None:
             codec = bound.definition.state
             if isinstance(stored, bytes) and codec.type_url:
-                self._life.state = Payload(
+                self._record.state = Payload(
                     content_type=codec.content_type, type_url=codec.type_url, data=stored
                 )
             else:
-                self._life.state = any_payload(stored)
+                self._record.state = any_payload(stored)
             if stored_version:
-                self._life.state.content_type += f"; version={stored_version}"
+                self._record.state.content_type += f"; version={stored_version}"
 
     @property
-    def _life(self) -> Life:
-        return self._world.life(self._id)
+    def _record(self) -> ActorRecord:
+        return self._node.record(self._id)
 
     @property
     def clock(self) -> VirtualClock:
         """The actors' clock: `await kit.clock.advance(timedelta(hours=1))`."""
-        return self._world.clock
+        return self._node.clock
 
     @property
     def state(self) -> S:
@@ -111,78 +120,78 @@ class TestKit(Generic[S, R]):
         """The actor's committed state as it is stored: JSON, or a protobuf message; None if it has
         none.
         """
-        return any_value(self._life.state)
+        return any_value(self._record.state)
 
     @property
     def stored_version(self) -> int:
         """The version of the stored state; 0 for none."""
-        return 0 if self._life.state is None else state_version(self._life.state)
+        return 0 if self._record.state is None else state_version(self._record.state)
 
     @property
     def tags(self) -> dict[str, str]:
         """The actor's committed tags."""
-        return dict(self._life.tags)
+        return dict(self._record.tags)
 
     @property
     def revision(self) -> int:
         """The number of committed turns of the actor."""
-        return self._life.revision
+        return self._record.revision
 
     @property
     def active(self) -> bool:
         """Whether the actor is in memory. `restart` and the idle timeout deactivate it."""
-        return self._life.active
+        return self._record.active
 
     @property
     def activations(self) -> int:
         """The number of times that the actor was activated."""
-        return self._life.activations
+        return self._record.activations
 
     @property
     def calls(self) -> list[Effect]:
         """The calls that actions made to other actors inside their turns, in order."""
-        return self._world.outgoing.calls
+        return self._node.outgoing.calls
 
     @property
     def effects(self) -> list[Effect]:
         """The one-way calls that committed turns sent with `ctx.tell`, in order."""
-        return self._world.outgoing.effects
+        return self._node.outgoing.effects
 
     @property
     def pending_timers(self) -> list[PendingTimer]:
         """The actor's named timers that are set, by due time. `clock.advance` runs them."""
-        return sorted(self._life.named_timers.values(), key=lambda timer: timer.due)
+        return sorted(self._record.named_timers.values(), key=lambda timer: timer.due)
 
     @property
     def broadcasts(self) -> list[Broadcast]:
         """The messages that committed turns published to channels, in order."""
-        return self._world.outgoing.broadcasts
+        return self._node.outgoing.broadcasts
 
     @property
     def next(self) -> NextCall | None:
         """The pipe or forward of the actor's latest committed turn, or None if it
         replied itself.
         """
-        return self._world.outgoing.next.get(self._id)
+        return self._node.outgoing.next.get(self._id)
 
     @property
     def failed(self) -> list[tuple[Effect, CallError]]:
         """The effects, channel messages and timers whose action failed, with their errors. An entry
         is removed when a retry succeeds.
         """
-        return self._world.outgoing.failed
+        return self._node.outgoing.failed
 
     def state_of(self, actor: ActorId) -> Any:
         """Returns the committed state of any actor in the kit."""
-        life = self._world.life(actor)
-        if life.state is None:
-            return life.bound.factory().initial()
-        return life.bound.definition.stored.decode(life.state)
+        record = self._node.record(actor)
+        if record.state is None:
+            return record.bound.factory().initial()
+        return record.bound.definition.stored.decode(record.state)
 
     def add(self, *actors: type[Actor[Any, Any]]) -> None:
         """Adds actor types that the actor under test can call."""
         for actor in actors:
-            self._world.add(bind(actor))
+            self._node.add(bind(actor))
 
     def stub(
         self, actor: str | ActorDef[Any] | type[Actor[Any, Any]], answers: Mapping[str, Any]
@@ -192,7 +201,7 @@ class TestKit(Generic[S, R]):
         `answers` maps each action's wire name to a reply, an exception to raise, or a function that
         takes the `Effect` and returns either of them.
         """
-        self._world.stubs[type_name(actor)] = answers
+        self._node.stubs[type_name(actor)] = answers
 
     def next_call(
         self,
@@ -211,13 +220,13 @@ class TestKit(Generic[S, R]):
         """Installs a function that chooses a `Fault`, or None, for each later turn of any actor,
         including turns for effects, messages and timers. Pass None to remove it.
         """
-        self._world.inject = fault
+        self._node.inject = fault
 
     async def deliver(self) -> None:
         """Delivers all due effects and broadcasts to the kit's actors and stubs, including any that
         they trigger in turn. `clock.advance` does this too.
         """
-        await self._world.settle()
+        await self._node.settle()
 
     async def publish(
         self, channel: str, message: object = None, *, metadata: Mapping[str, str] | None = None
@@ -225,8 +234,8 @@ class TestKit(Generic[S, R]):
         """Publishes a message as a client would, and delivers it to the kit's subscribers."""
         payload = message_payload(message)
         check_message(channel, payload, metadata or {})
-        self._world.outgoing.say(None, channel, payload, metadata or {})
-        await self._world.settle()
+        self._node.outgoing.publish(None, channel, payload, metadata or {})
+        await self._node.settle()
 
     async def play(self, file: str | os.PathLike[str]) -> Played:
         """Replays a file from `callboard trace --record`, and reports differing replies, errors and
@@ -236,12 +245,12 @@ class TestKit(Generic[S, R]):
         The actor under test is not changed. Raises ValueError if the file is not a recording or has
         no turn of the kit's type.
         """
-        return await play(file, self._world, self._world.actors[self._id.type])
+        return await play(file, self._node, self._node.actors[self._id.type])
 
     async def restart(self) -> None:
         """Deactivates all actors, as after a crash. Only committed state remains."""
-        for life in self._world.lives.values():
-            life.active = False
+        for record in self._node.records.values():
+            record.active = False
 
     def actor_id(self, actor_type: str, key: str) -> ActorId:
         """Returns the id of an actor in this kit."""
@@ -262,7 +271,7 @@ class TestKit(Generic[S, R]):
         """
         if principal is not None:
             self._next = replace(self._next, principal=principal)
-        bound = self._life.bound.actions.get(action)
+        bound = self._record.bound.actions.get(action)
         definition = bound.definition if bound is not None else json_action(action)
         if isinstance(definition.reply, JsonCodec):
             definition = replace(definition, reply=JsonCodec())
@@ -277,7 +286,7 @@ class TestKit(Generic[S, R]):
     ) -> Rep:
         """Calls an action of any actor in the kit. Used by references. Raises `CallError`."""
         request = self._request(target, action, argument, options)
-        refuse_stream(self._world.actors[target.type], action.name)
+        refuse_stream(self._node.actors[target.type], action.name)
         return read_reply(action, _reply(request, await self._run(request), options))
 
     async def invoke_streaming(
@@ -296,9 +305,9 @@ class TestKit(Generic[S, R]):
         turn.add_done_callback(lambda _: messages.put_nowait(None))
         try:
             while (message := await messages.get()) is not None:
-                tell_reply_metadata(options, message.reply_metadata)
+                report_reply_metadata(options, message.reply_metadata)
                 yield read_reply(action, message.payload)
-                self._world.grant(message.turn_id, cost(message.payload))
+                self._node.grant(message.turn_id, cost(message.payload))
             reply = _reply(request, turn.result(), options)
             if reply.content_type:
                 yield read_reply(action, reply)
@@ -309,11 +318,11 @@ class TestKit(Generic[S, R]):
     def _request(
         self, target: ActorId, action: ActionDef[Any, Any], argument: object, options: CallOptions
     ) -> Request:
-        if target.type not in self._world.actors:
+        if target.type not in self._node.actors:
             raise LookupError(f"the kit does not run actor type {target.type}: add it with kit.add")
         special, self._next = self._next, _Next()
         if special.caller is None:
-            refuse_internal(self._world.actors[target.type], action.name)
+            refuse_internal(self._node.actors[target.type], action.name)
         payload = None
         if argument is not None:
             codec = action.argument
@@ -342,8 +351,8 @@ class TestKit(Generic[S, R]):
 
     async def _run(self, request: Request) -> TurnResult:
         try:
-            return await self._world.call(request)
-        except Refused as refused:
+            return await self._node.call(request)
+        except CallFailedError as refused:
             refused.error.request_id = request.request_id
             raise refused.error from None
 
@@ -358,5 +367,5 @@ def _reply(request: Request, result: TurnResult, options: CallOptions) -> Payloa
         error = CallError.from_proto(result.error, request.request_id)
         error.reply_metadata = dict(result.reply_metadata)
         raise error
-    tell_reply_metadata(options, result.reply_metadata)
+    report_reply_metadata(options, result.reply_metadata)
     return result.reply

@@ -10,8 +10,8 @@ from ..definition import ActorDef
 from ..errors import CallError, Code
 from ..protocol.callboard.host.v1.host_pb2 import Effect, TurnResult, Workflow
 from ..protocol.callboard.type.v1.type_pb2 import Payload
+from ..sideeffects import too_large
 from ..timers import TIMER_ENTRY
-from ..workflow import too_large
 
 NAME_BYTES_MAX = 128
 KEY_BYTES_MAX = 512

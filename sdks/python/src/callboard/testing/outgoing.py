@@ -17,12 +17,12 @@ from ..protocol.callboard.host.v1 import host_pb2
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 from ..timers import TIMER_ENTRY
 from ..times import from_millis
-from .lives import Broadcast, Effect, Life, NextCall, PendingTimer, Refused, Request
+from .model import ActorRecord, Broadcast, CallFailedError, Effect, NextCall, PendingTimer, Request
 from .queues import DeliveryQueues
 from .rules import pause_after
 
 if TYPE_CHECKING:
-    from .world import World
+    from .simulatednode import SimulatedNode
 
 #: The number of attempts for a delivery that does not reach its actor.
 ATTEMPTS_MAX = 10
@@ -36,8 +36,8 @@ _DELIVERING: ContextVar[bool] = ContextVar("callboard_delivering", default=False
 class Outgoing:
     """Records side effects. `settle` delivers the due ones, and `advance` the delayed ones."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, node: SimulatedNode) -> None:
+        self._node = node
         #: Calls that actions waited for.
         self.calls: list[Effect] = []
         self.effects: list[Effect] = []
@@ -60,25 +60,25 @@ class Outgoing:
             self._change_timer(request, change)
         actor = request.target
         if workflow.delete:
-            self._world.life(actor).named_timers.clear()
+            self._node.record(actor).named_timers.clear()
         # A timer that is replaced or cancelled while it waits for a retry frees its queue at once.
         head = self._queues.retrying((actor, actor))
         if head is not None and self._is_cancelled(head):
             self._queues.unblock((actor, actor))
-        for said in workflow.broadcasts:
-            self.say(request.target, said.channel, said.payload, dict(said.metadata))
+        for message in workflow.broadcasts:
+            self.publish(request.target, message.channel, message.payload, dict(message.metadata))
 
     def _is_cancelled(self, request: Request) -> bool:
         timer = request.named_timer
-        return timer is not None and not self._world.life(request.target).has_timer(timer)
+        return timer is not None and not self._node.record(request.target).has_timer(timer)
 
     def _change_timer(self, request: Request, change: host_pb2.TimerChange) -> None:
         actor, name, call = request.target, change.name, change.call
-        timers = self._world.life(actor).named_timers
+        timers = self._node.record(actor).named_timers
         if not change.HasField("call"):
             timers.pop(name, None)
             return
-        due = self._due_of(call) or self._world.clock.now()
+        due = self._due_of(call) or self._node.clock.now()
         payload = call.payload if call.HasField("payload") else None
         timer = timers[name] = PendingTimer(name, call.action, any_value(payload), due)
         metadata = {**call.metadata, TIMER_ENTRY: name}
@@ -87,11 +87,11 @@ class Outgoing:
 
     def _due_of(self, effect: host_pb2.Effect) -> datetime | None:
         if effect.delay_ms:
-            return self._world.clock.now() + timedelta(milliseconds=effect.delay_ms)
+            return self._node.clock.now() + timedelta(milliseconds=effect.delay_ms)
         return from_millis(effect.due_at_ms)
 
     def _tell(self, request: Request, effect: host_pb2.Effect) -> None:
-        now, due = self._world.clock.now(), self._due_of(effect)
+        now, due = self._node.clock.now(), self._due_of(effect)
         payload = effect.payload if effect.HasField("payload") else None
         target = effect.target
         told = Effect(
@@ -103,10 +103,10 @@ class Outgoing:
             metadata=dict(effect.metadata),
         )
         self.effects.append(told)
-        if told.target.type in self._world.actors or told.target.type in self._world.stubs:
+        if told.target.type in self._node.actors or told.target.type in self._node.stubs:
             self._later(due or now, told, payload, request)
 
-    def say(
+    def publish(
         self,
         source: ActorId | None,
         channel: str,
@@ -115,20 +115,20 @@ class Outgoing:
     ) -> None:
         """Publishes a message from an actor or, if `source` is None, from the test."""
         if source is not None:
-            said = Broadcast(channel, any_value(payload), source, dict(metadata))
-            self.broadcasts.append(said)
-        self._world.begin_named()
-        for actor, life in list(self._world.lives.items()):
-            for heard in life.bound.definition.channels:
-                if heard.name == channel and _hears(life, heard):
+            message = Broadcast(channel, any_value(payload), source, dict(metadata))
+            self.broadcasts.append(message)
+        self._node.begin_named()
+        for actor, record in list(self._node.records.items()):
+            for subscription in record.bound.definition.channels:
+                if subscription.name == channel and _is_subscribed(record, subscription):
                     effect = Effect(
                         actor,
-                        heard.action,
+                        subscription.action,
                         any_value(payload),
                         source or actor,
                         metadata={**metadata, "callboard-channel": channel},
                     )
-                    self._later(self._world.clock.now(), effect, payload)
+                    self._later(self._node.clock.now(), effect, payload)
 
     def _later(
         self,
@@ -140,7 +140,7 @@ class Outgoing:
     ) -> None:
         """Schedules a tell or timer of `turn`, or a channel message if `turn` is None."""
         # A time in the past counts as now, so that the call cannot overtake earlier ones.
-        due = max(due, self._world.clock.now())
+        due = max(due, self._node.clock.now())
         request = Request(
             target=effect.target,
             action=effect.action,
@@ -166,23 +166,23 @@ class Outgoing:
         pause = None
         if error is not None:
             self.failed.append((effect, error))
-            bound = self._world.actors.get(effect.target.type)
+            bound = self._node.actors.get(effect.target.type)
             pause = pause_after(bound, effect.action, error, request.attempt)
         if pause is not None and request.told and not self._is_cancelled(request):
             again = replace(request, attempt=request.attempt + 1)
-            self._queues.add(self._world.clock.now() + pause, effect, again, queue)
+            self._queues.add(self._node.clock.now() + pause, effect, again, queue)
         elif request.named_timer is not None:
-            life = self._world.life(request.target)
-            if life.has_timer(request.named_timer):  # unless its action set the name again
-                del life.named_timers[request.named_timer.name]
+            record = self._node.record(request.target)
+            if record.has_timer(request.named_timer):  # unless its action set the name again
+                del record.named_timers[request.named_timer.name]
 
     async def _tried(self, effect: Effect, request: Request) -> CallError | None:
         """Makes an attempt and returns its error, if any. Lost calls are retried immediately."""
         for attempt in range(1, ATTEMPTS_MAX + 1):
             try:
-                result = await self._world.answer(effect, request)
+                result = await self._node.answer(effect, request)
                 return CallError.from_proto(result.error) if result.HasField("error") else None
-            except Refused as refused:
+            except CallFailedError as refused:
                 again = refused.error.retry in (Retry.SAFE, Retry.SAME_ID)
                 if not again or attempt == ATTEMPTS_MAX:
                     return refused.error
@@ -196,7 +196,7 @@ class Outgoing:
             token = _DELIVERING.set(True)
             try:
                 for _ in range(DELIVERIES_MAX):
-                    delivery = self._queues.pop(self._world.clock.now())
+                    delivery = self._queues.pop(self._node.clock.now())
                     if delivery is None:
                         return
                     await self._deliver(delivery.effect, delivery.request, delivery.queue)
@@ -210,32 +210,32 @@ class Outgoing:
         """Advances time, stopping at each delivery, timer and deactivation."""
         await self.settle()
         while (step := self._step(to)) is not None:
-            self._world.clock.set(step)
+            self._node.clock.set(step)
             await self.settle()
-            for actor, life in list(self._world.lives.items()):
-                await self._fire(actor, life, step)
+            for actor, record in list(self._node.records.items()):
+                await self._fire(actor, record, step)
             await self.settle()
-            self._world.deactivate_idle()
-        self._world.clock.set(to)
+            self._node.deactivate_idle()
+        self._node.clock.set(to)
 
     def _step(self, to: datetime) -> datetime | None:
         """Returns the time of the next event up to `to`, or None."""
         due = self._queues.next_due
         times = [] if due is None else [due]
-        for life in self._world.lives.values():
-            if life.active:
-                times += life.timers.values()
-                times += [life.idle_at] if life.idle_at is not None else []
+        for record in self._node.records.values():
+            if record.active:
+                times += record.timers.values()
+                times += [record.idle_at] if record.idle_at is not None else []
         step = min(times, default=None)
-        return None if step is None or step > to else max(step, self._world.clock.now())
+        return None if step is None or step > to else max(step, self._node.clock.now())
 
-    async def _fire(self, actor: ActorId, life: Life, now: datetime) -> None:
+    async def _fire(self, actor: ActorId, record: ActorRecord, now: datetime) -> None:
         """Runs the timers of an actor that are due."""
-        for timer in life.bound.definition.settings.timers:
-            due = life.timers.get(timer.action)
-            if not life.active or due is None or due > now:
+        for timer in record.bound.definition.settings.timers:
+            due = record.timers.get(timer.action)
+            if not record.active or due is None or due > now:
                 continue
-            life.timers[timer.action] = now + timer.every
+            record.timers[timer.action] = now + timer.every
             metadata = {TIMER_ENTRY: timer.action}
             request = Request(
                 target=actor,
@@ -251,7 +251,7 @@ class Outgoing:
             await self._deliver(effect, request)
 
 
-def _hears(life: Life, heard: Channel) -> bool:
-    named = life.bound.definition.kind == Kind.NAMED
-    deliver = heard.deliver or (Deliver.EVERY if named else Deliver.ACTIVE)
-    return named or life.exists if deliver == Deliver.EVERY else life.active
+def _is_subscribed(record: ActorRecord, subscription: Channel) -> bool:
+    named = record.bound.definition.kind == Kind.NAMED
+    deliver = subscription.deliver or (Deliver.EVERY if named else Deliver.ACTIVE)
+    return named or record.exists if deliver == Deliver.EVERY else record.active

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from ..ids import ActorId
-from .lives import Effect, Request
+from .model import Effect, Request
 
 
 @dataclass(order=True)

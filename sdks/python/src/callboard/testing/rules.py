@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import timedelta
 
 from ..actor import BoundActor
-from ..answers import NOT_RUN
 from ..definition import RetryPolicy
 from ..errors import CallError, Code, Retry
 from ..protocol.callboard.host.v1.host_pb2 import TurnResult
-from .lives import Request
+from ..turnresults import NOT_RUN
+from .model import Request
 
 CALL_TIMEOUT = timedelta(seconds=30)
 TURN_TIMEOUT = timedelta(seconds=30)

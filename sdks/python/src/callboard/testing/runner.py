@@ -11,6 +11,7 @@ from typing import Any
 from ..actor import BoundActor
 from ..context import PRINCIPAL_ENTRY
 from ..errors import CallError, Code, Retry
+from ..executor import Executor
 from ..features import MINOR_NEEDED
 from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import (
@@ -23,10 +24,9 @@ from ..protocol.callboard.host.v1.host_pb2 import (
 )
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 from ..transport import deadline_exceeded
-from ..turns import Executor
 from . import limits
 from .chains import crashed_host
-from .lives import Life, Refused, Request
+from .model import ActorRecord, CallFailedError, Request
 from .rules import CALL_TIMEOUT, turn_timeout, uncaught
 
 #: The number of attempts for a turn that times out.
@@ -70,9 +70,9 @@ class TurnRunner:
         self._attempts: dict[int, _Attempt] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def run(self, life: Life, request: Request) -> TurnResult:
+    async def run(self, record: ActorRecord, request: Request) -> TurnResult:
         """Runs a turn, retrying on timeout. Raises `CallFailedError` if there is no outcome."""
-        limit = turn_timeout(life.bound, request.action).total_seconds()
+        limit = turn_timeout(record.bound, request.action).total_seconds()
         given = CALL_TIMEOUT if isinstance(request.timeout, str) else request.timeout
         left = math.inf if given is None else given.total_seconds()
         for earlier in range(TURN_ATTEMPTS_MAX):
@@ -80,19 +80,19 @@ class TurnRunner:
             cutoff = math.inf if request.timeout == "default" else left
             began, timeout = self.loop.time(), min(limit, cutoff)
             attempt = _Attempt(request, self.loop.create_future())
-            await self._attempt(attempt, _run_of(life, request, earlier, timeout), cutoff)
+            await self._attempt(attempt, _run_of(record, request, earlier, timeout), cutoff)
             if not attempt.timed_out:
-                return limits.checked(attempt.result.result(), life.named_timers)
+                return limits.checked(attempt.result.result(), record.named_timers)
             left -= max(timeout, self.loop.time() - began)
             if left > 0 and attempt.streamed:
                 text = "the turn timed out after its first message"
-                raise Refused(
+                raise CallFailedError(
                     CallError(Code.ABORTED, "STREAM_INTERRUPTED", text, retry=Retry.SAME_ID)
                 )
             if earlier == TURN_ATTEMPTS_MAX - 2:
                 left -= LAST_ATTEMPT_PAUSE_SECONDS
             if left <= 0:
-                raise Refused(deadline_exceeded())
+                raise CallFailedError(deadline_exceeded())
         return crashed_host()
 
     async def _attempt(self, attempt: _Attempt, run: TurnRun, left: float) -> None:
@@ -160,13 +160,13 @@ class TurnRunner:
         self._turns.answer(result)
 
 
-def _run_of(life: Life, request: Request, earlier: int, timeout: float) -> TurnRun:
+def _run_of(record: ActorRecord, request: Request, earlier: int, timeout: float) -> TurnRun:
     """Builds the frame for an attempt. `earlier` is the number of previous attempts."""
-    run = TurnRun(activation_id=life.activations, epoch=1, tags=life.tags)
+    run = TurnRun(activation_id=record.activations, epoch=1, tags=record.tags)
     _fill(run.actor, request.target)
-    if life.state is not None:
-        run.state_full.CopyFrom(life.state)
-    action = life.bound.actions.get(request.action)
+    if record.state is not None:
+        run.state_full.CopyFrom(record.state)
+    action = record.bound.actions.get(request.action)
     turn = run.turns.add(
         action=request.action,
         request_id=request.request_id,
@@ -174,7 +174,7 @@ def _run_of(life: Life, request: Request, earlier: int, timeout: float) -> TurnR
         attempt=request.attempt + earlier,
         timeout_ms=min(max(1, round(timeout * 1000)), 0xFFFFFFFF),
         metadata=_metadata(request),
-        revision=life.revision + 1,
+        revision=record.revision + 1,
         read_only=action is not None and action.read_only,
         # Stream one message at a time. A turn is rerun only if none of its messages was read.
         window_bytes=1 if request.reader and request.fault != "before-commit" else 0,

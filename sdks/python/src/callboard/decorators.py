@@ -177,7 +177,11 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
             continue
         argument = _argument(f"action {cls.__name__}.{attribute}", static, function)
         annotated = _annotation(cls, function, argument) if argument else None
-        if argument and mark.name in INIT_ACTIONS and not _may_lack(function, argument, annotated):
+        if (
+            argument
+            and mark.name in INIT_ACTIONS
+            and not _is_optional(function, argument, annotated)
+        ):
             raise TypeError(
                 f"action {cls.__name__}.{attribute} runs automatically each time an actor is "
                 f"activated, without {argument}; rename the action (to open, for example) if you "
@@ -188,7 +192,7 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
                 mark.name,
                 attribute,
                 JsonCodec(annotated),
-                ReplyCodec(_answers(function)),
+                ReplyCodec(_reply_type(function)),
                 mark.read_only,
                 mark.speculation_off,
                 takes_argument=bool(argument),
@@ -220,7 +224,7 @@ def _argument(name: str, static: Any, function: Any) -> str:
     return own[1].name if len(own) == 2 else ""
 
 
-def _may_lack(function: Any, argument: str, annotated: Any) -> bool:
+def _is_optional(function: Any, argument: str, annotated: Any) -> bool:
     """Returns whether the argument has a default or accepts None."""
     has_default = inspect.signature(function).parameters[argument].default is not inspect._empty
     return has_default or type(None) in typing.get_args(annotated)
@@ -236,7 +240,7 @@ def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:
         ) from error
 
 
-def _answers(function: Any) -> Any:
+def _reply_type(function: Any) -> Any:
     """Returns the annotated reply or stream item type, or None if it is missing or unresolvable."""
     try:
         hint = _hint(function, "return")

@@ -77,7 +77,7 @@ class PendingTimer:
 
 
 @dataclass
-class Life:
+class ActorRecord:
     """The simulated node's record of one actor."""
 
     bound: BoundActor
@@ -139,7 +139,7 @@ class Request:
     reader: Callable[[TurnMessage], None] | None = None
 
 
-class Refused(Exception):
+class CallFailedError(Exception):
     """The simulated node failed a call with an error that is not a stored outcome."""
 
     def __init__(self, error: CallError) -> None:

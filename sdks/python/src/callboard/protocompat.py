@@ -27,7 +27,7 @@ _WIRE_TYPES = {
 }
 
 
-class Fit:
+class SchemaCheck:
     """The differences between stored bytes and a message descriptor."""
 
     def __init__(self, descriptor: Any, data: bytes) -> None:
@@ -58,7 +58,7 @@ class Fit:
             field = descriptor.fields_by_number.get(number)
             if field is not None:
                 self._field(field, values, f"{path}.{field.name}", depth)
-            elif not any(number in numbers for numbers in _set_aside(descriptor)):
+            elif not any(number in numbers for numbers in _reserved_ranges(descriptor)):
                 self._unknown(descriptor, stored, number, path)
         for oneof in descriptor.oneofs:
             names = [field.name for field in oneof.fields if field.number in stored]
@@ -105,7 +105,7 @@ def _by_number(data: Any) -> dict[int, list[Any]]:
 
 
 @functools.lru_cache(1024)
-def _set_aside(descriptor: Any) -> list[range]:
+def _reserved_ranges(descriptor: Any) -> list[range]:
     """Returns the reserved and extension ranges of a message."""
     proto = descriptor_pb2.DescriptorProto()
     descriptor.CopyToProto(proto)

@@ -8,12 +8,12 @@ from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import Message
 
-from . import containers, jsonrecords, jsontext, jsonunsaid, reading, typeddicts
+from . import containerchecks, jsonrecords, jsontext, readonlychecks, typeddicts, untypedfields
 from .codec import JSON, PROTOBUF, Codec, any_payload, media_type
 from .errors import PayloadError, UnfitError
 from .protocol.callboard.type.v1.type_pb2 import Payload
-from .protofit import Fit
-from .unknown import Unknown
+from .protocompat import SchemaCheck
+from .unknownfields import UnknownFields
 
 S = TypeVar("S")
 
@@ -35,7 +35,7 @@ class StateError(PayloadError):
     """A stored state cannot be read by this version of its actor type."""
 
 
-class StateForm(Generic[S]):
+class StateCodec(Generic[S]):
     """Wraps a type's state codec with versioning, migration and round-trip checks."""
 
     def __init__(
@@ -54,9 +54,9 @@ class StateForm(Generic[S]):
         self._encode: Callable[[S], bytes] = getattr(codec, "encode_exactly", codec.encode)
         #: Untyped JSON and protobuf always survive a round trip. Other states must be verified.
         kind = getattr(codec, "value_type", codec)
-        self._tried = kind not in (None, Any, dict) and codec.content_type != PROTOBUF
+        self._needs_round_trip = kind not in (None, Any, dict) and codec.content_type != PROTOBUF
         #: Whether the state type has untyped Pydantic fields. Computed lazily.
-        self._unsaid: bool | None = None
+        self._untyped: bool | None = None
 
     def current(self, payload: Payload) -> Payload:
         """Migrates a stored state to the current version. Raises `StateError`."""
@@ -78,16 +78,16 @@ class StateForm(Generic[S]):
         if content != payload.content_type:
             now = Payload(content_type=content, type_url=payload.type_url, data=payload.data)
         if version < self._version and content == JSON:
-            self._need_no_migrate(now, version)
+            self._require_no_unknown_fields(now, version)
         return now
 
-    def _need_no_migrate(self, payload: Payload, version: int) -> None:
+    def _require_no_unknown_fields(self, payload: Payload, version: int) -> None:
         """Rejects an old state with removed or renamed fields. Otherwise the next turn would store
         it with the current version, and a `migrate` added later would never see it.
         """
         value = self.read(payload)
         try:
-            unknown = Unknown.of(value, payload.data, self.encode(value))
+            unknown = UnknownFields.of(value, payload.data, self.encode(value))
         except UnfitError:
             return
         if unknown is not None:
@@ -127,13 +127,13 @@ class StateForm(Generic[S]):
         except Exception as error:
             raise StateError(f"{failure}: {type(error).__name__}: {error}") from error
 
-    def _fit(self, payload: Payload) -> Fit | None:
+    def _fit(self, payload: Payload) -> SchemaCheck | None:
         """Compares a payload with the state's protobuf schema. Returns None for other payloads."""
         message_type = getattr(self.codec, "message_type", None)
         if message_type is None or media_type(payload.content_type) != PROTOBUF:
             return None
         parsed = payload.type_url in ("", self.codec.type_url)
-        return Fit(message_type.DESCRIPTOR, payload.data) if parsed else None
+        return SchemaCheck(message_type.DESCRIPTOR, payload.data) if parsed else None
 
     def _require_fit(self, payload: Payload, what: str) -> None:
         fit = self._fit(payload)
@@ -165,7 +165,7 @@ class StateForm(Generic[S]):
         names = list(typeddicts.undeclared(kind, jsontext.loads(current.data)))
         value = self.read(current)
         try:
-            unknown = Unknown.of(value, current.data, self.encode(value))
+            unknown = UnknownFields.of(value, current.data, self.encode(value))
         except UnfitError:
             return names
         return names if unknown is None else [*names, *unknown.names()]
@@ -189,13 +189,13 @@ class StateForm(Generic[S]):
             error.within("state")
             raise
         except RecursionError as error:
-            raise jsontext.endless().within("state") from error
+            raise jsontext.recursion_error().within("state") from error
 
-    def again(self, value: S, data: bytes) -> S | None:
+    def round_trip(self, value: S, data: bytes) -> S | None:
         """Decodes `data` and raises `UnfitError` unless it equals `value`. Returns the decoded
         copy, or None if this type needs no check.
         """
-        if not self._tried:
+        if not self._needs_round_trip:
             return None
         codec = self.codec
         payload = Payload(content_type=codec.content_type, type_url=codec.type_url, data=data)
@@ -208,12 +208,12 @@ class StateForm(Generic[S]):
             raise refused.within("state") from error
         found = jsonrecords.difference(value, back)
         if found is None:
-            if self._unsaid is None:  # forward references are resolvable only at this point
-                self._unsaid = jsonunsaid.holds(getattr(codec, "value_type", None))
+            if self._untyped is None:  # forward references are resolvable only at this point
+                self._untyped = untypedfields.holds(getattr(codec, "value_type", None))
             try:
-                if self._unsaid:
-                    jsonunsaid.check(value, back)
-                containers.check(value, back)
+                if self._untyped:
+                    untypedfields.check(value, back)
+                containerchecks.check(value, back)
             except UnfitError as error:
                 error.within("state")
                 raise
@@ -233,7 +233,7 @@ class StateForm(Generic[S]):
             old = self.encode(before)
         except Exception:
             return None  # not encodable; an older SDK version may have stored it
-        return reading.written(before, value, old, new, self.codec.content_type == JSON)
+        return readonlychecks.written(before, value, old, new, self.codec.content_type == JSON)
 
     def payload(self, data: bytes) -> Payload:
         """Wraps an encoded state in a payload with the current version."""

@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import logs
-from .callnames import KEY_ENTRY, CallNames, own_name
+from .callids import KEY_ENTRY, CallIds, derived_id
 from .codec import fill_payload
 from .definition import ActionDef, ActorDef
 from .errors import CallError, Code
@@ -26,19 +26,19 @@ from .protocol.callboard.host.v1.host_pb2 import (
 from .protocol.callboard.type.v1 import type_pb2
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .ref import CallOptions
+from .sideeffects import Next, SideEffects, fill_target, too_large
 from .telemetry import TurnSpan
-from .workflow import Next, Outputs, fill_target, too_large
 
 if TYPE_CHECKING:
-    from .links import LinkTurns
-    from .turns import Executor
+    from .executor import Executor
     from .turnstream import TurnStream
+    from .turntracker import TurnTracker
 
 LOG = logs.logger("callboard.host")
 T = TypeVar("T")
 
 
-class Running:
+class RunningTurn:
     """A running turn: its timeout, cancellation, nested calls and side effects."""
 
     __slots__ = (
@@ -52,6 +52,7 @@ class Running:
         "actor",
         "answered",
         "began",
+        "cancel_seen",
         "cancelling",
         "deadline",
         "ended",
@@ -65,7 +66,6 @@ class Running:
         "tags",
         "task",
         "timed_out",
-        "told",
         "turn",
         "turn_id",
     )
@@ -73,7 +73,7 @@ class Running:
     def __init__(
         self,
         executor: Executor,
-        link: LinkTurns,
+        link: TurnTracker,
         actor: type_pb2.ActorId,
         turn: Turn,
         tags: dict[str, str],
@@ -96,14 +96,14 @@ class Running:
         self.cancelling = False
         self.timed_out = False
         #: True if the action has observed the cancellation through `ctx.cancelled`.
-        self.told = False
+        self.cancel_seen = False
         #: True once a result was sent.
         self.answered = False
         self.in_thread = False
         #: True once the action returned or raised.
         self.ended = False
         #: The side effects to apply if the turn commits. Created lazily.
-        self.outputs: Outputs | None = None
+        self.outputs: SideEffects | None = None
         #: Reply metadata that the action has set and that is not sent yet.
         self.reply_metadata: dict[str, str] | None = None
         #: The output stream of a streaming action.
@@ -112,7 +112,7 @@ class Running:
         self.span: TurnSpan | None = None
         self._next_call = 0
         #: The request ids for calls in a saga step, or None outside a step.
-        self.names: CallNames | None = None
+        self.names: CallIds | None = None
         self._calls: dict[int, asyncio.Future[Payload]] | None = None
         self._thread_wait: Future[Any] | None = None
 
@@ -149,21 +149,21 @@ class Running:
                 "action, or have it call an action"
             )
 
-    def going(self) -> Outputs:
+    def side_effects(self) -> SideEffects:
         """Returns the turn's side effects, for adding to them. Raises RuntimeError
         after the turn.
         """
         if self.ended:
             raise RuntimeError("the turn has ended, so its context cannot trigger side effects")
         if self.outputs is None:
-            self.outputs = Outputs(self.link.link.payload_bytes_max, self._metadata, self.span)
+            self.outputs = SideEffects(self.link.link.payload_bytes_max, self._metadata, self.span)
         return self.outputs
 
     def workflow(self, following: Next[Any] | None) -> Workflow | None:
         """Returns the turn's side effects as protobuf, or None if there are none."""
         if self.outputs is None and following is None:
             return None
-        return self.going().filled(following)
+        return self.side_effects().filled(following)
 
     def attach(self, name: str, value: str) -> None:
         """Adds reply metadata. Validates it here, so that the error is raised in the action."""
@@ -261,7 +261,7 @@ class Running:
             call.request_id = names.id(number)
             call.metadata[KEY_ENTRY] = f"{names.key}/{number}"
         elif KEY_ENTRY in self._metadata:
-            call.request_id = own_name(self._metadata[KEY_ENTRY], self.me, self._next_call)
+            call.request_id = derived_id(self._metadata[KEY_ENTRY], self.me, self._next_call)
         frame.call.CopyFrom(call)
         index = self._next_call
         self._next_call += 1
@@ -306,7 +306,7 @@ class Running:
             self._thread_wait = None
 
 
-def log_timeout(running: Running) -> None:
+def log_timeout(running: RunningTurn) -> None:
     """Logs that a turn was cancelled because it timed out."""
     actor, turn = running.actor, running.turn
     LOG.warning(

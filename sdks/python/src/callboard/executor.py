@@ -16,22 +16,22 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import CancelledError as ThreadCancelled
 from typing import Any, TypeVar
 
-from . import answers, features, logs, turnlog
+from . import features, logs, turnlog, turnresults
 from .actor import Actor, BoundAction, BoundActor
 from .context import Context, ReadContext
+from .currentturn import TURN
 from .errors import CallError, PayloadError
-from .links import Link, LinkTurns
-from .ownturn import TURN
 from .protocol.callboard.host.v1.host_pb2 import Tags, Turn, TurnRun
 from .protocol.callboard.type.v1.type_pb2 import Payload
-from .running import Running, log_timeout
-from .stacks import stack_trace
+from .runningturn import RunningTurn, log_timeout
+from .sideeffects import Next
+from .stacktraces import stack_trace
 from .statecell import StateCell
-from .stateform import StateError
+from .statecodec import StateError
 from .telemetry import TurnSpan
 from .threads import Threads
 from .turnstream import TurnStream
-from .workflow import Next
+from .turntracker import Link, TurnTracker
 
 LOG = logs.logger("callboard.host")
 NEVER = math.inf
@@ -42,16 +42,16 @@ CHECK = "$check"
 
 #: Identifies an activation. It includes the link, so that a stale turn from a partitioned node
 #: cannot block the actor's turns from its new owner.
-_LaneKey = tuple[LinkTurns, int, str, str, str]
+_ActivationKey = tuple[TurnTracker, int, str, str, str]
 
 
-class _Lane:
+class _ActivationQueue:
     """The pending runs of one activation, and the task that executes them."""
 
     __slots__ = ("runs", "task")
 
     def __init__(self) -> None:
-        self.runs: deque[tuple[TurnRun, list[Turn], LinkTurns]] = deque()
+        self.runs: deque[tuple[TurnRun, list[Turn], TurnTracker]] = deque()
         self.task: asyncio.Task[None] | None = None
 
 
@@ -64,7 +64,7 @@ class _Run:
         self,
         bound: BoundActor | None,
         run: TurnRun,
-        link: LinkTurns,
+        link: TurnTracker,
         task: asyncio.Task[None] | None,
     ) -> None:
         self.bound = bound
@@ -100,8 +100,8 @@ class Executor:
         self.thread = threading.get_ident()
         #: The thread pool for plain actions, whose turns need a permit before they start.
         self.threads = Threads(threads)
-        self._lanes: dict[_LaneKey, _Lane] = {}
-        self._links: set[LinkTurns] = set()
+        self._queues: dict[_ActivationKey, _ActivationQueue] = {}
+        self._links: set[TurnTracker] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = NEVER
         self._closed = False
@@ -110,18 +110,18 @@ class Executor:
         """Returns the addresses of the connected nodes."""
         return {turns.link.server for turns in self._links}
 
-    def attach(self, link: Link) -> LinkTurns:
+    def attach(self, link: Link) -> TurnTracker:
         """Starts accepting turns from a link."""
-        turns = LinkTurns(link)
+        turns = TurnTracker(link)
         self._links.add(turns)
         return turns
 
-    def detach(self, turns: LinkTurns) -> None:
+    def detach(self, turns: TurnTracker) -> None:
         """Removes a closed link and cancels its turns."""
         self._links.discard(turns)
         turns.abort()
 
-    def run(self, run: TurnRun, link: LinkTurns) -> None:
+    def run(self, run: TurnRun, link: TurnTracker) -> None:
         """Queues a run behind the activation's earlier runs."""
         now = self.loop.time()
         admitted = [turn for turn in run.turns if link.admit(turn, now)]
@@ -132,31 +132,31 @@ class Executor:
             self._watch(now + third)
         actor = run.actor
         key = (link, run.activation_id, actor.system, actor.type, actor.key)
-        lane = self._lanes.get(key)
-        if lane is None:
-            lane = self._lanes[key] = _Lane()
-            lane.task = self.loop.create_task(self._drive(key, lane))
-        lane.runs.append((run, admitted, link))
+        queue = self._queues.get(key)
+        if queue is None:
+            queue = self._queues[key] = _ActivationQueue()
+            queue.task = self.loop.create_task(self._drive(key, queue))
+        queue.runs.append((run, admitted, link))
 
     def close(self) -> None:
         """Cancels all turns. Running threads exit when their action returns."""
         self._closed = True
-        for lane in self._lanes.values():
-            if lane.task is not None:
-                lane.task.cancel()
+        for queue in self._queues.values():
+            if queue.task is not None:
+                queue.task.cancel()
         if self._timer is not None:
             self._timer.cancel()
         self.threads.close()
 
-    async def _drive(self, key: _LaneKey, lane: _Lane) -> None:
+    async def _drive(self, key: _ActivationKey, queue: _ActivationQueue) -> None:
         try:
-            while lane.runs:
-                run, admitted, link = lane.runs.popleft()
-                shared = _Run(self.actors.get(key[3]), run, link, lane.task)
+            while queue.runs:
+                run, admitted, link = queue.runs.popleft()
+                shared = _Run(self.actors.get(key[3]), run, link, queue.task)
                 for turn in admitted:
                     await self._turn(shared, turn)
         finally:
-            del self._lanes[key]
+            del self._queues[key]
 
     async def _turn(self, run: _Run, turn: Turn) -> None:
         link = run.link
@@ -166,7 +166,7 @@ class Executor:
         if in_thread:
             await self.threads.enter()
         link.begins(turn.turn_id, self.loop.time())
-        running = Running(self, link, run.run.actor, turn, run.tags.copy(), run.task)
+        running = RunningTurn(self, link, run.run.actor, turn, run.tags.copy(), run.task)
         if turn.action != CHECK:
             running.span = TurnSpan.begin(run.run.actor, turn)
         try:
@@ -174,9 +174,9 @@ class Executor:
                 if not link.broken:
                     self._cancelled(running)
             elif bound is None or (action is None and turn.action != CHECK):
-                self._not_run(running, answers.unknown(turn, run.run.actor.type, bound))
+                self._not_run(running, turnresults.unknown(turn, run.run.actor.type, bound))
             elif run.unreadable is not None:
-                self._not_run(running, answers.unreadable(run.unreadable), run.unreadable)
+                self._not_run(running, turnresults.unreadable(run.unreadable), run.unreadable)
             elif action is None:
                 assert run.cell is not None, "the state was read"
                 run.cell.check()
@@ -187,11 +187,11 @@ class Executor:
                     self._watch(running.deadline)
                 await self._run_action(run, turn, running, bound, action)
         except StateError as error:  # raised by the check
-            self._not_run(running, answers.unreadable(error), error)
+            self._not_run(running, turnresults.unreadable(error), error)
         except Exception as error:
             # Report any error as the turn's result, and continue with the next turn.
             LOG.exception("turn %d of %s failed", turn.turn_id, run.run.actor.type)
-            self._fail(running, answers.crashed(error), error)
+            self._fail(running, turnresults.crashed(error), error)
         finally:
             if in_thread:
                 self.threads.leave()
@@ -201,7 +201,7 @@ class Executor:
                 running.span.end()
 
     async def _run_action(
-        self, run: _Run, turn: Turn, running: Running, bound: BoundActor, action: BoundAction
+        self, run: _Run, turn: Turn, running: RunningTurn, bound: BoundActor, action: BoundAction
     ) -> None:
         """Runs the action and sends its reply or error."""
         cell = run.cell
@@ -209,9 +209,9 @@ class Executor:
         TURN.set(running)
         try:
             try:
-                argument = answers.argument(action, turn)
+                argument = turnresults.argument(action, turn)
             except PayloadError as error:
-                self._not_run(running, answers.bad_argument(turn.action, error), error)
+                self._not_run(running, turnresults.bad_argument(turn.action, error), error)
                 return
             read_only = action.read_only or turn.read_only
             cell.reading = read_only
@@ -219,15 +219,15 @@ class Executor:
             cell.initial = actor.initial
             context = (ReadContext if read_only else Context)(running, run.run, turn, cell)
             reply = await self._invoke(actor, action, context, argument, running)
-            if running.told:
+            if running.cancel_seen:
                 cell.discard()
                 self._cancelled(running)
                 return
-            payload = Payload() if running.stream else answers.output(action, reply)
+            payload = Payload() if running.stream else turnresults.output(action, reply)
             following = reply if isinstance(reply, Next) else None
             state = None
             if read_only:
-                answers.check_reading(action, run.run.actor, cell)
+                turnresults.check_read_only(action, run.run.actor, cell)
             elif bound.has_state:
                 state = cell.changed()
             self._reply(run, running, read_only, payload, following, state)
@@ -240,13 +240,13 @@ class Executor:
                 self._fail(running, error)
             else:
                 turnlog.uncaught(running, error)
-                self._fail(running, answers.uncaught(error), error)
+                self._fail(running, turnresults.uncaught(error), error)
         except (KeyboardInterrupt, GeneratorExit):
             raise  # these must stop the process
         except BaseException as error:  # sys.exit and pytest.fail fail only the action
             cell.discard()
             turnlog.crashed(running, error)
-            self._fail(running, answers.crashed(error), error)
+            self._fail(running, turnresults.crashed(error), error)
 
     async def _invoke(
         self,
@@ -254,11 +254,11 @@ class Executor:
         action: BoundAction,
         context: ReadContext[Any],
         argument: object,
-        running: Running,
+        running: RunningTurn,
     ) -> object:
         method = getattr(actor, action.method)
         arguments = (context, argument) if action.takes_argument else (context,)
-        if argument is answers.LEFT_OUT:
+        if argument is turnresults.OMITTED:
             arguments = (context,)
         if action.definition.streaming:
             running.stream = TurnStream(running)
@@ -278,14 +278,16 @@ class Executor:
             _uncancel(running.task)  # the action finished in spite of the cancellation
         return reply
 
-    def _interrupted(self, running: Running, run: _Run, turn: Turn, error: BaseException) -> None:
+    def _interrupted(
+        self, running: RunningTurn, run: _Run, turn: Turn, error: BaseException
+    ) -> None:
         """Handles a CancelledError, whether the host requested it or the action raised it."""
         if running.task is not None and running.cancelling:
             _uncancel(running.task)
         elif self._closed and isinstance(error, asyncio.CancelledError):
             raise error
         if running.timed_out:
-            self._fail(running, answers.too_late())
+            self._fail(running, turnresults.timed_out())
         elif running.cancelling:
             self._cancelled(running)
         else:
@@ -294,12 +296,12 @@ class Executor:
                 turn.action,
                 run.run.actor.type,
             )
-            self._fail(running, answers.crashed(error), error)
+            self._fail(running, turnresults.crashed(error), error)
 
     def _reply(
         self,
         run: _Run,
-        running: Running,
+        running: RunningTurn,
         read_only: bool,
         payload: Payload,
         following: Next[Any] | None,
@@ -314,7 +316,7 @@ class Executor:
         if workflow is not None:
             features.check_workflow(workflow, link.protocol_minor)
             size += workflow.ByteSize()
-        problem = answers.over_limit(link, payload.data, state, size)
+        problem = turnresults.over_limit(link, payload.data, state, size)
         if problem is not None:
             raise problem
         frame = None if running.answered else link.frame(size + running.attached_bytes)
@@ -338,14 +340,18 @@ class Executor:
         if workflow is not None:
             result.workflow.CopyFrom(workflow)
 
-    def _not_run(self, running: Running, error: CallError, cause: Exception | None = None) -> None:
+    def _not_run(
+        self, running: RunningTurn, error: CallError, cause: Exception | None = None
+    ) -> None:
         """Fails a turn that this host cannot run, and logs why. The log may be the only sign,
         because one-way calls keep waiting for a host that can run them.
         """
         turnlog.not_run(running, error, cause)
         self._fail(running, error, cause)
 
-    def _fail(self, running: Running, error: CallError, cause: BaseException | None = None) -> None:
+    def _fail(
+        self, running: RunningTurn, error: CallError, cause: BaseException | None = None
+    ) -> None:
         """Sends an error result, with the stack trace of `cause` for operators."""
         if running.answered:
             return
@@ -362,7 +368,7 @@ class Executor:
             frame.result.stack_trace = stack
             frame.result.reply_metadata.update(running.reply_metadata or {})
 
-    def _cancelled(self, running: Running) -> None:
+    def _cancelled(self, running: RunningTurn) -> None:
         if running.span is not None and not running.answered:
             running.span.failed(None, None, "")
         frame = None if running.answered else running.link.link.frame(16)
@@ -386,7 +392,7 @@ class Executor:
         now = self.loop.time()
         earliest = NEVER
         for link in self._links:
-            earliest = min(earliest, link.still_waiting(now))
+            earliest = min(earliest, link.heartbeat_queued(now))
             for running in list(link.running.values()):
                 if running.timed_out:
                     continue
@@ -398,7 +404,7 @@ class Executor:
                         log_timeout(running)
                     running.cancel()
                     if running.in_thread:
-                        self._fail(running, answers.too_late())
+                        self._fail(running, turnresults.timed_out())
                 else:
                     earliest = min(earliest, running.deadline)
         if earliest < NEVER:

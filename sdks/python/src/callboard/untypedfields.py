@@ -18,24 +18,24 @@ from . import jsontext
 from .errors import UnfitError
 from .jsontext import member
 
-_UNSAID = (Any, object, list, dict, tuple, set, frozenset, deque)
+_UNTYPED = (Any, object, list, dict, tuple, set, frozenset, deque)
 
 
-def check(before: Any, after: Any, unsaid: bool = False, inside: bool = False) -> None:
+def check(before: Any, after: Any, untyped: bool = False, inside: bool = False) -> None:
     """Compares a value with its decoded copy. Raises `UnfitError` if the value of an untyped field
     has changed its type.
     """
     kind: Any = type(before)
     if kind != type(after):  # noqa: E721, mypy would take it for less than Any after `is`
-        if unsaid:
+        if untyped:
             jsontext.check(before)
         return
     steps: Any = ()
     if isinstance(before, dict):
-        steps = ((member(name), item, after.get(name), unsaid) for name, item in before.items())
+        steps = ((member(name), item, after.get(name), untyped) for name, item in before.items())
     elif isinstance(before, (list, tuple, deque)):
         pairs = enumerate(zip(before, after, strict=False))
-        steps = ((f"[{at}]", one, other, unsaid) for at, (one, other) in pairs)
+        steps = ((f"[{at}]", one, other, untyped) for at, (one, other) in pairs)
     elif _is_record(kind):
         inside = inside or _is_model(kind)
         steps = [
@@ -61,7 +61,7 @@ def holds(kind: Any) -> bool:
 def _members(record: Any, inside: bool) -> dict[str, bool]:
     """Returns the fields of a record that need checking, and whether each is itself untyped."""
     return {
-        name: inside and any(map(_is_unsaid, _parts(hint)))
+        name: inside and any(map(_is_untyped, _parts(hint)))
         for name, hint in _hints(record).items()
         if _reaches(hint, inside, set())
     }
@@ -69,7 +69,7 @@ def _members(record: Any, inside: bool) -> dict[str, bool]:
 
 def _reaches(kind: Any, inside: bool, seen: set[Any]) -> bool:
     for part in _parts(kind):
-        if inside and _is_unsaid(part):
+        if inside and _is_untyped(part):
             return True
         if not _is_record(part) or (part, inside) in seen:
             continue
@@ -91,8 +91,8 @@ def _parts(kind: Any) -> Iterator[Any]:
             yield from _parts(one)
 
 
-def _is_unsaid(kind: Any) -> bool:
-    return isinstance(kind, TypeVar) or any(kind is one for one in _UNSAID)
+def _is_untyped(kind: Any) -> bool:
+    return isinstance(kind, TypeVar) or any(kind is one for one in _UNTYPED)
 
 
 def _is_model(kind: Any) -> bool:

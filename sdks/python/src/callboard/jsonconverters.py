@@ -21,7 +21,7 @@ from uuid import UUID
 from . import jsontext
 from .errors import PayloadError, UnfitError
 from .jsontext import JsonNumber
-from .jsontimes import moment, moment_text, span, span_text, time_of_day
+from .jsontimes import format_datetime, format_duration, parse_datetime, parse_duration, parse_time
 
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ _INVALID = (ValueError, TypeError, AssertionError, ArithmeticError, LookupError,
 
 
 @dataclasses.dataclass(frozen=True)
-class Form:
+class Converter:
     """Converts values of one type to and from plain JSON values."""
 
     #: Decodes a plain JSON value. Raises `PayloadError` if it does not match the type.
@@ -53,7 +53,7 @@ def shown(value: Any) -> str:
     return text if len(text) <= 60 else text[:57] + "..."
 
 
-def form(kind: Any) -> Form:
+def form(kind: Any) -> Converter:
     """Returns the converter for a type."""
     try:
         return _form(kind)
@@ -62,11 +62,11 @@ def form(kind: Any) -> Form:
 
 
 @functools.lru_cache(FORMS_MAX)
-def _form(kind: Any) -> Form:
+def _form(kind: Any) -> Converter:
     return _build(kind)
 
 
-def _build(kind: Any) -> Form:
+def _build(kind: Any) -> Converter:
     from . import jsoncontainers, jsonrecords  # both import this module
 
     if kind is None or kind is Any or kind is object or isinstance(kind, typing.TypeVar):
@@ -79,7 +79,7 @@ def _build(kind: Any) -> Form:
     if hasattr(kind, "__supertype__"):  # NewType
         return form(kind.__supertype__)
     if type(kind).__name__ == "TypeAliasType":  # `type X = ...`, which may contain itself
-        return later(lambda: form(kind.__value__))
+        return lazy(lambda: form(kind.__value__))
     made = jsonrecords.build(kind) or jsoncontainers.build(kind)
     if made is not None:
         return made
@@ -88,13 +88,13 @@ def _build(kind: Any) -> Form:
     for base in (str, int, float):
         if isinstance(kind, type) and issubclass(kind, base):
             return _derived(kind, base)
-    return ANY if not isinstance(kind, type) else _foreign(kind)
+    return ANY if not isinstance(kind, type) else _unsupported(kind)
 
 
-def later(make: Callable[[], Form]) -> Form:
+def lazy(make: Callable[[], Converter]) -> Converter:
     """Returns a converter that is built on first use, for recursive types."""
     made = functools.lru_cache(1)(make)
-    return Form(lambda value: made().read(value), lambda value: made().write(value))
+    return Converter(lambda value: made().read(value), lambda value: made().write(value))
 
 
 def expected(wanted: str, value: Any) -> PayloadError:
@@ -116,7 +116,7 @@ def rejected(text: str, error: Exception) -> PayloadError:
     return problem
 
 
-def misfit(wanted: str, value: Any) -> UnfitError:
+def type_mismatch(wanted: str, value: Any) -> UnfitError:
     """Returns the error for a Python value that does not match its declared type."""
     return UnfitError(f"expected {wanted}, got {shown(value)} ({type(value).__name__})")
 
@@ -129,11 +129,11 @@ def _checked(value: Any) -> Any:
 def text_key(key: Any) -> str:
     """Checks and returns a key of a mapping that declares no key type."""
     if not isinstance(key, str) or isinstance(key, enum.Enum):
-        raise misfit("text", key)
+        raise type_mismatch("text", key)
     return key
 
 
-ANY = Form(lambda value: value, _checked, str, text_key)
+ANY = Converter(lambda value: value, _checked, str, text_key)
 
 
 def _read_whole(value: Any) -> int:
@@ -150,7 +150,7 @@ def _read_whole(value: Any) -> int:
 def _write_whole(value: Any) -> int:
     if isinstance(value, int) and not isinstance(value, (bool, enum.Enum)):
         return value
-    raise misfit("a whole number", value)
+    raise type_mismatch("a whole number", value)
 
 
 def _read_real(value: Any) -> float:
@@ -166,7 +166,7 @@ def _read_real(value: Any) -> float:
 
 def _write_real(value: Any) -> float:
     if isinstance(value, bool) or not isinstance(value, (int, float)):
-        raise misfit("a number", value)
+        raise type_mismatch("a number", value)
     try:
         real = float(value)
     except OverflowError:
@@ -192,13 +192,13 @@ def _read_decimal(value: Any) -> Decimal:
 
 def _write_decimal(value: Any) -> str:
     if not isinstance(value, Decimal):
-        raise misfit("a Decimal", value)
+        raise type_mismatch("a Decimal", value)
     if not value.is_finite():
         raise UnfitError(f"JSON cannot represent {value}; use None, or omit the value")
     return str(value)
 
 
-def _exact(kind: type[Any], wanted: str) -> Form:
+def _exact(kind: type[Any], wanted: str) -> Converter:
     """Returns the converter for a type that JSON supports natively."""
 
     def read(value: Any) -> Any:
@@ -208,15 +208,15 @@ def _exact(kind: type[Any], wanted: str) -> Form:
 
     def write(value: Any) -> Any:
         if not isinstance(value, kind) or isinstance(value, enum.Enum):
-            raise misfit(wanted, value)
+            raise type_mismatch(wanted, value)
         return value
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
 def _as_text(
     kind: type[T], to: Callable[[T], str], of: Callable[[Any], T], wanted: str, but: Any = ()
-) -> Form:
+) -> Converter:
     """Returns the converter for a type that is encoded as a string, both as a value and
     as a key.
     """
@@ -229,10 +229,10 @@ def _as_text(
 
     def write(value: Any) -> str:
         if not isinstance(value, kind) or isinstance(value, but):
-            raise misfit(f"{wanted} ({kind.__name__})", value)
+            raise type_mismatch(f"{wanted} ({kind.__name__})", value)
         return to(value)
 
-    return Form(read, write, read, write)
+    return Converter(read, write, read, write)
 
 
 def _bytes(text: str) -> bytes:
@@ -246,33 +246,33 @@ def _base64(value: bytes | bytearray) -> str:
     return base64.b64encode(value).decode()
 
 
-def _number_key(read: Callable[[Any], Any], write: Callable[[Any], Any]) -> Form:
+def _number_key(read: Callable[[Any], Any], write: Callable[[Any], Any]) -> Converter:
     def read_key(text: str) -> Any:
         return read(jsontext.loads(text.encode()))
 
-    return Form(read, write, read_key, lambda value: jsontext.text(write(value)).decode())
+    return Converter(read, write, read_key, lambda value: jsontext.text(write(value)).decode())
 
 
 _BOOL = _exact(bool, "true or false")
 _STR = _exact(str, "text")
 _NOTHING = _exact(type(None), "null")
 
-_SCALARS: dict[Any, Form] = {
+_SCALARS: dict[Any, Converter] = {
     bool: _number_key(_BOOL.read, _BOOL.write),
-    str: Form(_STR.read, _STR.write, _STR.read, _STR.write),
+    str: Converter(_STR.read, _STR.write, _STR.read, _STR.write),
     int: _number_key(_read_whole, _write_whole),
     float: _number_key(_read_real, _write_real),
-    Decimal: Form(_read_decimal, _write_decimal, _read_decimal, _write_decimal),
-    datetime: _as_text(datetime, moment_text, moment, "a date and time"),
+    Decimal: Converter(_read_decimal, _write_decimal, _read_decimal, _write_decimal),
+    datetime: _as_text(datetime, format_datetime, parse_datetime, "a date and time"),
     date: _as_text(date, date.isoformat, date.fromisoformat, "a date", datetime),
-    time: _as_text(time, time.isoformat, time_of_day, "a time"),
-    timedelta: _as_text(timedelta, span_text, span, "a duration"),
+    time: _as_text(time, time.isoformat, parse_time, "a time"),
+    timedelta: _as_text(timedelta, format_duration, parse_duration, "a duration"),
     UUID: _as_text(UUID, str, UUID, "a UUID"),
     bytes: _as_text(bytes, _base64, _bytes, "base64 text"),
     bytearray: _as_text(bytearray, _base64, lambda text: bytearray(_bytes(text)), "base64 text"),
 }
 
-_REGISTERED: dict[Any, Form] = {}
+_REGISTERED: dict[Any, Converter] = {}
 
 
 def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any], T]) -> None:
@@ -285,7 +285,7 @@ def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any],
 
     def written(value: Any) -> Any:
         if not isinstance(value, kind):
-            raise misfit(kind.__name__, value)
+            raise type_mismatch(kind.__name__, value)
         plain = write(value)
         jsontext.check(plain)
         return plain
@@ -304,7 +304,7 @@ def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any],
             raise UnfitError(f"{kind.__name__} is not written as a string, so it cannot be a key")
         return text
 
-    _REGISTERED[kind] = Form(made, written, made, key)
+    _REGISTERED[kind] = Converter(made, written, made, key)
     _form.cache_clear()
 
 
@@ -313,12 +313,12 @@ def is_registered(kind: Any) -> bool:
     return kind in _REGISTERED
 
 
-def registered(value: object) -> Form | None:
+def registered(value: object) -> Converter | None:
     """Returns the converter that was registered with `json_type` for the value's type, if any."""
     return _REGISTERED.get(type(value)) if _REGISTERED else None
 
 
-def _enum(kind: type[enum.Enum]) -> Form:
+def _enum(kind: type[enum.Enum]) -> Converter:
     """Returns the converter for an enum, which encodes a member as its value. Combinations of flags
     are supported too.
     """
@@ -337,7 +337,7 @@ def _enum(kind: type[enum.Enum]) -> Form:
 
     def write(value: Any) -> Any:
         if not isinstance(value, kind):
-            raise misfit(f"a {kind.__name__}", value)
+            raise type_mismatch(f"a {kind.__name__}", value)
         return plain(value.value)
 
     def read_key(text: str) -> Any:
@@ -348,10 +348,10 @@ def _enum(kind: type[enum.Enum]) -> Form:
         written = write(value)
         return written if isinstance(written, str) else jsontext.text(written).decode()
 
-    return Form(read, write, read_key, write_key)
+    return Converter(read, write, read_key, write_key)
 
 
-def _derived(kind: type[Any], base: type[Any]) -> Form:
+def _derived(kind: type[Any], base: type[Any]) -> Converter:
     """Returns the converter for a subclass of str, int or float."""
     inner = _SCALARS[base]
 
@@ -363,13 +363,13 @@ def _derived(kind: type[Any], base: type[Any]) -> Form:
 
     def write(value: Any) -> Any:
         if not isinstance(value, kind):
-            raise misfit(kind.__name__, value)
+            raise type_mismatch(kind.__name__, value)
         return base(value)
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _foreign(kind: type[Any]) -> Form:
+def _unsupported(kind: type[Any]) -> Converter:
     """Returns the fallback converter for an unsupported type. It decodes by calling the type, and
     cannot encode.
     """
@@ -388,4 +388,4 @@ def _foreign(kind: type[Any]) -> Form:
             "json_type"
         )
 
-    return Form(read, write)
+    return Converter(read, write)

@@ -17,16 +17,16 @@ from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import TurnCall, TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 from ..telemetry import trace_of
-from .chains import crashed_host, follow, next_call, unless_endless
+from .chains import check_chain, crashed_host, follow, next_call
 from .clock import VirtualClock
 from .limits import CHAIN_MAX, check_type
-from .lives import Effect, Fault, Life, Refused, Request
+from .model import ActorRecord, CallFailedError, Effect, Fault, Request
 from .outgoing import Outgoing
 from .rules import OUTCOME_WINDOW, is_outcome, refuse_stream, streams
 from .runner import TurnRunner
 
 
-class World:
+class SimulatedNode:
     """The simulated node of one test kit."""
 
     def __init__(self, now: datetime, system: str) -> None:
@@ -34,34 +34,34 @@ class World:
         self.outgoing = Outgoing(self)
         self.clock = VirtualClock(now, self.advance)
         self.actors: dict[str, BoundActor] = {}
-        self.lives: dict[ActorId, Life] = {}
+        self.records: dict[ActorId, ActorRecord] = {}
         self.stubs: dict[str, Mapping[str, Any]] = {}
         #: Chooses the fault, if any, for the first attempt of each turn.
         self.inject: Callable[[Effect], Fault | None] | None = None
         self._runner: TurnRunner | None = None
         self._locks: dict[ActorId, asyncio.Lock] = {}
 
-    def life(self, actor: ActorId) -> Life:
+    def record(self, actor: ActorId) -> ActorRecord:
         """Returns an actor's record, creating it if necessary. Raises KeyError for an
         unknown type.
         """
-        life = self.lives.get(actor)
-        if life is None:
-            life = self.lives[actor] = Life(self.actors[actor.type])
-        return life
+        record = self.records.get(actor)
+        if record is None:
+            record = self.records[actor] = ActorRecord(self.actors[actor.type])
+        return record
 
     def begin_named(self) -> None:
         """Creates the actors of NAMED types, which exist before their first call."""
-        known = {actor.type for actor in self.lives}
+        known = {actor.type for actor in self.records}
         for name, bound in self.actors.items():
             if bound.definition.kind == Kind.NAMED and name not in known:
-                self.life(ActorId(name, name, self.system))
+                self.record(ActorId(name, name, self.system))
 
     def deactivate_idle(self) -> None:
         """Deactivates the actors whose idle timeout has expired."""
-        for life in self.lives.values():
-            if life.idle_at is not None and life.idle_at <= self.clock.now():
-                life.active = False
+        for record in self.records.values():
+            if record.idle_at is not None and record.idle_at <= self.clock.now():
+                record.active = False
 
     async def advance(self, to: datetime) -> None:
         """Moves time forward."""
@@ -84,7 +84,7 @@ class World:
             effect, following = follow(request, result)
             result = await self.answer(effect, following)
         if request.fault == "after-commit":
-            raise Refused(
+            raise CallFailedError(
                 CallError(
                     Code.UNAVAILABLE,
                     "OUTCOME_UNKNOWN",
@@ -94,13 +94,13 @@ class World:
             )
         return result
 
-    async def alone(self, life: Life, request: Request) -> TurnResult:
+    async def run_isolated(self, record: ActorRecord, request: Request) -> TurnResult:
         """Runs a turn in isolation, at the time of its call, without committing it."""
         self._bind_loop()
         now = self.clock.now()
         self.clock.set(request.created_at)
         try:
-            return await self._turn(life, request)
+            return await self._turn(record, request)
         finally:
             self.clock.set(now)
 
@@ -126,25 +126,25 @@ class World:
         """Runs one turn, unless its outcome is stored."""
         lock = self._locks.setdefault(request.target, asyncio.Lock())
         async with lock:
-            life = self.life(request.target)
-            action = life.bound.actions.get(request.action)
+            record = self.record(request.target)
+            action = record.bound.actions.get(request.action)
             keeps = action is not None and not action.read_only
-            stored = self._stored(life, request) if keeps else None
+            stored = self._stored(record, request) if keeps else None
             if stored is not None:
                 return stored
-            if not life.active and not _is_stale(life, request):
-                await self._activate(life, request)
-            if _is_stale(life, request):
+            if not record.active and not _is_stale(record, request):
+                await self._activate(record, request)
+            if _is_stale(record, request):
                 return TurnResult()
             if request.fault == "crashed-host":
                 result = crashed_host()
             else:
-                result = await self._turn(life, request)
+                result = await self._turn(record, request)
             if request.fault == "before-commit":
                 again = replace(request, attempt=request.attempt + 1, fault=None)
-                result = await self._turn(life, again)
-            result = unless_endless(request, result)
-            self._commit(life, request, result, keeps)
+                result = await self._turn(record, again)
+            result = check_chain(request, result)
+            self._commit(record, request, result, keeps)
             return result
 
     def add(self, bound: BoundActor) -> None:
@@ -166,43 +166,43 @@ class World:
             self.outgoing.bind()
         return self._runner
 
-    def _stored(self, life: Life, request: Request) -> TurnResult | None:
+    def _stored(self, record: ActorRecord, request: Request) -> TurnResult | None:
         now = self.clock.now()
-        window = max(life.bound.definition.settings.outcomes or OUTCOME_WINDOW, OUTCOME_WINDOW)
-        for key, (_, _, at) in list(life.outcomes.items()):
+        window = max(record.bound.definition.settings.outcomes or OUTCOME_WINDOW, OUTCOME_WINDOW)
+        for key, (_, _, at) in list(record.outcomes.items()):
             if now - at > window:
-                del life.outcomes[key]
-        stored = life.outcomes.get(request.request_id)
+                del record.outcomes[key]
+        stored = record.outcomes.get(request.request_id)
         if stored is None:
             return None
         if stored[0] != _fingerprint(request):
-            raise Refused(
+            raise CallFailedError(
                 CallError(
                     Code.FAILED_PRECONDITION,
                     "REQUEST_ID_REUSED",
                     f"key {request.request_id!r} belongs to another call; nothing was run",
                 )
             )
-        if request.reader and stored[1].HasField("reply") and streams(life.bound, request.action):
+        if request.reader and stored[1].HasField("reply") and streams(record.bound, request.action):
             text = "this call has committed, and its messages are not stored"
-            raise Refused(CallError(Code.FAILED_PRECONDITION, "MESSAGES_NOT_KEPT", text))
+            raise CallFailedError(CallError(Code.FAILED_PRECONDITION, "MESSAGES_NOT_KEPT", text))
         return stored[1]
 
-    async def _activate(self, life: Life, request: Request) -> None:
-        life.activations += 1
-        name = next((one for one in INIT_ACTIONS if one in life.bound.actions), None)
+    async def _activate(self, record: ActorRecord, request: Request) -> None:
+        record.activations += 1
+        name = next((one for one in INIT_ACTIONS if one in record.bound.actions), None)
         if name is not None and name != request.action:
             init = Request(
                 target=request.target,
                 action=name,
                 payload=None,
-                request_id=f"init-{life.activations}",
+                request_id=f"init-{record.activations}",
                 timeout=None,
                 created_at=self.clock.now(),
             )
-            result = await self._turn(life, init)
+            result = await self._turn(record, init)
             if result.HasField("error"):
-                raise Refused(
+                raise CallFailedError(
                     CallError(
                         Code.of(result.error.code),
                         "INIT_FAILED",
@@ -211,42 +211,44 @@ class World:
                         retry=Retry.SAFE,
                     )
                 )
-            self._commit(life, init, result, keeps=False)
-        life.active = True
+            self._commit(record, init, result, keeps=False)
+        record.active = True
         now = self.clock.now()
-        timers = life.bound.definition.settings.timers
-        life.timers = {timer.action: now + timer.every for timer in timers}
+        timers = record.bound.definition.settings.timers
+        record.timers = {timer.action: now + timer.every for timer in timers}
 
-    async def _turn(self, life: Life, request: Request) -> TurnResult:
+    async def _turn(self, record: ActorRecord, request: Request) -> TurnResult:
         try:
-            return await self._bind_loop().run(life, request)
+            return await self._bind_loop().run(record, request)
         finally:
             if not request.timer:
-                life.used = self.clock.now()
+                record.used = self.clock.now()
 
-    def _commit(self, life: Life, request: Request, result: TurnResult, keeps: bool) -> None:
-        action = life.bound.actions.get(request.action) if result.HasField("reply") else None
+    def _commit(
+        self, record: ActorRecord, request: Request, result: TurnResult, keeps: bool
+    ) -> None:
+        action = record.bound.actions.get(request.action) if result.HasField("reply") else None
         if action is not None and not action.read_only:
             if result.HasField("state"):
-                life.state = result.state
+                record.state = result.state
             if result.HasField("tags"):
-                life.tags = dict(result.tags.values)
-            life.revision += 1
-            life.exists = not result.workflow.delete
-            self._committed(life, request, result)
-        if keeps and is_outcome(life.bound, request, result):
-            life.outcomes[request.request_id] = (_fingerprint(request), result, self.clock.now())
+                record.tags = dict(result.tags.values)
+            record.revision += 1
+            record.exists = not result.workflow.delete
+            self._committed(record, request, result)
+        if keeps and is_outcome(record.bound, request, result):
+            record.outcomes[request.request_id] = (_fingerprint(request), result, self.clock.now())
 
-    def _committed(self, life: Life, request: Request, result: TurnResult) -> None:
+    def _committed(self, record: ActorRecord, request: Request, result: TurnResult) -> None:
         """Applies the side effects of a committed turn."""
         self.outgoing.next.pop(request.target, None)
         if result.workflow.WhichOneof("next"):
             self.outgoing.next[request.target] = next_call(request, result)
         self.outgoing.committed(request, result.workflow)
         if result.workflow.delete:
-            life.state, life.tags = None, {}
+            record.state, record.tags = None, {}
         if result.workflow.deactivate or result.workflow.delete:
-            life.active = False
+            record.active = False
 
     async def _in_turn(self, request: Request, call: TurnCall) -> Payload:
         target = ActorId(call.target.type, call.target.key, call.target.system or "default")
@@ -282,7 +284,7 @@ class World:
         )
         try:
             result = await self.answer(effect, inner)
-        except Refused as refused:
+        except CallFailedError as refused:
             raise refused.error from None
         if result.HasField("error"):
             raise CallError.from_proto(result.error)
@@ -323,9 +325,9 @@ def type_name(actor: str | ActorDef[Any] | type[Any]) -> str:
     return definition.name
 
 
-def _is_stale(life: Life, request: Request) -> bool:
+def _is_stale(record: ActorRecord, request: Request) -> bool:
     """True for the call of a timer that was replaced or cancelled, which a node drops."""
-    return request.named_timer is not None and not life.has_timer(request.named_timer)
+    return request.named_timer is not None and not record.has_timer(request.named_timer)
 
 
 def _fingerprint(request: Request) -> bytes:

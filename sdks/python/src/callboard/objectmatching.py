@@ -43,7 +43,7 @@ class Record:
 _Pair = tuple[Record, Record]
 
 
-def recognise(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
+def match_records(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
     """Returns the unambiguous pairs of old and new objects.
 
     All objects have the same path. `kept` holds the ids of records that were already matched by
@@ -109,7 +109,7 @@ def _marks(record: Record) -> list[tuple[str, Any]]:
     return [
         (name, item if isinstance(item, (str, int, float)) else jsontext.text(item))
         for name, item in record.known.items()
-        if _says_something(item)
+        if _is_distinctive(item)
     ]
 
 
@@ -117,9 +117,9 @@ def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
     """Returns whether more than half of the fields are unchanged. Exactly half is enough if it
     includes the first field, which usually identifies the object.
     """
-    said = [name for name, item in before.items() if _says_something(item)]
-    kept = [name for name in said if now.get(name) == before[name]]
-    return 2 * len(kept) + (kept[:1] == list(before)[:1]) > len(said)
+    distinctive = [name for name, item in before.items() if _is_distinctive(item)]
+    kept = [name for name in distinctive if now.get(name) == before[name]]
+    return 2 * len(kept) + (kept[:1] == list(before)[:1]) > len(distinctive)
 
 
 def _is_changed(before: Record, now: Record) -> bool:
@@ -135,12 +135,12 @@ def _is_changed(before: Record, now: Record) -> bool:
         return False
     usual = _defaults(now.owner)
     return any(
-        _says_something(item) and name not in usual and known.get(name) == item
+        _is_distinctive(item) and name not in usual and known.get(name) == item
         for name, item in was.items()
     )
 
 
-def _says_something(item: Any) -> bool:
+def _is_distinctive(item: Any) -> bool:
     return bool(item) and item is not True
 
 

@@ -11,12 +11,12 @@ from .errors import CallError, Code
 from .ids import ActorId
 
 if TYPE_CHECKING:
-    from .running import Running
+    from .runningturn import RunningTurn
 
-TURN: ContextVar[Running | None] = ContextVar("callboard_turn", default=None)
+TURN: ContextVar[RunningTurn | None] = ContextVar("callboard_turn", default=None)
 
 
-def refuse_own(target: ActorId, server: str, instead: str) -> None:
+def reject_self_call(target: ActorId, server: str, instead: str) -> None:
     """Raises `CallError` if a request from inside a turn would wait for that same turn.
 
     The node cannot detect this deadlock, because the request comes from an ordinary client. It

@@ -24,12 +24,12 @@ BLOCKED_SECONDS = 5.0
 _HERE = os.path.dirname(__file__) + os.sep
 
 
-class Watch:
+class LoopMonitor:
     """Monitors the running event loop from a separate thread. Create it on that loop."""
 
     def __init__(self, limit: float = BLOCKED_SECONDS) -> None:
         self._loop = asyncio.get_running_loop()
-        self._watched = threading.get_ident()
+        self._on_watchdog = threading.get_ident()
         self._limit = limit
         self._stopped = threading.Event()
         threading.Thread(target=self._run, name="callboard-watch", daemon=True).start()
@@ -40,22 +40,22 @@ class Watch:
 
     def _run(self) -> None:
         while not self._stopped.wait(self._limit / 5):
-            heard = threading.Event()
+            responded = threading.Event()
             began = time.monotonic()
             try:
-                self._loop.call_soon_threadsafe(heard.set)
+                self._loop.call_soon_threadsafe(responded.set)
             except RuntimeError:
                 return  # the loop was closed
             # The loop may have stopped because the host shut down. Do not report that as blocking.
-            if heard.wait(self._limit) or self._stopped.is_set():
+            if responded.wait(self._limit) or self._stopped.is_set():
                 continue
             LOG.warning(
                 "the event loop is blocked at %s; no actor on this host can make progress, and "
                 "the node will rerun their turns on another host. Make the action a plain def, "
                 "or await loop.run_in_executor(...)",
-                _place(sys._current_frames().get(self._watched)),
+                _place(sys._current_frames().get(self._on_watchdog)),
             )
-            while not heard.wait(self._limit):
+            while not responded.wait(self._limit):
                 if self._stopped.is_set() or self._loop.is_closed():
                     return
             LOG.warning("the event loop was blocked for %.1f s", time.monotonic() - began)

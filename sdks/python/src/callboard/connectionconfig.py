@@ -19,7 +19,7 @@ LOG = logs.logger("callboard")
 Token = str | Callable[[], str]
 
 
-class Access:
+class ConnectionConfig:
     """Opens channels to nodes and supplies the credentials for each RPC.
 
     Options that are omitted are read from the environment. Invalid options raise ValueError, whose
@@ -51,9 +51,9 @@ class Access:
         self.renews = callable(token)
         self._token = _token(token)
         for address in self.addresses:
-            self.check_clear(address)
+            self.check_plaintext(address)
 
-    def check_clear(self, address: str) -> None:
+    def check_plaintext(self, address: str) -> None:
         """Raises ValueError if the token would cross the network unencrypted without an explicit
         http:// address.
         """

@@ -26,7 +26,7 @@ def is_crash(error: CallError) -> bool:
     return error.crashed or error.reason in _CRASHES
 
 
-class CallNames:
+class CallIds:
     """The request ids for one attempt of a saga step: `KEY/I` for its I-th call.
 
     A crash is stored as the call's outcome, so a retry with the same id would return the same
@@ -37,7 +37,7 @@ class CallNames:
         self.key = key
         self._again = again
         self._compensates = compensates
-        self._useless: set[int] = set()
+        self._spent: set[int] = set()
         self._next = 0
 
     def next(self) -> int:
@@ -54,17 +54,17 @@ class CallNames:
         """Records a failed call, and whether its next attempt needs a new id."""
         refused = isinstance(error, ActorError) and error.retry in (Retry.NEVER, Retry.UNSPECIFIED)
         if is_crash(error) or (self._compensates and refused):
-            self._useless.add(number)
+            self._spent.add(number)
 
     def again(self) -> dict[str, int]:
         """Returns, per call number, how many ids have been used up after this attempt."""
         more = dict(self._again)
-        for number in self._useless:
+        for number in self._spent:
             more[str(number)] = more.get(str(number), 0) + 1
         return more
 
 
-def own_name(key: str, caller: ActorId, number: int) -> str:
+def derived_id(key: str, caller: ActorId, number: int) -> str:
     """Returns the id for a call made by a turn whose own request id may change between attempts.
     `key` is the idempotency key that those attempts share.
     """

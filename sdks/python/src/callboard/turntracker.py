@@ -8,7 +8,7 @@ from collections import deque
 from typing import Protocol
 
 from .protocol.callboard.host.v1.host_pb2 import HostFrame, Turn, TurnCallResult
-from .running import HEARTBEAT_SECONDS, Running, log_timeout
+from .runningturn import HEARTBEAT_SECONDS, RunningTurn, log_timeout
 
 #: The number of completed turn ids that are remembered, to ignore duplicate frames.
 ANSWERED_MAX = 4096
@@ -34,12 +34,12 @@ class Link(Protocol):
         """
 
 
-class LinkTurns:
+class TurnTracker:
     """The queued, running and recently completed turns that arrived over one link."""
 
     def __init__(self, link: Link) -> None:
         self.link = link
-        self.running: dict[int, Running] = {}
+        self.running: dict[int, RunningTurn] = {}
         self._waiting: set[int] = set()
         #: For each turn that has not started: its timeout, arrival time and last heartbeat time.
         self._queued: dict[int, tuple[float, float, float]] = {}
@@ -68,7 +68,7 @@ class LinkTurns:
         if now - since > HEARTBEAT_SECONDS:
             self.alive([turn_id])
 
-    def still_waiting(self, now: float) -> float:
+    def heartbeat_queued(self, now: float) -> float:
         """Sends a heartbeat for each queued turn after every third of its timeout. Returns the time
         when the next heartbeat is due.
         """

@@ -9,10 +9,10 @@ import typing
 from types import UnionType
 from typing import Any, Literal, Union
 
-from .containers import parts
+from .containerchecks import parts
 from .errors import UnfitError
 from .generics import field_types
-from .jsonforms import shown
+from .jsonconverters import shown
 from .jsontext import member
 
 

@@ -47,7 +47,7 @@ class Pipe(Next[Rep_co]):
     __slots__ = ()
 
 
-class Outputs:
+class SideEffects:
     """Collects the side effects of one turn, in order."""
 
     __slots__ = ("_metadata", "_payload_bytes_max", "_span", "workflow")

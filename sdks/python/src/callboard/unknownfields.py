@@ -13,10 +13,10 @@ from collections.abc import Iterator, Mapping, Set
 from typing import Any
 
 from . import jsontext
-from .samething import Place, Record, recognise
+from .objectmatching import Place, Record, match_records
 
 
-class Unknown:
+class UnknownFields:
     """The unknown fields of one state."""
 
     def __init__(self, records: list[Record]) -> None:
@@ -24,7 +24,7 @@ class Unknown:
         self._records = records
 
     @staticmethod
-    def of(value: Any, stored: bytes, seen: bytes) -> Unknown | None:
+    def of(value: Any, stored: bytes, seen: bytes) -> UnknownFields | None:
         """Finds the fields that are in `stored` but not in `seen`, or returns None if there are
         none. `value` is the decoded state, and `seen` is its encoding by this version.
         """
@@ -33,7 +33,7 @@ class Unknown:
             one.carries = one.carries or bool(one.unknown)
             if one.parent is not None:
                 one.parent.carries |= one.carries
-        return Unknown(records) if any(one.unknown for one in records) else None
+        return UnknownFields(records) if any(one.unknown for one in records) else None
 
     def names(self) -> list[str]:
         """The names of the unknown fields, sorted."""
@@ -53,7 +53,7 @@ class Unknown:
                 continue
             earlier = before.get((id(origins.get(parent)), place), [])
             if any(one.carries and id(one) not in kept for one in earlier):
-                for origin, one in recognise(earlier, records, kept):
+                for origin, one in match_records(earlier, records, kept):
                     origins[id(one)] = origin
         for one in now:
             if id(one) in origins:
@@ -79,7 +79,7 @@ def _records(
         value = value.root
     if isinstance(plain, dict):
         stored = raw if isinstance(raw, dict) else {}
-        record = Record(value, parent, place, plain, _beyond(value, plain, stored))
+        record = Record(value, parent, place, plain, _extra_fields(value, plain, stored))
         yield record
         owners: Any = value.values() if isinstance(value, Mapping) else None
         if owners is None:
@@ -89,7 +89,7 @@ def _records(
             yield from _records(owner, item, stored.get(name), parent, (*place, name))
     elif isinstance(plain, list) and isinstance(value, (list, tuple, deque, Set)):
         unordered = isinstance(value, Set)
-        items = _agreeing(plain, raw) if unordered else raw
+        items = _match_set_items(plain, raw) if unordered else raw
         if not isinstance(items, list) or len(items) != len(plain):
             items = [None] * len(plain)
         for item, owner, stored in zip(plain, value, items, strict=False):
@@ -98,7 +98,7 @@ def _records(
             yield from _records(owner, item, stored, parent, (*place, None))
 
 
-def _beyond(value: Any, plain: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
+def _extra_fields(value: Any, plain: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
     """Returns the fields of a stored object that this version's encoding lacks."""
     names = stored.keys() - plain.keys()
     if names and isinstance(value, Mapping):
@@ -109,14 +109,14 @@ def _beyond(value: Any, plain: dict[str, Any], stored: dict[str, Any]) -> dict[s
     return {name: item for name, item in stored.items() if name in names}
 
 
-def _agreeing(plain: list[Any], raw: Any) -> list[Any]:
+def _match_set_items(plain: list[Any], raw: Any) -> list[Any]:
     """Returns, for each item of a set, the stored item with the same known fields."""
     names = next((list(one) for one in plain if isinstance(one, dict)), [])
     stored: dict[bytes, Any] = {}
     for one in raw if names and isinstance(raw, list) else ():
         if isinstance(one, dict):
-            said = jsontext.text([one.get(name) for name in names])
-            stored[said] = None if said in stored else one  # duplicates are ambiguous
+            key = jsontext.text([one.get(name) for name in names])
+            stored[key] = None if key in stored else one  # duplicates are ambiguous
     return [
         stored.get(jsontext.text([one.get(name) for name in names]))
         if isinstance(one, dict)

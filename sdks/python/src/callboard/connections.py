@@ -11,30 +11,30 @@ from collections.abc import Sequence
 
 from . import logs
 from .backoff import RECONNECT_SECONDS_MAX, Backoff
+from .discovery import Discovery
 from .errors import HostError
+from .executor import Executor
 from .health import HostHealth
 from .protocol.callboard.host.v1.host_pb2 import Topology, Welcome
-from .roster import Roster
-from .session import Offer, Session, SessionEnded
-from .turns import Executor
+from .session import HostConfig, Session, SessionEnded
 
 LOG = logs.logger("callboard.host")
 
 
-class Link:
+class Connector:
     """Maintains a session with one node, reconnecting until the node is no longer wanted."""
 
-    def __init__(self, fleet: Fleet, address: str) -> None:
+    def __init__(self, connections: Connections, address: str) -> None:
         self.address = address
         #: The reason why there is no session, or None while the node may send turns.
         self.problem: str | None = "not connected yet"
-        self._fleet = fleet
+        self._connections = connections
         self._sessions: dict[Session, asyncio.Task[None]] = {}
         self._session: Session | None = None
         self._answered = False
         self._stopping = False
         #: The exception types that have already been logged as warnings.
-        self._complained: set[type[Exception]] = set()
+        self._logged: set[type[Exception]] = set()
         self._task = asyncio.create_task(self._keep_connected())
 
     @property
@@ -52,12 +52,12 @@ class Link:
         """Handles the node's Welcome. Returns False if another connector already serves
         the node.
         """
-        self._answered = self._fleet.welcomed(self, welcome)
+        self._answered = self._connections.welcomed(self, welcome)
         return self._answered
 
     def topology(self, topology: Topology) -> None:
         """Handles an update of the cluster's membership."""
-        self._fleet.topology(topology)
+        self._connections.topology(topology)
 
     async def leave(self, permanent: bool, timeout: float) -> None:
         """Stops accepting turns, waits up to `timeout` for running turns, and disconnects."""
@@ -82,7 +82,7 @@ class Link:
     def _lost(self) -> None:
         answered, self._answered = self._answered, False
         self._session = None
-        self._fleet.lost(self, answered)
+        self._connections.lost(self, answered)
 
     async def _drain(self, session: Session, run: asyncio.Task[None], permanent: bool) -> None:
         if not session.welcomed:
@@ -101,7 +101,12 @@ class Link:
         reconnecting, after_refusal = Backoff(most=RECONNECT_SECONDS_MAX), Backoff()
         while not self._stopping:
             backoff = reconnecting
-            session = Session(self._fleet.offer, self._fleet.executor, self, self._fleet.credits())
+            session = Session(
+                self._connections.config,
+                self._connections.executor,
+                self,
+                self._connections.credits(),
+            )
             run = asyncio.create_task(session.run())
             self._sessions[session] = run
             self._session = session
@@ -111,17 +116,17 @@ class Link:
                 self.problem = "the node is shutting down"
             except SessionEnded as ended:
                 self.problem = str(ended)
-                if session.superfluous:
+                if session.duplicate:
                     LOG.debug("%s is already connected through another address", self.address)
                     self._stopping = True
                 else:
                     text = f"session with {self.address} ended: {ended}; reconnecting"
-                    self._complain(SessionEnded, text)
+                    self._log_problem(SessionEnded, text)
             except HostError as refused:
                 self.problem, backoff = str(refused), after_refusal
-                if self._fleet.refused(refused):
+                if self._connections.refused(refused):
                     return
-                self._complain(HostError, f"{refused} ({self.address}); retrying")
+                self._log_problem(HostError, f"{refused} ({self.address}); retrying")
             except Exception as error:
                 self.problem, backoff = repr(error), after_refusal
                 LOG.exception("session with %s failed; reconnecting", self.address)
@@ -142,9 +147,9 @@ class Link:
         try:
             await asyncio.wait({registered, run}, return_when=asyncio.FIRST_COMPLETED)
             if registered.done():
-                self._complained.clear()
+                self._logged.clear()
                 self.problem = None
-                self._fleet.registered(self)
+                self._connections.registered(self)
             await asyncio.wait({leaving, run}, return_when=asyncio.FIRST_COMPLETED)
             if run.done():
                 run.result()
@@ -156,13 +161,13 @@ class Link:
             if not run.done() and not session.leaving.is_set():
                 run.cancel()
 
-    def _complain(self, kind: type[Exception], text: str) -> None:
+    def _log_problem(self, kind: type[Exception], text: str) -> None:
         """Logs each kind of problem as a warning once. Repeats, and problems during shutdown, are
         logged at debug level.
         """
-        quiet = kind in self._complained or self._stopping
+        quiet = kind in self._logged or self._stopping
         LOG.log(logging.DEBUG if quiet else logging.WARNING, text)
-        self._complained.add(kind)
+        self._logged.add(kind)
 
     def _ended(self, session: Session, run: asyncio.Task[None]) -> None:
         del self._sessions[session]
@@ -170,23 +175,23 @@ class Link:
             run.exception()  # already logged, or expected because the node shut down
 
 
-class Fleet:
+class Connections:
     """Keeps a host connected to its nodes from construction until `leave`. Belongs to one event
     loop.
     """
 
     def __init__(
-        self, offer: Offer, executor: Executor, addresses: Sequence[str], discovers: bool
+        self, config: HostConfig, executor: Executor, addresses: Sequence[str], discovers: bool
     ) -> None:
-        self.offer = offer
+        self.config = config
         self.executor = executor
         #: Set while at least one node may send turns.
         self.ready = asyncio.Event()
         self._ever_registered = False
         #: Completes with an exception if a node rejects the host at startup.
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._roster = Roster(addresses, discovers)
-        self._links: dict[str, Link] = {}
+        self._discovery = Discovery(addresses, discovers)
+        self._connectors: dict[str, Connector] = {}
         self._leaving: set[asyncio.Task[None]] = set()
         self._stopping = False
         self._adjust()
@@ -195,59 +200,63 @@ class Fleet:
         """Drains and closes all sessions."""
         self._stopping = True
         self.ready.clear()
-        timeout = self.offer.drain_timeout
-        links = [link.leave(permanent, timeout) for link in self._links.values()]
-        await asyncio.gather(*links, *self._leaving, return_exceptions=True)
+        timeout = self.config.drain_timeout
+        connectors = [
+            connector.leave(permanent, timeout) for connector in self._connectors.values()
+        ]
+        await asyncio.gather(*connectors, *self._leaving, return_exceptions=True)
         if not self.failure.cancel() and not self.failure.cancelled():
             self.failure.exception()  # marks the exception as retrieved
 
     def health(self) -> HostHealth:
         """Returns the current state of the sessions."""
-        links = list(self._links.values())
+        connectors = list(self._connectors.values())
         if self._stopping:
             return HostHealth(False, reason="the host is shutting down")
-        nodes = tuple(link.address for link in links if link.problem is None)
+        nodes = tuple(connector.address for connector in connectors if connector.problem is None)
         if nodes:
             return HostHealth(True, nodes)
-        problems = (f"no session with {link.address}: {link.problem}" for link in links)
+        problems = (
+            f"no session with {connector.address}: {connector.problem}" for connector in connectors
+        )
         return HostHealth(False, reason="; ".join(problems))
 
     def credits(self) -> int:
         """Returns the credits to offer in the Hello of a new session."""
         return self._share(self._live() + 1)
 
-    def welcomed(self, link: Link, welcome: Welcome) -> bool:
+    def welcomed(self, connector: Connector, welcome: Welcome) -> bool:
         """Handles a node's Welcome. Returns False if another connector already serves the node."""
         nodes = [(node.node_id, node.address) for node in welcome.nodes]
-        serves = self._roster.welcomed(link.address, welcome.node_id, nodes)
+        serves = self._discovery.welcomed(connector.address, welcome.node_id, nodes)
         if serves:
             # Defer until the session is marked as welcomed, so that it gets a share of the credits.
             asyncio.get_running_loop().call_soon(self._adjust)
-        elif self._links.get(link.address) is link:
-            del self._links[link.address]
-            self._retire(link)
+        elif self._connectors.get(connector.address) is connector:
+            del self._connectors[connector.address]
+            self._retire(connector)
         return serves
 
     def topology(self, topology: Topology) -> None:
         """Handles an update of the cluster's membership."""
         nodes = [(node.node_id, node.address) for node in topology.nodes]
-        self._roster.topology(topology.view_version, nodes)
+        self._discovery.topology(topology.view_version, nodes)
         self._adjust()
 
-    def registered(self, link: Link) -> None:
+    def registered(self, connector: Connector) -> None:
         """Records that a node has accepted the actor types."""
-        types = ", ".join(one.name for one in self.offer.definitions)
-        LOG.info("registered actor types %s at %s", types, link.address)
+        types = ", ".join(one.name for one in self.config.definitions)
+        LOG.info("registered actor types %s at %s", types, connector.address)
         self._ever_registered = True
         if not self._stopping:
             self.ready.set()
 
-    def lost(self, link: Link, answered: bool) -> None:
+    def lost(self, connector: Connector, answered: bool) -> None:
         """Records that a session has ended or that its node is shutting down."""
         if answered:
-            self._roster.closed(link.address)
-        elif self._links.get(link.address) is link:
-            self._roster.failed(link.address)
+            self._discovery.closed(connector.address)
+        elif self._connectors.get(connector.address) is connector:
+            self._discovery.failed(connector.address)
         self._adjust()
 
     def refused(self, error: HostError) -> bool:
@@ -266,26 +275,26 @@ class Fleet:
         """Opens and closes connectors to match the wanted nodes, and redistributes the credits."""
         if self._stopping:
             return
-        wanted = self._roster.wanted()
-        for address in [one for one in self._links if one not in wanted]:
-            self._retire(self._links.pop(address))
+        wanted = self._discovery.wanted()
+        for address in [one for one in self._connectors if one not in wanted]:
+            self._retire(self._connectors.pop(address))
         for address in wanted:
-            if address not in self._links:
-                self._links[address] = Link(self, address)
+            if address not in self._connectors:
+                self._connectors[address] = Connector(self, address)
         if not self.health().connected:
             self.ready.clear()
         share = self._share(max(1, self._live()))
-        for link in self._links.values():
-            if link.live:
-                link.set_credits(share)
+        for connector in self._connectors.values():
+            if connector.live:
+                connector.set_credits(share)
 
-    def _retire(self, link: Link) -> None:
-        task = asyncio.create_task(link.leave(False, self.offer.drain_timeout))
+    def _retire(self, connector: Connector) -> None:
+        task = asyncio.create_task(connector.leave(False, self.config.drain_timeout))
         self._leaving.add(task)
         task.add_done_callback(self._leaving.discard)
 
     def _live(self) -> int:
-        return sum(link.live for link in self._links.values())
+        return sum(connector.live for connector in self._connectors.values())
 
     def _share(self, sessions: int) -> int:
-        return max(1, self.offer.credits // sessions)
+        return max(1, self.config.credits // sessions)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 
-class Roster:
+class Discovery:
     """A host's view of the cluster's nodes. A member is a pair of node id and address."""
 
     def __init__(self, configured: Sequence[str], discovers: bool) -> None:

@@ -59,11 +59,11 @@ class ActorTools:
     """
 
     def __init__(
-        self, unary: Unary, system: str, refuse_own: Callable[[ActorId, str], None]
+        self, unary: Unary, system: str, reject_self_call: Callable[[ActorId, str], None]
     ) -> None:
         self._unary = unary
         self._system = system
-        self._refuse_own = refuse_own
+        self._reject_self_call = reject_self_call
 
     def list(
         self, actor: str | ActorDef[Any], **options: Unpack[ListOptions]
@@ -167,7 +167,7 @@ class ActorTools:
         deadlock.
         """
         found = self._actor(actor, key)
-        self._refuse_own(ActorId(found.type, found.key, found.system), instead)
+        self._reject_self_call(ActorId(found.type, found.key, found.system), instead)
         return found
 
     def _actor(self, actor: str | ActorDef[Any], key: str) -> type_pb2.ActorId:

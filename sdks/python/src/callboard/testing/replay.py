@@ -18,9 +18,9 @@ from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 from ..times import from_millis
-from .lives import Life, Request
+from .model import ActorRecord, Request
 from .recording import RecordedTurn, Recording
-from .world import World
+from .simulatednode import SimulatedNode
 
 SHOWN_CHARS_MAX = 1000
 NOTHING = "nothing"
@@ -65,7 +65,7 @@ class Played:
     cut_line: int | None
 
 
-async def play(file: str | os.PathLike[str], world: World, bound: BoundActor) -> Played:
+async def play(file: str | os.PathLike[str], node: SimulatedNode, bound: BoundActor) -> Played:
     """Replays all recorded turns of one actor type."""
     recording = Recording(file)
     name = bound.definition.name
@@ -77,7 +77,9 @@ async def play(file: str | os.PathLike[str], world: World, bound: BoundActor) ->
             skipped += 1
             continue
         played += 1
-        result = await world.alone(Life(bound, turn.state_before), _request(turn, world))
+        result = await node.run_isolated(
+            ActorRecord(bound, turn.state_before), _request(turn, node)
+        )
         for what, (path, was, now) in _compared(turn, result):
             where = (turn.line, turn.key, turn.action)
             differences.append(Difference(*where, what, path, _clipped(was), _clipped(now)))
@@ -87,16 +89,16 @@ async def play(file: str | os.PathLike[str], world: World, bound: BoundActor) ->
     return Played(played, skipped, differences, recording.cut_line)
 
 
-def _request(turn: RecordedTurn, world: World) -> Request:
+def _request(turn: RecordedTurn, node: SimulatedNode) -> Request:
     caller_type, _, caller_key = turn.caller.partition("/")
     return Request(
-        target=ActorId(turn.type, turn.key, world.system),
+        target=ActorId(turn.type, turn.key, node.system),
         action=turn.action,
         payload=turn.argument,
         request_id=turn.request_id,
         timeout=None,
-        created_at=from_millis(turn.arrived_at_ms) or world.clock.now(),
-        caller=ActorId(caller_type, caller_key, world.system) if turn.caller else None,
+        created_at=from_millis(turn.arrived_at_ms) or node.clock.now(),
+        caller=ActorId(caller_type, caller_key, node.system) if turn.caller else None,
         attempt=turn.attempt,
     )
 

@@ -8,16 +8,16 @@ from . import logs
 from .actor import BoundAction, BoundActor
 from .codec import JSON, Codec, fill_payload, media_type
 from .errors import ActorError, CallError, Code, PayloadError, UnfitError
-from .links import Link
 from .protocol.callboard.host.v1.host_pb2 import Turn
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
+from .sideeffects import Forward, Pipe, too_large
 from .statecell import StateCell
-from .workflow import Forward, Pipe, too_large
+from .turntracker import Link
 
 LOG = logs.logger("callboard.host")
 
 #: Marks an omitted argument, so that the method's default value applies.
-LEFT_OUT = object()
+OMITTED = object()
 
 #: The space reserved in a result for ids, headers and tags.
 RESULT_BYTES_EXTRA = 64 * 1024
@@ -34,12 +34,12 @@ def argument(action: BoundAction, turn: Turn) -> object:
     try:
         if payload.content_type:
             return action.argument.decode(payload)
-        return LEFT_OUT if action.has_default else action.argument.missing()
+        return OMITTED if action.has_default else action.argument.missing()
     except PayloadError:
         # A node passes an empty HTTP body as null.
         is_null = media_type(payload.content_type) == JSON and payload.data.strip() == b"null"
         if is_null and action.has_default:
-            return LEFT_OUT
+            return OMITTED
         raise
 
 
@@ -60,7 +60,7 @@ def output(action: BoundAction, reply: object) -> Payload:
     return payload
 
 
-def check_reading(action: BoundAction, actor: ActorId, cell: StateCell[Any]) -> None:
+def check_read_only(action: BoundAction, actor: ActorId, cell: StateCell[Any]) -> None:
     """Logs a warning, once per action, if a read-only action changed the state. This is not an
     error, because the action may change the state only to compute its reply.
     """
@@ -128,7 +128,7 @@ def unreadable(error: Exception) -> CallError:
     )
 
 
-def too_late() -> CallError:
+def timed_out() -> CallError:
     """Returns the error for a turn that exceeded its timeout."""
     return CallError(
         Code.DEADLINE_EXCEEDED,
