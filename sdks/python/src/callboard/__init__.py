@@ -37,8 +37,8 @@ from .health import HostHealth
 from .host import Host, run, serve
 from .ids import ActorId, FencingToken
 from .insight import ActionActivity, Activity, Failures, HostInfo, Hosts, Timing, TypeActivity
-from .jsonconverters import json_type
 from .jsontext import JsonNumber
+from .jsonvalue import json_type
 from .listing import ActorInfo, Condition, HeldCall, ListOptions, PendingCall
 from .livetrace import EndedTurn, HostRef, Trace, TracedValue
 from .ref import (

@@ -20,6 +20,7 @@ from . import features, logs, turnlog, turnresults
 from .actor import Actor, BoundAction, BoundActor
 from .context import Context, ReadContext
 from .currentturn import TURN
+from .definition import ActorDef
 from .errors import CallError, PayloadError
 from .protocol.callboard.host.v1.host_pb2 import Tags, Turn, TurnRun
 from .protocol.callboard.type.v1.type_pb2 import Payload
@@ -30,8 +31,9 @@ from .statecell import StateCell
 from .statecodec import StateError
 from .telemetry import TurnSpan
 from .threads import Threads
+from .turnprotocols import Link
 from .turnstream import TurnStream
-from .turntracker import Link, TurnTracker
+from .turntracker import TurnTracker
 
 LOG = logs.logger("callboard.host")
 NEVER = math.inf
@@ -105,6 +107,10 @@ class Executor:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = NEVER
         self._closed = False
+
+    def definition(self, actor_type: str) -> ActorDef[Any]:
+        """Returns the definition of an actor type that this host runs."""
+        return self.actors[actor_type].definition
 
     def servers(self) -> set[str]:
         """Returns the addresses of the connected nodes."""
@@ -261,8 +267,8 @@ class Executor:
         if argument is turnresults.OMITTED:
             arguments = (context,)
         if action.definition.streaming:
-            running.stream = TurnStream(running)
-            await running.stream.run(action, method(*arguments))
+            stream = running.stream = TurnStream(running)
+            await stream.run(action, method(*arguments))
             return None
         if action.is_async:
             reply = await method(*arguments)

@@ -10,7 +10,7 @@ from typing import Any, Literal, Union
 
 from . import jsontext
 from .errors import PayloadError, UnfitError
-from .jsonconverters import ANY, Converter, expected, form, shown, text_key, type_mismatch
+from .jsonconverters import ANY, Converter, Resolver, expected, shown, text_key, type_mismatch
 from .jsontext import in_order, member
 from .jsontimes import same_instant
 
@@ -20,14 +20,14 @@ _LISTS = (list, Sequence, Collection, Iterable)
 _MAPS = (dict, Mapping, Counter, OrderedDict, defaultdict)
 
 
-def build(kind: Any) -> Converter | None:
+def build(kind: Any, form: Resolver) -> Converter | None:
     """Returns the converter for a container type, or None for other types."""
     origin = typing.get_origin(kind)
     args = typing.get_args(kind)
     if origin is None:
-        return _bare(kind)
+        return _bare(form, kind)
     if origin in (Union, UnionType):
-        return _union(args)
+        return _union(form, args)
     if origin is typing.Annotated or getattr(origin, "_name", None) in _EXTRA:
         return form(args[0])
     if origin is Literal:
@@ -37,27 +37,27 @@ def build(kind: Any) -> Converter | None:
     if origin is tuple and not (len(args) == 2 and args[1] is Ellipsis):
         return sequence(tuple, [form(one) for one in args if one != ()])
     if issubclass(origin, Mapping):
-        return _map(origin, *args)
+        return _map(form, origin, *args)
     if issubclass(origin, (list, tuple, deque, Set)) or origin in _LISTS:
-        return _items(origin, args[0])
+        return _items(form, origin, args[0])
     return None
 
 
-def _bare(kind: Any) -> Converter | None:
+def _bare(form: Resolver, kind: Any) -> Converter | None:
     """Returns the converter for a container type without type arguments."""
     if not isinstance(kind, type):
         return None
     if hasattr(kind, "__total__") and hasattr(kind, "__annotations__"):
-        return _typed_dict(kind)
+        return _typed_dict(form, kind)
     if issubclass(kind, tuple) and hasattr(kind, "_fields"):
         hints = typing.get_type_hints(kind, include_extras=True)
         return sequence(kind, [form(hints.get(name, Any)) for name in kind._fields])
     if kind is dict or kind is Mapping:
         return Converter(_read_object, _write_object)
     if issubclass(kind, Mapping):
-        return _map(kind)
+        return _map(form, kind)
     if issubclass(kind, (list, tuple, deque, Set)) or kind in _LISTS:
-        return _items(kind, Any)
+        return _items(form, kind, Any)
     return None
 
 
@@ -74,7 +74,7 @@ def _write_object(value: Any) -> Any:
     return value
 
 
-def _items(origin: Any, item: Any) -> Converter:
+def _items(form: Resolver, origin: Any, item: Any) -> Converter:
     made = form(item)
     loose = origin in (Sequence, Collection, Iterable)
     container = list if loose else set if origin is Set else origin
@@ -123,11 +123,11 @@ def sequence(kind: type[Any], items: Sequence[Converter]) -> Converter:
     return Converter(read, write)
 
 
-def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Converter:
+def _map(form: Resolver, origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Converter:
     if origin is Counter:
         value_kind = int
     keys, values = form(key_kind), form(value_kind)
-    make = _map_maker(origin, value_kind)
+    make = _map_maker(form, origin, value_kind)
     read_key, write_key = keys.read_key, keys.write_key
 
     def read(value: Any) -> Any:
@@ -155,16 +155,18 @@ def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Converter:
     return Converter(read, write)
 
 
-def _map_maker(origin: Any, value_kind: Any) -> Callable[[dict[Any, Any]], Any] | None:
+def _map_maker(
+    form: Resolver, origin: Any, value_kind: Any
+) -> Callable[[dict[Any, Any]], Any] | None:
     """Returns a function that converts a decoded dict to the declared mapping type, or None if a
     plain dict is enough.
     """
     if origin is defaultdict:
-        return lambda found: defaultdict(empty(value_kind), found)
+        return lambda found: defaultdict(empty(form, value_kind), found)
     return origin if origin in (Counter, OrderedDict) else None
 
 
-def empty(kind: Any) -> Callable[[], Any] | None:
+def empty(form: Resolver, kind: Any) -> Callable[[], Any] | None:
     """Returns a factory for the empty value of a type, or None if there is no known factory."""
     origin = typing.get_origin(kind) or kind
     if origin is defaultdict:
@@ -179,7 +181,7 @@ def empty(kind: Any) -> Callable[[], Any] | None:
     return kind if records else None
 
 
-def _typed_dict(kind: Any) -> Converter:
+def _typed_dict(form: Resolver, kind: Any) -> Converter:
     """Returns the converter for a TypedDict. Missing keys stay missing, and unknown
     keys are kept.
     """
@@ -236,7 +238,7 @@ def _literal(args: tuple[Any, ...]) -> Converter:
 _NONE = object()
 
 
-def _union(args: tuple[Any, ...]) -> Converter:
+def _union(form: Resolver, args: tuple[Any, ...]) -> Converter:
     some = [form(one) for one in args if one is not type(None)]
     optional = len(some) < len(args)
     one = some[0] if len(some) == 1 else _either(some)

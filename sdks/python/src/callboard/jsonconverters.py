@@ -1,6 +1,6 @@
 """Converters between Python types and JSON, which preserve each value on a round trip.
 
-Each type has one converter, built on first use. sdks/JSON.md specifies the encodings.
+`jsonvalue.form` selects the converter for a type. sdks/JSON.md specifies the encodings.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ import dataclasses
 import enum
 import functools
 import math
-import typing
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -47,48 +46,14 @@ class Converter:
     write_key: Callable[[Any], str] | None = None
 
 
+#: Returns the converter for a type. Builders use it for the types nested in theirs.
+Resolver = Callable[[Any], Converter]
+
+
 def shown(value: Any) -> str:
     """Returns a shortened repr of a value, for error messages."""
     text = repr(value)
     return text if len(text) <= 60 else text[:57] + "..."
-
-
-def form(kind: Any) -> Converter:
-    """Returns the converter for a type."""
-    try:
-        return _form(kind)
-    except TypeError:  # unhashable type expressions, such as Annotated with a list
-        return _build(kind)
-
-
-@functools.lru_cache(FORMS_MAX)
-def _form(kind: Any) -> Converter:
-    return _build(kind)
-
-
-def _build(kind: Any) -> Converter:
-    from . import jsoncontainers, jsonrecords  # both import this module
-
-    if kind is None or kind is Any or kind is object or isinstance(kind, typing.TypeVar):
-        return ANY
-    if kind is type(None):
-        return _NOTHING
-    known = _REGISTERED.get(kind) or _SCALARS.get(kind)
-    if known is not None:
-        return known
-    if hasattr(kind, "__supertype__"):  # NewType
-        return form(kind.__supertype__)
-    if type(kind).__name__ == "TypeAliasType":  # `type X = ...`, which may contain itself
-        return lazy(lambda: form(kind.__value__))
-    made = jsonrecords.build(kind) or jsoncontainers.build(kind)
-    if made is not None:
-        return made
-    if isinstance(kind, type) and issubclass(kind, enum.Enum):
-        return _enum(kind)
-    for base in (str, int, float):
-        if isinstance(kind, type) and issubclass(kind, base):
-            return _derived(kind, base)
-    return ANY if not isinstance(kind, type) else _unsupported(kind)
 
 
 def lazy(make: Callable[[], Converter]) -> Converter:
@@ -255,9 +220,9 @@ def _number_key(read: Callable[[Any], Any], write: Callable[[Any], Any]) -> Conv
 
 _BOOL = _exact(bool, "true or false")
 _STR = _exact(str, "text")
-_NOTHING = _exact(type(None), "null")
+NOTHING = _exact(type(None), "null")
 
-_SCALARS: dict[Any, Converter] = {
+SCALARS: dict[Any, Converter] = {
     bool: _number_key(_BOOL.read, _BOOL.write),
     str: Converter(_STR.read, _STR.write, _STR.read, _STR.write),
     int: _number_key(_read_whole, _write_whole),
@@ -272,88 +237,22 @@ _SCALARS: dict[Any, Converter] = {
     bytearray: _as_text(bytearray, _base64, lambda text: bytearray(_bytes(text)), "base64 text"),
 }
 
-_REGISTERED: dict[Any, Converter] = {}
-
-
-def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any], T]) -> None:
-    """Registers a JSON encoding for your own type: `json_type(Money, write=str, read=Money.parse)`.
-
-    `write` must return a plain JSON value, and `read` converts it back. The encoding applies
-    wherever the type appears. A type that is written as a string can also be a dict key. Register
-    the type before you define actors that use it.
-    """
-
-    def written(value: Any) -> Any:
-        if not isinstance(value, kind):
-            raise type_mismatch(kind.__name__, value)
-        plain = write(value)
-        jsontext.check(plain)
-        return plain
-
-    def made(plain: Any) -> Any:
-        try:
-            return read(plain)
-        except PayloadError:
-            raise
-        except Exception as error:
-            raise rejected(f"not a {kind.__name__}", error) from error
-
-    def key(value: Any) -> str:
-        text = written(value)
-        if not isinstance(text, str):
-            raise UnfitError(f"{kind.__name__} is not written as a string, so it cannot be a key")
-        return text
-
-    _REGISTERED[kind] = Converter(made, written, made, key)
-    _form.cache_clear()
+REGISTERED: dict[Any, Converter] = {}
 
 
 def is_registered(kind: Any) -> bool:
     """Returns whether the type was registered with `json_type`."""
-    return kind in _REGISTERED
+    return kind in REGISTERED
 
 
 def registered(value: object) -> Converter | None:
     """Returns the converter that was registered with `json_type` for the value's type, if any."""
-    return _REGISTERED.get(type(value)) if _REGISTERED else None
+    return REGISTERED.get(type(value)) if REGISTERED else None
 
 
-def _enum(kind: type[enum.Enum]) -> Converter:
-    """Returns the converter for an enum, which encodes a member as its value. Combinations of flags
-    are supported too.
-    """
-    from .jsonvalue import plain
-
-    by_text = {jsontext.text(plain(one.value)): one for one in kind}
-
-    def read(value: Any) -> Any:
-        found = by_text.get(jsontext.text(value))
-        if found is not None:
-            return found
-        try:
-            return kind(value)
-        except ValueError as error:
-            raise expected(f"one of {kind.__name__}", value) from error
-
-    def write(value: Any) -> Any:
-        if not isinstance(value, kind):
-            raise type_mismatch(f"a {kind.__name__}", value)
-        return plain(value.value)
-
-    def read_key(text: str) -> Any:
-        found = by_text.get(jsontext.text(text)) or by_text.get(text.encode())
-        return found if found is not None else read(text)
-
-    def write_key(value: Any) -> str:
-        written = write(value)
-        return written if isinstance(written, str) else jsontext.text(written).decode()
-
-    return Converter(read, write, read_key, write_key)
-
-
-def _derived(kind: type[Any], base: type[Any]) -> Converter:
+def derived(kind: type[Any], base: type[Any]) -> Converter:
     """Returns the converter for a subclass of str, int or float."""
-    inner = _SCALARS[base]
+    inner = SCALARS[base]
 
     def read(value: Any) -> Any:
         try:
@@ -369,7 +268,7 @@ def _derived(kind: type[Any], base: type[Any]) -> Converter:
     return Converter(read, write)
 
 
-def _unsupported(kind: type[Any]) -> Converter:
+def unsupported(kind: type[Any]) -> Converter:
     """Returns the fallback converter for an unsupported type. It decodes by calling the type, and
     cannot encode.
     """

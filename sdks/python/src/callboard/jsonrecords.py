@@ -12,18 +12,18 @@ from typing import Any, Union
 from . import jsontext
 from .errors import PayloadError, UnfitError
 from .generics import field_types
-from .jsonconverters import Converter, expected, form, rejected, shown, type_mismatch
+from .jsonconverters import Converter, Resolver, expected, rejected, shown, type_mismatch
 from .jsontext import JsonNumber, in_order, member
 from .jsontimes import same_instant
 
 
-def build(kind: Any) -> Converter | None:
+def build(kind: Any, form: Resolver) -> Converter | None:
     """Returns the converter for a record type, or None for other types."""
     record = typing.get_origin(kind) or kind
     if not isinstance(record, type):
         return None
     if dataclasses.is_dataclass(record):
-        return _dataclass(record, kind)
+        return _dataclass(form, record, kind)
     # This method marks every type that Pydantic can validate: models, and types like SecretStr.
     if hasattr(kind, "__get_pydantic_core_schema__"):
         return _pydantic(kind)
@@ -49,7 +49,7 @@ def _model_like(kind: Any) -> Converter:
     return Converter(read, write)
 
 
-def _dataclass(kind: type[Any], declared: Any) -> Converter:
+def _dataclass(form: Resolver, kind: type[Any], declared: Any) -> Converter:
     """Returns the converter for a dataclass. `declared` includes any type arguments."""
     members: dict[str, Converter] = {}  # filled lazily, to support recursive types
     later = [one.name for one in dataclasses.fields(kind) if not one.init]

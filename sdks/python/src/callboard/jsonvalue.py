@@ -1,4 +1,4 @@
-"""Encodes arguments, replies and messages as JSON.
+"""Selects the JSON converter for a type, and encodes arguments, replies and messages.
 
 A state is encoded according to its declared type. These values are encoded according to their
 runtime type instead, because the sender may not know the type that the receiver declares.
@@ -8,21 +8,141 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 import typing
 from collections import deque
 from collections.abc import Callable, Mapping, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID
 
-from . import jsonrecords, jsontext
-from .errors import UnfitError
-from .jsonconverters import Converter, form, registered
+from . import jsoncontainers, jsonrecords, jsontext
+from .errors import PayloadError, UnfitError
+from .jsonconverters import (
+    ANY,
+    FORMS_MAX,
+    NOTHING,
+    REGISTERED,
+    SCALARS,
+    Converter,
+    derived,
+    expected,
+    lazy,
+    registered,
+    rejected,
+    type_mismatch,
+    unsupported,
+)
 from .jsontext import JsonNumber, in_order, loads, member, recursion_error, unfit
 
 #: Scalar types that are encoded by their standard converter.
 _BY_TYPE = (datetime, date, time, timedelta, UUID, bytes, bytearray, Decimal)
+
+
+T = TypeVar("T")
+
+
+def form(kind: Any) -> Converter:
+    """Returns the converter for a type."""
+    try:
+        return _form(kind)
+    except TypeError:  # unhashable type expressions, such as Annotated with a list
+        return _build(kind)
+
+
+@functools.lru_cache(FORMS_MAX)
+def _form(kind: Any) -> Converter:
+    return _build(kind)
+
+
+def _build(kind: Any) -> Converter:
+
+    if kind is None or kind is Any or kind is object or isinstance(kind, typing.TypeVar):
+        return ANY
+    if kind is type(None):
+        return NOTHING
+    known = REGISTERED.get(kind) or SCALARS.get(kind)
+    if known is not None:
+        return known
+    if hasattr(kind, "__supertype__"):  # NewType
+        return form(kind.__supertype__)
+    if type(kind).__name__ == "TypeAliasType":  # `type X = ...`, which may contain itself
+        return lazy(lambda: form(kind.__value__))
+    made = jsonrecords.build(kind, form) or jsoncontainers.build(kind, form)
+    if made is not None:
+        return made
+    if isinstance(kind, type) and issubclass(kind, enum.Enum):
+        return _enum(kind)
+    for base in (str, int, float):
+        if isinstance(kind, type) and issubclass(kind, base):
+            return derived(kind, base)
+    return ANY if not isinstance(kind, type) else unsupported(kind)
+
+
+def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any], T]) -> None:
+    """Registers a JSON encoding for your own type: `json_type(Money, write=str, read=Money.parse)`.
+
+    `write` must return a plain JSON value, and `read` converts it back. The encoding applies
+    wherever the type appears. A type that is written as a string can also be a dict key. Register
+    the type before you define actors that use it.
+    """
+
+    def written(value: Any) -> Any:
+        if not isinstance(value, kind):
+            raise type_mismatch(kind.__name__, value)
+        plain = write(value)
+        jsontext.check(plain)
+        return plain
+
+    def made(plain: Any) -> Any:
+        try:
+            return read(plain)
+        except PayloadError:
+            raise
+        except Exception as error:
+            raise rejected(f"not a {kind.__name__}", error) from error
+
+    def key(value: Any) -> str:
+        text = written(value)
+        if not isinstance(text, str):
+            raise UnfitError(f"{kind.__name__} is not written as a string, so it cannot be a key")
+        return text
+
+    REGISTERED[kind] = Converter(made, written, made, key)
+    _form.cache_clear()
+
+
+def _enum(kind: type[enum.Enum]) -> Converter:
+    """Returns the converter for an enum, which encodes a member as its value. Combinations of flags
+    are supported too.
+    """
+
+    by_text = {jsontext.text(plain(one.value)): one for one in kind}
+
+    def read(value: Any) -> Any:
+        found = by_text.get(jsontext.text(value))
+        if found is not None:
+            return found
+        try:
+            return kind(value)
+        except ValueError as error:
+            raise expected(f"one of {kind.__name__}", value) from error
+
+    def write(value: Any) -> Any:
+        if not isinstance(value, kind):
+            raise type_mismatch(f"a {kind.__name__}", value)
+        return plain(value.value)
+
+    def read_key(text: str) -> Any:
+        found = by_text.get(jsontext.text(text)) or by_text.get(text.encode())
+        return found if found is not None else read(text)
+
+    def write_key(value: Any) -> str:
+        written = write(value)
+        return written if isinstance(written, str) else jsontext.text(written).decode()
+
+    return Converter(read, write, read_key, write_key)
 
 
 def reader(kind: Any) -> Callable[[Any], Any]:

@@ -9,7 +9,7 @@ from collections.abc import Awaitable
 from concurrent.futures import CancelledError as ThreadCancelled
 from concurrent.futures import Future
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from . import logs
 from .callids import KEY_ENTRY, CallIds, derived_id
@@ -28,11 +28,7 @@ from .protocol.callboard.type.v1.type_pb2 import Payload
 from .ref import CallOptions
 from .sideeffects import Next, SideEffects, fill_target, too_large
 from .telemetry import TurnSpan
-
-if TYPE_CHECKING:
-    from .executor import Executor
-    from .turnstream import TurnStream
-    from .turntracker import TurnTracker
+from .turnprotocols import StreamWindow, TurnRuntime, TurnSource
 
 LOG = logs.logger("callboard.host")
 T = TypeVar("T")
@@ -72,8 +68,8 @@ class RunningTurn:
 
     def __init__(
         self,
-        executor: Executor,
-        link: TurnTracker,
+        executor: TurnRuntime,
+        link: TurnSource,
         actor: type_pb2.ActorId,
         turn: Turn,
         tags: dict[str, str],
@@ -107,7 +103,7 @@ class RunningTurn:
         #: Reply metadata that the action has set and that is not sent yet.
         self.reply_metadata: dict[str, str] | None = None
         #: The output stream of a streaming action.
-        self.stream: TurnStream | None = None
+        self.stream: StreamWindow | None = None
         #: The turn's span, if tracing is enabled.
         self.span: TurnSpan | None = None
         self._next_call = 0
@@ -135,7 +131,7 @@ class RunningTurn:
     @property
     def definition(self) -> ActorDef[Any]:
         """The type of the actor that runs the turn."""
-        return self._executor.actors[self.actor.type].definition
+        return self._executor.definition(self.actor.type)
 
     def servers(self) -> set[str]:
         """Returns the addresses of the nodes that this host serves."""

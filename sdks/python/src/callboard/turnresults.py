@@ -12,7 +12,7 @@ from .protocol.callboard.host.v1.host_pb2 import Turn
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
 from .sideeffects import Forward, Pipe, too_large
 from .statecell import StateCell
-from .turntracker import Link
+from .turnprotocols import Link
 
 LOG = logs.logger("callboard.host")
 

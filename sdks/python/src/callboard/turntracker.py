@@ -5,33 +5,13 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from typing import Protocol
 
-from .protocol.callboard.host.v1.host_pb2 import HostFrame, Turn, TurnCallResult
+from .protocol.callboard.host.v1.host_pb2 import Turn, TurnCallResult
 from .runningturn import HEARTBEAT_SECONDS, RunningTurn, log_timeout
+from .turnprotocols import Link
 
 #: The number of completed turn ids that are remembered, to ignore duplicate frames.
 ANSWERED_MAX = 4096
-
-
-class Link(Protocol):
-    """The destination for the frames of turns: a session with a node, or the test kit."""
-
-    #: The peer's size limits in bytes for a reply, a state and a whole result. 0 means no limit.
-    payload_bytes_max: int
-    state_bytes_max: int
-    message_bytes_max: int
-    #: The highest minor protocol version that the peer supports.
-    protocol_minor: int
-
-    @property
-    def server(self) -> str:
-        """host:port of the node; empty in the test kit."""
-
-    def frame(self, size: int) -> HostFrame | None:
-        """Adds a frame of about `size` bytes to the outgoing batch. Returns None if the link is
-        broken.
-        """
 
 
 class TurnTracker:

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
+from ..actor import BoundActor
 from ..codec import any_value
 from ..definition import Channel, Deliver, Kind
 from ..errors import CallError, Retry
@@ -17,12 +18,10 @@ from ..protocol.callboard.host.v1 import host_pb2
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 from ..timers import TIMER_ENTRY
 from ..times import from_millis
+from .clock import VirtualClock
 from .model import ActorRecord, Broadcast, CallFailedError, Effect, NextCall, PendingTimer, Request
 from .queues import DeliveryQueues
 from .rules import pause_after
-
-if TYPE_CHECKING:
-    from .simulatednode import SimulatedNode
 
 #: The number of attempts for a delivery that does not reach its actor.
 ATTEMPTS_MAX = 10
@@ -33,10 +32,27 @@ DELIVERIES_MAX = 100_000
 _DELIVERING: ContextVar[bool] = ContextVar("callboard_delivering", default=False)
 
 
+class DeliveryTarget(Protocol):
+    """The part of `SimulatedNode` that deliveries need."""
+
+    clock: VirtualClock
+    actors: dict[str, BoundActor]
+    records: dict[ActorId, ActorRecord]
+    stubs: dict[str, Mapping[str, Any]]
+
+    def record(self, actor: ActorId) -> ActorRecord: ...
+
+    def begin_named(self) -> None: ...
+
+    def deactivate_idle(self) -> None: ...
+
+    async def answer(self, effect: Effect, request: Request) -> host_pb2.TurnResult: ...
+
+
 class Outgoing:
     """Records side effects. `settle` delivers the due ones, and `advance` the delayed ones."""
 
-    def __init__(self, node: SimulatedNode) -> None:
+    def __init__(self, node: DeliveryTarget) -> None:
         self._node = node
         #: Calls that actions waited for.
         self.calls: list[Effect] = []
