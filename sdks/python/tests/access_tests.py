@@ -275,7 +275,7 @@ def a_file_that_cannot_do_is_named_with_its_option(
         ({"cert": shop}, "needs both"),
         ({"cert": shop, "cert_key": made.path("node.key")}, "do not match"),
         ({"cert": shop, "cert_key": shop}, "^cert_key: there is no private key in .*shop.pem"),
-        ({"cert": shop, "cert_key": Path(key).read_text()}, "^cert_key is the path of a PEM file,"),
+        ({"cert": shop, "cert_key": Path(key).read_text()}, "^cert_key must be the path of a PEM file,"),
     ]
     for options, said in cases:
         with pytest.raises(ValueError, match=said) as refused:
@@ -295,7 +295,7 @@ async def a_token_that_no_header_can_have_is_refused_and_not_shown(token: str) -
         ]
         for ask in asked:
             with pytest.raises(
-                ValueError, match=r"token from the token option (is|contains)"
+                ValueError, match=r"token from the token (option|function) (is|contains)"
             ) as refused:
                 await ask()  # type: ignore[misc]
             assert SECRET not in repr(refused.value)

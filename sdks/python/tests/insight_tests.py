@@ -87,7 +87,7 @@ async def all_actors_are_listed_by_prefix_tag_and_size(server: str) -> None:
         assert await keys(client, prefix="l-", largest="state", limit=2) == ["l-c", "l-a"]
         with pytest.raises(ValueError, match="only must be one of busy, stuck, failing"):
             await keys(client, only="idle")
-        with pytest.raises(TypeError, match="not stuck"):
+        with pytest.raises(TypeError, match="unknown option stuck"):
             await keys(client, stuck=True)
 
 

@@ -123,7 +123,7 @@ async def a_turn_whose_host_was_lost_is_not_played(lines: list[bytes], tmp_path:
 async def what_is_no_recording_of_the_type_is_refused(lines: list[bytes], tmp_path: Path) -> None:
     for text, why in (
         (b"\n".join([lines[0], b"{", lines[1]]), r"line 2 of .*edited\.jsonl is not a turn"),
-        (lines[0] + b'\n{"kind":"Actor"}', 'line 2 of .* no "Turn"'),
+        (lines[0] + b'\n{"kind":"Actor"}', 'line 2 of .* not a "Turn"'),
         (lines[0].replace(b'"Till"', b'"Other"'), "has no turn of Till"),
         (b"", "has no turn of Till"),
     ):
