@@ -41,6 +41,8 @@ class Kind(enum.IntEnum):
     NAMED = 1
     #: One actor per key, activated by its first call.
     UNNAMED = 2
+    #: An alias of UNNAMED, which is the name that nodes and `Kind.name` report.
+    KEYED = 2
     #: A pool of interchangeable instances without state or key; see `Pooled`.
     POOLED = 3
 
