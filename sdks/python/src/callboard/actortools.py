@@ -59,11 +59,11 @@ class ActorTools:
     """
 
     def __init__(
-        self, unary: Unary, system: str, reject_self_call: Callable[[ActorId, str], None]
+        self, unary: Unary, system: str, refuse_own: Callable[[ActorId, str], None]
     ) -> None:
         self._unary = unary
         self._system = system
-        self._reject_self_call = reject_self_call
+        self._reject_self_call = refuse_own
 
     def list(
         self, actor: str | ActorDef[Any], **options: Unpack[ListOptions]
