@@ -6,8 +6,10 @@ import asyncio
 import importlib
 import os
 import re
+import socket
 import subprocess
 import sys
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,7 @@ from callboard import ActorError, Code
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, InvokeResponse
 from callboard.testing import TestKit
 from fake_node import FakeNode
+from real_node import TIMEOUT, real_node
 
 README = Path(__file__).parents[1] / "README.md"
 MARKED = re.compile(r"<!-- test: (\S+) -->\n```python\n(.*?)```", re.DOTALL)
@@ -35,6 +38,7 @@ def programs(tmp_path: Path) -> Path:
         "reports.py",
         "trips.py",
         "watch.py",
+        "web.py",
     }
     for name, text in found:
         (tmp_path / name).write_text(text)
@@ -49,7 +53,7 @@ def the_test_of_the_readme_passes(programs: Path) -> None:
 
 def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     names = ["greeter.py", "caller.py", "jobs.py", "orders.py", "reports.py", "trips.py"]
-    command = [sys.executable, "-m", "mypy", "--strict", *names, "lots.py", "watch.py"]
+    command = [sys.executable, "-m", "mypy", "--strict", *names, "lots.py", "watch.py", "web.py"]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
 
@@ -82,7 +86,7 @@ async def the_actors_of_the_readme_do_what_it_says(
     trips = TestKit(importlib.import_module("trips").Trips, "t1")
     trips.stub("Hotel", {"book": None, "cancel": None})
     trips.stub("Flight", {"book": ActorError(Code.FAILED_PRECONDITION, "FULL")})
-    await trips.call("book", {"hotel": "h", "flight": "f"})
+    await trips.call("book", {"id": "t1", "hotel": "h", "flight": "f"})
     await trips.deliver()
     assert trips.state.saga.status == "compensated"
     assert [one.action for one in trips.calls] == ["book", "book", "cancel"]
@@ -111,3 +115,71 @@ async def the_host_and_the_caller_of_the_readme_work_together(programs: Path) ->
         finally:
             host.kill()
             await host.wait()
+
+
+@pytest.mark.parametrize("booking_is_lost", [False, True])
+async def a_compensation_frees_a_room_only_if_it_was_booked(
+    programs: Path, monkeypatch: pytest.MonkeyPatch, booking_is_lost: bool
+) -> None:
+    monkeypatch.syspath_prepend(str(programs))
+    sample = importlib.import_module("trips")
+    kit = TestKit(sample.Trips, "t1")
+    kit.add(sample.Hotel)
+    kit.stub("Flight", {"book": ActorError(Code.FAILED_PRECONDITION, "FULL")})
+    if booking_is_lost:
+        booking = ("Hotel", "book")
+        kit.inject(
+            lambda call: "crashed-host" if (call.target.type, call.action) == booking else None
+        )
+    await kit.call("book", {"id": "t1", "hotel": "h", "flight": "f"})
+    await kit.clock.advance(3600)
+    assert kit.state.saga.status == "compensated"
+    assert kit.state.saga.error.step == ("hotel" if booking_is_lost else "flight")
+    assert kit.state_of(kit.actor_id("Hotel", "h")) == sample.Rooms(0, {"t1": "cancelled"})
+
+
+async def a_read_only_action_commits_nothing(
+    programs: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.syspath_prepend(str(programs))
+    kit = TestKit(importlib.import_module("greeter").Greeter)
+    await kit.call("greet", "Ada")
+    assert (await kit.call("count"), kit.revision) == (1, 1)
+
+
+def the_web_app_finishes_a_request_after_sigterm(programs: Path) -> None:
+    command = [sys.executable, "-m", "uvicorn", "web:app", "--port", "0"]
+    with (
+        real_node() as address,
+        subprocess.Popen(
+            command,
+            cwd=programs,
+            env={**os.environ, "CALLBOARD_SERVER": address},
+            stderr=subprocess.PIPE,
+            text=True,
+        ) as web,
+    ):
+
+        def logged(pattern: str) -> re.Match[str]:
+            assert web.stderr
+            return next(found for line in web.stderr if (found := re.search(pattern, line)))
+
+        try:
+            port = int(logged(r"running on http://127.0.0.1:(\d+)")[1])
+            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            assert opener.open(f"http://127.0.0.1:{port}/ready", timeout=TIMEOUT).status == 200
+            with socket.create_connection(("127.0.0.1", port), TIMEOUT) as connection:
+                connection.sendall(
+                    b"POST /greet HTTP/1.1\r\nHost: web\r\nContent-Type: application/json\r\n"
+                    b"Content-Length: 5\r\nExpect: 100-continue\r\n\r\n"
+                )
+                response = connection.makefile("rb")
+                assert b"100 Continue" in response.readline()
+                web.terminate()
+                logged("Waiting for connections to close")
+                connection.sendall(b'"Ada"')
+                assert b"Hello Ada, you are number 1" in response.read()
+            logged("Application shutdown complete")
+            web.wait(TIMEOUT)
+        finally:
+            web.kill()
