@@ -104,7 +104,7 @@ def answer(number: int, **what: Any) -> None:
 
 
 def call_options(command: dict[str, Any]) -> CallOptions:
-    """The options that a command names."""
+    """Returns the call options of a command."""
     options: CallOptions = {
         "on_reply_metadata": lambda entries: answer(command["id"], reply_metadata=entries)
     }
@@ -130,7 +130,7 @@ async def invoke(client: Client, command: dict[str, Any]) -> Any:
 
 
 async def stream(client: Client, command: dict[str, Any]) -> Any:
-    """Reads a streaming action, as far as the command says."""
+    """Reads as many messages of a streaming action as the command specifies."""
     ref = client.ref(command["type"], command["key"])
     call = ref.stream(command["action"], command.get("argument"), **call_options(command))
     taken = 0
@@ -155,7 +155,7 @@ async def send(client: Client, command: dict[str, Any]) -> Any:
 
 
 async def publish(client: Client, command: dict[str, Any]) -> Any:
-    """Says something on a channel."""
+    """Publishes a message to a channel."""
     options = call_options(command)
     return asdict(await client.publish(command["channel"], command["message"], **options))
 

@@ -63,24 +63,24 @@ class Conformance(
 
     @action()
     async def fail(self, ctx: Context[Total], argument: dict[str, str]) -> None:
-        """Refuses, after a change that must not last."""
+        """Changes the state and then raises `ActorError`."""
         ctx.state.total += 1000
         raise ActorError(Code.FAILED_PRECONDITION, argument["reason"], argument["message"])
 
     @action()
     async def crash(self, ctx: Context[Total]) -> None:
-        """Fails by mistake, after a change that must not last."""
+        """Changes the state and then raises an unexpected exception."""
         ctx.state.total += 1000
         raise RuntimeError("boom")
 
     @action(read_only=True)
     async def read(self, ctx: ReadContext[Total]) -> Any:
-        """Answers the total."""
+        """Returns the total."""
         return {"total": ctx.state.total}
 
     @action(read_only=True)
     async def mutate_read(self, ctx: ReadContext[Total]) -> Any:
-        """Changes state where it may not."""
+        """Changes the state in a read-only action."""
         ctx.state.total += 1000
         return {"total": ctx.state.total}
 
@@ -114,7 +114,7 @@ class Conformance(
 
     @action()
     async def context(self, ctx: Context[Total]) -> Any:
-        """Answers what the turn knows of itself."""
+        """Returns details of the turn's context."""
         return {
             "request_id": ctx.request_id,
             "attempt": ctx.attempt,
@@ -137,16 +137,16 @@ class Conformance(
 
     @action(read_only=True)
     async def tags(self, ctx: ReadContext[Total]) -> Any:
-        """Answers the tags."""
+        """Returns the tags."""
         return ctx.tags
 
     @action()
     async def none(self, ctx: Context[Total]) -> None:
-        """Answers no value."""
+        """Returns no value."""
 
     @action()
     async def workflow(self, ctx: Context[Total], argument: dict[str, Any]) -> Any:
-        """Sets going what its argument asks for."""
+        """Triggers the side effects that its argument specifies."""
         ctx.state.total += 1
         for one in argument.get("tell", ()):
             tell(ctx, one)
@@ -167,7 +167,7 @@ class Conformance(
 
     @action(read_only=True)
     async def tell_read(self, ctx: ReadContext[Total]) -> Any:
-        """Answers the total; the context of a reading action has no `tell`."""
+        """Returns the total. A read-only context has no `tell`."""
         return {"total": ctx.state.total}
 
     @timer(every=timedelta(seconds=5))
@@ -178,17 +178,17 @@ class Conformance(
 
     @action()
     async def news(self, ctx: Context[Total], message: Any) -> Any:
-        """Hears one channel."""
+        """Receives messages from the first channel."""
         return heard(ctx, message)
 
     @action()
     async def receive(self, ctx: Context[Total], message: Any) -> Any:
-        """Hears the other channel."""
+        """Receives messages from the second channel."""
         return heard(ctx, message)
 
 
 def tell(ctx: Context[Total], one: dict[str, Any]) -> None:
-    """Tells what one entry of the argument of `workflow` says."""
+    """Sends the tell that one entry of the `workflow` argument describes."""
     metadata = one.get("metadata", {})
     target = ctx.ref(one["type"], one["key"])
     call = target.call(one["action"], one.get("argument"), metadata=metadata)
@@ -201,7 +201,7 @@ def tell(ctx: Context[Total], one: dict[str, Any]) -> None:
 
 
 def heard(ctx: Context[Total], message: Any) -> Any:
-    """Counts a message and answers what is known of it."""
+    """Counts a message and returns its details."""
     ctx.state.total += 1
     return {"channel": ctx.metadata.get("callboard-channel"), "message": message}
 

@@ -1,4 +1,4 @@
-"""The actor whose state was JSON and is a protobuf message today."""
+"""An actor whose state is migrated from JSON to protobuf."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class ConformanceMoved(JsonActor[Int64Value], state_version=1):
 
     @staticmethod
     def migrate(state: dict[str, Any], from_version: int) -> Int64Value:
-        """Makes the message of what was JSON."""
+        """Converts the JSON state to a message."""
         return Int64Value(value=state["total"])
 
     @action()

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs a program of the conformance suite in a virtual environment that holds the SDK of this folder.
+# Runs a program of the conformance suite in a virtual environment with this SDK installed.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 sdk=$(dirname "$here")

@@ -13,28 +13,28 @@ Command = dict[str, Any]
 
 
 def time_of(millis: int) -> datetime | None:
-    """A time of a command; None for 0."""
+    """Converts a command's time. Returns None for 0."""
     return datetime.fromtimestamp(millis / 1000, timezone.utc) if millis else None
 
 
 def millis_of(time: datetime | None) -> int | None:
-    """A time as it is printed."""
+    """Converts a time for output."""
     return None if time is None else round(time.timestamp() * 1000)
 
 
 def span(spec: Command, name: str) -> timedelta | None:
-    """A span of a spec; None if it has none."""
+    """Returns a duration of a spec, or None if it is unset."""
     return timedelta(milliseconds=spec[name]) if name in spec else None
 
 
 def call_of(client: Client, spec: Command) -> Call[Any]:
-    """Whom a spec calls."""
+    """Returns the call of a schedule spec."""
     target = client.ref(spec["type"], spec["key"])
     return target.call(spec["action"], spec.get("argument"), metadata=spec.get("metadata", {}))
 
 
 def when_of(spec: Command) -> When:
-    """When a spec calls."""
+    """Returns the timing of a schedule spec."""
     return When(
         at=time_of(spec.get("at_ms", 0)),
         delay=span(spec, "delay_ms"),
@@ -52,7 +52,7 @@ def when_of(spec: Command) -> When:
 
 
 def schedule(one: Schedule) -> Any:
-    """A schedule as it is printed."""
+    """Converts a schedule for output."""
     return {
         "name": one.name,
         "type": one.target.type,
@@ -71,7 +71,7 @@ def schedule(one: Schedule) -> Any:
 
 
 async def create_schedule(client: Client, command: Command) -> Any:
-    """Makes a schedule."""
+    """Creates a schedule."""
     spec = command["spec"]
     made = await client.schedules.create(
         call_of(client, spec),
@@ -125,7 +125,7 @@ async def delete_schedule(client: Client, command: Command) -> None:
 
 
 async def preview_schedule(client: Client, command: Command) -> Any:
-    """Says when a schedule would fire."""
+    """Returns the times at which a schedule would fire."""
     times = await client.schedules.preview(
         when_of(command["spec"]),
         call=call_of(client, command["spec"]),
@@ -146,7 +146,7 @@ async def delete_actor(client: Client, command: Command) -> Any:
 
 
 async def deactivate_actor(client: Client, command: Command) -> None:
-    """Takes an actor out of memory."""
+    """Deactivates an actor."""
     await client.actors.deactivate(command["type"], command["key"])
 
 
@@ -215,7 +215,7 @@ async def retry_dead_letter(client: Client, command: Command) -> None:
 
 
 async def drop_dead_letter(client: Client, command: Command) -> None:
-    """Forgets a dead letter."""
+    """Deletes a dead letter."""
     await client.dead_letters.drop(command["letter"])
 
 

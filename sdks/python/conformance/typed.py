@@ -1,5 +1,5 @@
-"""The typed actor of the host program: the usual types of Python, a version with `migrate`, retries
-and signs of life.
+"""The host program's typed actor, which covers common Python types, migration, retries and
+heartbeats.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Colour(enum.Enum):
 
 @dataclass
 class Usual:
-    """The types that users take."""
+    """Commonly used types."""
 
     whole: int
     real: float
@@ -45,7 +45,7 @@ class Usual:
 
 
 def usual_values() -> Usual:
-    """One of each."""
+    """Returns a sample value of each type."""
     return Usual(
         whole=2**53 + 1,
         real=0.1,
@@ -73,7 +73,7 @@ class Home:
 
 @dataclass
 class Line:
-    """One of many."""
+    """An item in a collection of the state."""
 
     name: str
 
@@ -112,7 +112,7 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
 
     @staticmethod
     def migrate(state: dict[str, Any], from_version: int) -> dict[str, Any]:
-        """The count had other names."""
+        """Renames the count field of earlier versions."""
         state["count"] = state.pop("total" if from_version == 0 else "sum")
         state.setdefault("home", {"city": ""})
         state.setdefault("lines", [])
@@ -133,12 +133,12 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
 
     @action(read_only=True)
     async def look(self, ctx: ReadContext[State]) -> Any:
-        """Answers a part of the state."""
+        """Returns a part of the state."""
         return {"count": ctx.state.count, "any": ctx.state.any}
 
     @action(read_only=True)
     async def meddle(self, ctx: ReadContext[State]) -> int:
-        """Changes what it may only read."""
+        """Changes the state in a read-only action."""
         ctx.state.any.append(0)
         return len(ctx.state.any)
 
@@ -157,12 +157,12 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
 
     @action(read_only=True)
     async def differ(self, ctx: ReadContext[State], argument: Usual) -> Any:
-        """Answers which values are not what they were."""
+        """Returns the names of the values that have changed."""
         return {"argument": different(argument), "state": different(ctx.state.usual)}
 
     @action()
     async def spoil(self, ctx: Context[State], argument: dict[str, str]) -> Any:
-        """Makes a value that JSON does not hold."""
+        """Stores a value that JSON cannot represent."""
         value = math.nan if argument["value"] == "nan" else datetime.now(timezone.utc)
         spoilt: dict[str, Any] = {"list": [0, 1, {"price": value}]}
         if argument["where"] == "reply":
@@ -172,7 +172,7 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
 
     @action(turn_timeout=timedelta(minutes=5))
     async def beat(self, ctx: Context[State], argument: dict[str, int]) -> Any:
-        """Works, and says so."""
+        """Runs for a while and sends heartbeats."""
         loop = asyncio.get_running_loop()
         end = loop.time() + argument["ms"] / 1000
         while loop.time() < end:
@@ -182,14 +182,14 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
 
     @action()
     async def leave(self, ctx: Context[State]) -> Any:
-        """Goes for ever."""
+        """Deletes the actor."""
         ctx.state.count += 1
         ctx.delete()
         return {"count": ctx.state.count}
 
 
 def different(found: Usual | None) -> list[str]:
-    """The names of the members that have another value."""
+    """Returns the names of the fields that differ."""
     wanted = usual_values()
     names = [one.name for one in fields(wanted)]
     return [name for name in names if getattr(found, name, name) != getattr(wanted, name)]

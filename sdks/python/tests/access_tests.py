@@ -1,4 +1,4 @@
-"""Nodes that have TLS and ask who calls, over real gRPC."""
+"""Tests for TLS and authentication, over real gRPC."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def a_host_and_a_client_reach_a_node_by_tls_and_say_who_they_are(
             assert [await one.call("T", "k", "a", 7) for one in (client, unary)] == [7, 7]
             assert (await client.get_state("Cart", "c")).revision == 3
             session = await node.sessions.get()
-            # What nodes tell has no scheme, and is reached in the same way.
+            # An advertised address has no scheme, and uses the same TLS setting.
             other = NodeAddress(node_id=2, address=node.address)
             await session.welcome(node_id=1, nodes=[other])
             await host.ready()
@@ -204,7 +204,7 @@ async def a_token_does_not_go_in_the_clear_to_a_node_that_another_one_tells(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with FakeNode() as node, FakeNode() as other:
-        # It is this machine, but does not look like it.
+        # This address is local, but is not recognized as loopback.
         told = NodeAddress(node_id=2, address=f"0.0.0.0:{other.port}")
         async with Host(Cart, server=node.address, token=SECRET) as host:
             session = await node.sessions.get()
@@ -240,7 +240,7 @@ def all_servers_are_reached_in_the_same_way(made: Certificates) -> None:
 
 @pytest.fixture
 def edited(made: Certificates, tmp_path: Path) -> Path:
-    """A folder with PEM files as editors and exports leave them."""
+    """A directory of PEM files with the quirks that editors and exports introduce."""
     plain = Path(made.path("ca.pem")).read_text()
     both = Path(made.path("shop.key")).read_text() + Path(made.path("shop.pem")).read_text()
     indented = plain.replace("\n", "\r\n  ")
@@ -275,7 +275,10 @@ def a_file_that_cannot_do_is_named_with_its_option(
         ({"cert": shop}, "needs both"),
         ({"cert": shop, "cert_key": made.path("node.key")}, "do not match"),
         ({"cert": shop, "cert_key": shop}, "^cert_key: there is no private key in .*shop.pem"),
-        ({"cert": shop, "cert_key": Path(key).read_text()}, "^cert_key must be the path of a PEM file,"),
+        (
+            {"cert": shop, "cert_key": Path(key).read_text()},
+            "^cert_key must be the path of a PEM file,",
+        ),
     ]
     for options, said in cases:
         with pytest.raises(ValueError, match=said) as refused:

@@ -1,4 +1,4 @@
-"""Work that fails, takes long or ends for ever, in the test kit."""
+"""Tests for retries, long-running actions and deletion in the test kit."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Bill:
 class Payer(JsonActor[Bill], outcomes=timedelta(days=1)):
     """Pays through a service that is down at first."""
 
-    #: How often each action has failed, and will.
+    #: The number of past and planned failures of each action.
     failures: dict[str, int] = {}
     tries: list[int] = []
 
@@ -43,14 +43,14 @@ class Payer(JsonActor[Bill], outcomes=timedelta(days=1)):
 
     @action
     async def crash(self, ctx: Context[Bill]) -> None:
-        """Ends by an exception that it does not declare."""
+        """Raises an unexpected exception."""
         ctx.state.paid += 1
         if self._down(ctx):
             raise ConnectionError("the service is down")
 
     @action(retry=RetryPolicy(attempts=3, pause=10, reasons=["BUSY"]))
     async def busy(self, ctx: Context[Bill]) -> None:
-        """Refuses by a reason that its policy names."""
+        """Fails with a reason that its retry policy lists."""
         ctx.state.paid += 1
         if self._down(ctx):
             raise ActorError(Code.UNAVAILABLE, "BUSY")
@@ -70,7 +70,7 @@ class Payer(JsonActor[Bill], outcomes=timedelta(days=1)):
 
     @action
     async def pay(self, ctx: Context[Bill]) -> str:
-        """Pays at once; answers the trace that it is a part of."""
+        """Pays immediately, and returns its trace context."""
         ctx.state.paid += 1
         return ctx.metadata.get("traceparent", "")
 
@@ -97,7 +97,7 @@ class Boss(JsonActor[dict[str, Any]]):
 
     @action
     async def ask_late(self, ctx: Context[dict[str, Any]]) -> None:
-        """Waits for somebody who is not there at first, and does not catch that."""
+        """Calls an actor that is unavailable at first, without catching the error."""
         await ctx.ref("Late", "l").call("pay")
 
     @action

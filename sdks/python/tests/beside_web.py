@@ -1,5 +1,5 @@
-"""A host beside a server that shuts down on SIGTERM, as web servers do: it stops listening, and
-answers the requests that it has. A request is a line, and its answer is the host's health.
+"""A host beside a server that shuts down gracefully on SIGTERM, as web servers do. Each request is
+one line, and the response is the host's health.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Who blocks the event loop of a host is told while it does."""
+"""Tests that a host logs the code that is blocking its event loop."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from callboard.loopmonitor import LoopMonitor
 
 
 class Heard(logging.Handler):
-    """Notices that something was logged, on whatever thread."""
+    """Records log messages from any thread."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -27,7 +27,7 @@ async def a_blocked_event_loop_is_told_with_the_line_that_blocks_it() -> None:
     log.addHandler(heard)
     watch = LoopMonitor(limit=0.05)
     try:
-        # Blocks the loop until the log says so.
+        # Block the loop until the warning is logged.
         assert heard.one.wait(60)
     finally:
         watch.stop()

@@ -1,4 +1,4 @@
-"""What newer code added to the parts of a state stays with them while old code changes it."""
+"""Tests that unknown fields stay with their objects when older code changes a state."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from callboard.testing import TestKit
 
 @dataclass(frozen=True)
 class Line:
-    """What the old version knows of a line. Its first member tells no lines apart."""
+    """The old version of a line. Its first field is not unique."""
 
     status: str
     number: int
@@ -26,13 +26,13 @@ class Line:
 
 @dataclass
 class Doc:
-    """What the old version knows of a document."""
+    """The old version of a document."""
 
     lines: list[Line] = field(default_factory=list)
 
 
 def _second_done(lines: list[Line]) -> list[Line]:
-    made: list[Line] = pickle.loads(pickle.dumps(lines))  # as a process pool hands them back
+    made: list[Line] = pickle.loads(pickle.dumps(lines))  # copies, as a process pool would return
     made[1] = replace(made[1], status="done")
     return made
 
@@ -43,7 +43,7 @@ def _swapped(lines: list[Line]) -> list[Line]:
 
 _ALL: dict[int, str | None] = {1: "ann", 2: "bob", 3: "cy"}
 
-#: What a turn does with the lines, and who approved which afterwards.
+#: Each case is a change to the lines, and the expected approvers afterwards.
 _CHANGES: list[tuple[Callable[[list[Line]], list[Line]], dict[int, str | None]]] = [
     (lambda lines: [replace(one) for one in lines if one.number != 1], {2: "bob", 3: "cy"}),
     (lambda lines: [replace(one) for one in reversed(lines)], _ALL),
@@ -88,7 +88,7 @@ async def a_line_that_looks_like_another_one_was_gets_nothing_of_it() -> None:
 
 @dataclass
 class Item:
-    """What the old version knows of an item."""
+    """The old version of an item."""
 
     sku: str
     count: int = 1
@@ -96,7 +96,7 @@ class Item:
 
 @dataclass
 class Order:
-    """What the old version knows of an order."""
+    """The old version of an order."""
 
     id: int
     items: list[Item]
@@ -123,19 +123,19 @@ async def an_item_gets_nothing_of_one_with_its_name_in_another_order() -> None:
 
 @dataclass(frozen=True)
 class Tag:
-    """What the old version knows of a tag."""
+    """The old version of a tag."""
 
     name: str
 
 
 class TagModel(BaseModel):
-    """The same as a model."""
+    """A tag as a Pydantic model."""
 
     name: str
 
 
 class TagDict(TypedDict):
-    """The same as a dict."""
+    """A tag as a TypedDict."""
 
     name: str
 
@@ -156,7 +156,7 @@ class InRoot(BaseModel):
 
 
 class InDicts(BaseModel):
-    """Tags that Pydantic makes dicts of."""
+    """Tags that Pydantic converts to dicts."""
 
     title: str = ""
     tags: list[TagDict] = []
@@ -177,7 +177,7 @@ async def what_newer_code_added_is_kept_in_sets_and_typed_dicts_too(state: Any) 
 
 @dataclass
 class Part:
-    """What the old version knows of a part."""
+    """The old version of a part."""
 
     number: int = 0
     text: str = ""
@@ -186,7 +186,7 @@ class Part:
 
 @dataclass
 class Machine:
-    """What the old version knows of a machine."""
+    """The old version of a machine."""
 
     current: Part = field(default_factory=Part)
     spare: dict[str, Part] = field(default_factory=dict)

@@ -10,7 +10,7 @@ from callboard import ActorError, ActorId, Code, Context, JsonActor, ReadContext
 
 @dataclass
 class Item:
-    """A thing in a cart."""
+    """An item in a cart."""
 
     name: str
     count: int = 1
@@ -18,7 +18,7 @@ class Item:
 
 @dataclass
 class CartState:
-    """What is in a cart."""
+    """The contents of a cart."""
 
     items: dict[str, int] = field(default_factory=dict)
     opened: int = 0
@@ -45,13 +45,13 @@ class Cart(JsonActor[CartState]):
 
     @action(read_only=True)
     async def items(self, ctx: ReadContext[CartState]) -> dict[str, int]:
-        """What is in the cart."""
+        """Returns the cart's contents."""
         ctx.state.items["ghost"] = 1
         return {name: count for name, count in ctx.state.items.items() if name != "ghost"}
 
     @action()
     async def hang(self, ctx: Context[CartState]) -> None:
-        """Never ends by itself."""
+        """Runs until it is cancelled."""
         ctx.state.items.clear()
         await asyncio.Event().wait()
 
@@ -72,7 +72,7 @@ class Cart(JsonActor[CartState]):
 
 
 class Stock(JsonActor[dict[str, int]]):
-    """How many of each thing there are."""
+    """Holds the stock of each item."""
 
     @action()
     async def take(self, ctx: Context[dict[str, int]], item: Item) -> int:

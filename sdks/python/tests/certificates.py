@@ -9,7 +9,7 @@ import grpc
 
 
 class Certificates:
-    """A CA, a node on this machine and a client, each as NAME.pem and NAME.key in a folder."""
+    """Certificates for a CA, a local node and a client, stored as NAME.pem and NAME.key."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -23,15 +23,15 @@ class Certificates:
             )
 
     def path(self, name: str) -> str:
-        """Where a file is."""
+        """Returns the path of a file."""
         return str(self._folder / name)
 
     def read(self, name: str) -> bytes:
-        """What a file holds."""
+        """Returns the content of a file."""
         return (self._folder / name).read_bytes()
 
     def node(self, *, asks_clients: bool = False) -> grpc.ServerCredentials:
-        """What the node listens with."""
+        """Returns the node's server credentials."""
         read = [self.read(name) for name in ("node.key", "node.pem", "ca.pem")]
         return grpc.ssl_server_credentials(
             [(read[0], read[1])], read[2] if asks_clients else None, asks_clients

@@ -179,7 +179,7 @@ async def a_client_of_several_nodes_moves_its_calls_from_one_that_stops_to_the_n
             return await _echo(request)
 
         async with Client([one.address, two.address]) as client:
-            # Clients begin anywhere: whoever gets the first call is the node that stops.
+            # A client starts at a random node, so stop the node that gets the first call.
             one.answer = two.answer = refuses
             slow = asyncio.create_task(client.call("T", "k", "held", 7))
             await arrived.wait()
@@ -255,7 +255,7 @@ async def a_blocking_client_hears_a_subscription_item_by_item() -> None:
         first, missed, again = await asyncio.to_thread(program)
         assert isinstance(first, callboard.Message) and first.message == 1
         assert missed == callboard.Missed(3)
-        # The stream ended; the next one goes on where it was.
+        # The stream ended, and the next one resumes at the same position.
         assert isinstance(again, callboard.Message)
         assert node.resumed == ["", "t1"]
 

@@ -13,19 +13,19 @@ from callboard import session
 from loop import LOOP
 from real_node import real_node
 
-#: What a test skips on the loop's clock counts too.
+#: The limit includes time that a test skips on the loop's clock.
 SECONDS_MAX = 300
 
 
 @pytest.fixture(autouse=True)
 def patient_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A scripted node greets a host when its test gets round to it."""
+    """Relaxes the handshake timeout, because a scripted node responds only when the test does."""
     monkeypatch.setattr(session, "HANDSHAKE_SECONDS", SECONDS_MAX)
 
 
 @pytest.fixture(scope="session")
 def server() -> Iterator[str]:
-    """The address of a real node, which tests share: each has actor types or keys of its own."""
+    """The address of a shared real node. Each test uses its own actor types or keys."""
     with real_node() as address:
         yield address
 

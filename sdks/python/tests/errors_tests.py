@@ -1,4 +1,4 @@
-"""Errors on their way through process pools, queues and copies."""
+"""Tests that errors survive pickling and copying."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from callboard import ActorError, CallError, Code, HostError, PayloadError, Retr
 
 
 class NoPaper(ActorError):
-    """An error of a program's own, with a constructor of its own."""
+    """An application error with a custom constructor."""
 
     def __init__(self, tray: int) -> None:
         super().__init__(Code.FAILED_PRECONDITION, "NO_PAPER", f"tray {tray}", try_again=2.5)

@@ -1,4 +1,4 @@
-"""A node that does what a test says: a real gRPC server with scripted sessions and calls."""
+"""A fake node: a real gRPC server with scripted sessions and calls."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ _HELD.bind(("127.0.0.1", 0))
 #: An address that refuses connections: this process holds its port, and does not listen.
 NOBODY = f"127.0.0.1:{_HELD.getsockname()[1]}"
 
-#: With SO_REUSEPORT, gRPC's default, a kernel may give port 0 one that another server has.
+#: With SO_REUSEPORT, gRPC's default, binding port 0 may pick another server's port.
 OWN_PORT = [("grpc.so_reuseport", 0)]
-#: Frames that may come between any others: a host says `alive` when a turn had to wait.
+#: Frames that may arrive at any time. A host sends `alive` when a turn had to wait.
 _ASIDE = ("credit", "alive")
 
 
@@ -60,7 +60,7 @@ class FakeSession:
         self._batch: list[NodeFrame] = []
 
     async def next(self, kind: str) -> HostFrame:
-        """The next frame, which must be of this kind."""
+        """Returns the next frame, which must be of this kind."""
         frame = await self._frame(kind)
         assert frame is not None, f"the host closed the stream instead of sending {kind}"
         assert frame.WhichOneof("frame") == kind, frame
@@ -78,16 +78,16 @@ class FakeSession:
         return frame
 
     async def heard(self) -> None:
-        """Returns when the host has read what `send` was given so far."""
+        """Waits until the host has read all frames sent so far."""
         self.send(NodeFrame(ping=Ping(nonce=5)))
         assert (await self.next("pong")).pong.nonce == 5
 
     def send(self, *frames: NodeFrame) -> None:
-        """One message with these frames."""
+        """Sends these frames in one message."""
         self.outgoing.put_nowait(ConnectResponse(frames=frames))
 
     async def welcome(self, **fields: Any) -> Register:
-        """Plays the handshake up to Registered, and answers what was registered."""
+        """Performs the handshake up to Registered, and returns the registration."""
         await self.next("hello")
         self.send(NodeFrame(welcome=Welcome(session_id=1, protocol_major=1, **fields)))
         register = (await self.next("register")).register
@@ -103,9 +103,9 @@ class FakeSession:
         state: Payload | None = None,
         timeout_ms: int = 30_000,
     ) -> list[int]:
-        """Sends turns with JSON arguments as one run, and answers their ids.
+        """Sends turns with JSON arguments as one run, and returns their ids.
 
-        The runs of one loop cycle share a message.
+        The runs of one loop iteration share a message.
         """
         run = TurnRun(actor=ActorId(system="default", type=actor_type, key=key), epoch=7)
         if state is not None:
@@ -145,15 +145,15 @@ class FakeSession:
 
 
 class FakeNode:
-    """Serves host sessions to the test, and answers calls as it says."""
+    """Passes host sessions to the test, and responds to calls as the test specifies."""
 
     def __init__(self, credentials: grpc.ServerCredentials | None = None) -> None:
         self._credentials = credentials
-        #: Who may come; None for everybody.
+        #: The accepted tokens. None disables authentication.
         self.token: str | None = None
-        #: What each rpc said of its caller: its token, and the name in its certificate.
+        #: The token and certificate name of each RPC's caller.
         self.callers: list[tuple[str, str]] = []
-        #: The tokens of those that were refused.
+        #: The rejected tokens.
         self.refused: asyncio.Queue[str] = asyncio.Queue()
         #: Ends the streams of calls that are open, as when their token expires.
         self.expired = asyncio.Event()
@@ -161,7 +161,7 @@ class FakeNode:
         self.answer: Answer | None = None
         self.stream_messages: list[int] = []
         self.cancels: list[int] = []
-        #: What each subscription gets; then it ends, unless it holds.
+        #: The responses for each subscription, and whether it stays open afterwards.
         self.said: list[SubscribeResponse] = []
         self.holds = False
         #: The resume tokens of the subscriptions so far.
@@ -227,7 +227,7 @@ class FakeNode:
         await self._server.stop(None)
 
     async def _admit(self, context: Any) -> str:
-        """Answers the caller's token. Ends the rpc of whoever may not come."""
+        """Returns the caller's token. Aborts the RPC if the token is not accepted."""
         token = dict(context.invocation_metadata()).get("authorization", "")
         names = context.auth_context().get("x509_common_name", [b""])
         self.callers.append((token, names[0].decode()))
@@ -331,7 +331,7 @@ class FakeNode:
                     self.expired.clear()
                     await context.abort(grpc.StatusCode.UNAUTHENTICATED, "it has expired")
         finally:
-            # Those that were left waiting would be logged in whatever test collects them.
+            # Cancel the remaining tasks, or they would be logged during an unrelated test.
             for task in (reading, ending, *tasks.values()):
                 task.cancel()
 
@@ -340,5 +340,5 @@ _STATUS = {code.value[0]: code for code in grpc.StatusCode}
 
 
 def json_payload(text: str) -> Payload:
-    """A JSON value as it travels."""
+    """Encodes a value as a JSON payload."""
     return Payload(content_type="application/json", data=text.encode())

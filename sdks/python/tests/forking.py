@@ -54,7 +54,7 @@ OPEN: list[Client] = []
 
 
 def use_open() -> str:
-    """What a worker hears that calls through its parent's client."""
+    """Returns the error of a worker that calls through its parent's client."""
 
     async def call() -> object:
         return await OPEN[0].call("T", "k", "a", "worker")
@@ -66,7 +66,7 @@ def use_open() -> str:
 
 
 def connect() -> str:
-    """What a worker hears that wants to call."""
+    """Returns the error of a worker that calls through a new client."""
     try:
         with BlockingClient() as client:
             return str(client.call("T", "k", "a", "worker"))
@@ -81,7 +81,7 @@ class Renderer(JsonActor[dict[str, Any]]):
 
     @action
     async def work(self, ctx: Context[dict[str, Any]]) -> int:
-        """Answers the worker's process."""
+        """Returns the worker's process id."""
         return await asyncio.get_running_loop().run_in_executor(self.workers, os.getpid)
 
 
@@ -91,13 +91,13 @@ def host() -> None:
 
 
 async def once(number: int) -> None:
-    """A client of its own for a single call."""
+    """Makes one call with a new client."""
     async with Client() as client:
         print(await client.call("T", "k", "a", number))
 
 
 def loops() -> None:
-    """Event loops come and go."""
+    """Uses several event loops, one after the other."""
     for number in range(20):
         asyncio.run(once(number))
 

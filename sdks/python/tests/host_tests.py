@@ -47,7 +47,7 @@ class Gate:
 
     def __init__(self) -> None:
         self.open = opened = threading.Event()
-        #: The contexts of those that have come to it.
+        #: The contexts of the actions that have reached the gate.
         self.reached: asyncio.Queue[Context[list[str]]] = asyncio.Queue()
         reached = self.reached
 
@@ -79,7 +79,9 @@ class Gate:
 
 @pytest.fixture
 def gate() -> Iterator[Gate]:
-    """Opened in the end: a thread that is left would keep the process from ending."""
+    """Provides a gate and always opens it afterwards, because a blocked thread would
+    prevent exit.
+    """
     made = Gate()
     yield made
     made.open.set()

@@ -1,6 +1,4 @@
-"""What a client sees of a real node, and of pages and breaks that only a large or a failing cluster
-has.
-"""
+"""Tests for cluster inspection, against a real node and against fakes for paging and failures."""
 
 from __future__ import annotations
 

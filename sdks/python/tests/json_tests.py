@@ -42,7 +42,7 @@ class Point(TypedDict):
 
 @dataclass
 class Everything:
-    """One of each."""
+    """Has one field of each supported type."""
 
     flag: bool
     at: datetime
@@ -163,7 +163,7 @@ print(JsonCodec().encode(tags), any_payload(tags).data)
 
 
 def a_set_in_a_model_is_written_the_same_by_every_process() -> None:
-    # Else a call that is repeated after a crash would be another one under the same key.
+    # Otherwise a call that is retried after a crash would have different bytes under the same key.
     found = {
         subprocess.run(
             [sys.executable, "-c", _SET_ARGUMENT],

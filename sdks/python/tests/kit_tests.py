@@ -1,4 +1,4 @@
-"""The test kit: the same rules as on a node, with everything in the test's hands."""
+"""Tests that the test kit follows the same rules as a node."""
 
 from __future__ import annotations
 
@@ -271,7 +271,7 @@ class Safe(JsonActor[dict[str, Any]]):
 
     @action
     async def open(self, ctx: Context[dict[str, Any]], through: list[str]) -> Any:
-        """Asks the next one, or answers."""
+        """Calls the next actor, or replies if there is none."""
         if through:
             return await ctx.ref("Safe", through[0]).call("open", through[1:])
         ctx.tell(ctx.ref("Safe", "log").call("note"))

@@ -1,4 +1,4 @@
-"""The event loop of the tests, whose time limits end when a test says so and not by a race."""
+"""The event loop for tests, in which the test decides when timeouts expire."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from callboard.client import DEFAULT_TIMEOUT
 
 
 class SkippingLoop(asyncio.SelectorEventLoop):
-    """Has a clock that can be put forward."""
+    """An event loop whose clock can be advanced."""
 
     _skipped = 0.0
 
@@ -19,16 +19,17 @@ class SkippingLoop(asyncio.SelectorEventLoop):
         return super().time() + self._skipped
 
     def skip_a_timeout(self) -> None:
-        """Lets the calls that are under way run out of time, unless they have more than usual."""
+        """Expires the calls in flight that have the default timeout."""
         self._skipped += DEFAULT_TIMEOUT + 1
 
 
-#: One for all tests: gRPC loses events of a new loop if those of a closed one come late.
+#: Shared by all tests, because gRPC loses events of a new loop if events of a closed one arrive
+#: late.
 LOOP = SkippingLoop()
 
 
 def time_out_in_the_first_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each call has all the time that its first attempt needs, and none for a second one."""
+    """Gives each call enough time for its first attempt, but none for a retry."""
 
     def pause(_: Backoff) -> float:
         LOOP.skip_a_timeout()

@@ -1,4 +1,4 @@
-"""What would be lost without a word is kept, refused, or told in the log."""
+"""Tests that data is never lost silently: it is preserved, rejected or logged."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Part:
 
 
 class Loose(BaseModel):
-    """Says nothing of some of what it holds."""
+    """A model with untyped fields."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -68,12 +68,12 @@ class Keeper(JsonActor[Loose]):
 
     @action
     async def spoil(self, ctx: Context[Loose], how: int) -> None:
-        """Puts in what would be read back as something else."""
+        """Stores a value that would be read back as another type."""
         _LOOSE[how][1](ctx.state)
 
     @action
     async def fill(self, ctx: Context[Loose]) -> None:
-        """Puts in what comes back."""
+        """Stores values that survive a round trip."""
         ctx.state = Loose(anything={"a": [1, 2.5, None]}, bare=["x"], pair=(1, 2), parts=[Part(7)])
 
 
@@ -95,7 +95,7 @@ class Tag:
 
 
 class Label(BaseModel, frozen=True):
-    """Another one."""
+    """A second hashable record."""
 
     name: str
     kinds: frozenset[str] = frozenset()
@@ -132,14 +132,14 @@ async def a_pydantic_model_keeps_sets_of_records_in_an_order_that_is_always_the_
 
 @dataclass
 class Log:
-    """A state to look at."""
+    """A state for read-only actions."""
 
     lines: list[str] = field(default_factory=list)
     counts: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
 
 
 class Logs(JsonActor[Log]):
-    """Reads more or less well."""
+    """Has read-only actions, some of which change the state."""
 
     def __init__(self) -> None:
         self.later: asyncio.Task[None] | None = None
@@ -151,13 +151,13 @@ class Logs(JsonActor[Log]):
 
     @action(read_only=True)
     async def look(self, ctx: ReadContext[Log]) -> list[Any]:
-        """Changes nothing that anybody would miss."""
+        """Makes only changes that do not count as writes."""
         ctx.state.lines.sort()
         return [ctx.state.counts["none"], *ctx.state.lines]
 
     @action(read_only=True)
     async def take(self, ctx: ReadContext[Log]) -> str:
-        """Changes the state, as it thinks."""
+        """Tries to change the state."""
         return ctx.state.lines.pop()
 
 
@@ -203,7 +203,7 @@ async def a_task_that_outlives_its_turn_reads_a_copy_and_is_told_that_its_change
 
 @dataclass
 class Renamed:
-    """Its member was called `title` in version 1."""
+    """A state whose field was called `title` in version 1."""
 
     count: int = 0
     name: str = ""
@@ -232,7 +232,7 @@ async def a_renamed_member_is_not_left_behind_where_migrate_was_forgotten(
 
 @dataclass
 class Times:
-    """Points in time, and what came last."""
+    """A state with points in time and the most recent entries."""
 
     at: datetime | None = None
     either: datetime | str = ""
@@ -240,17 +240,17 @@ class Times:
 
 
 class Clock(JsonActor[Times]):
-    """Keeps what its wall shows."""
+    """Stores local times."""
 
     @action
     async def note(self, ctx: Context[Times], fold: int) -> None:
-        """A time that is there twice."""
+        """Stores a time in the repeated hour at the end of daylight saving time."""
         at = datetime(2026, 10, 25, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=fold)
         ctx.state.at = ctx.state.either = at
 
     @action
     async def bound(self, ctx: Context[Times]) -> None:
-        """Would lose its bound."""
+        """Stores a deque that would lose its maxlen."""
         ctx.state.last = deque([1], maxlen=3)
 
 

@@ -1,4 +1,4 @@
-"""What is easily written in another way: it does what was meant, or says at once what to write."""
+"""Tests that common mistakes either work as intended or fail early with advice."""
 
 from __future__ import annotations
 
@@ -119,13 +119,13 @@ def an_actor_that_could_never_work_is_refused_where_it_is_written(
 
 
 class Mood(enum.Enum):
-    """An enum that is no text."""
+    """An enum that is not a str."""
 
     GOOD = "good"
 
 
 class Moody(BaseModel):
-    """A model that has values in the place of enums, but not in its defaults."""
+    """A model that stores enum values instead of members, except in its defaults."""
 
     model_config = ConfigDict(use_enum_values=True)
 

@@ -83,7 +83,7 @@ async def a_host_drains_after_the_web_server_of_its_process() -> None:
 
 @pytest.fixture
 def delays(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """The longest delay that each backoff could have drawn. None of them is waited for."""
+    """Records the upper bound of each backoff delay, and skips the wait."""
     drawn: list[float] = []
     draw = Backoff.next
 
@@ -114,7 +114,7 @@ async def only_a_node_that_refuses_calls_gets_long_pauses(code: Code, delays: li
 
 
 class Noisy(JsonActor[list[str]]):
-    """Puts its caller's text wherever it can."""
+    """Writes its caller's text to the log in every possible way."""
 
     @action
     async def fail(self, ctx: Context[list[str]], text: str) -> None:
@@ -170,4 +170,4 @@ def a_variable_from_an_env_file_is_read_without_its_wrapping(
     assert access.addresses == ["localhost:1"]
     assert access.metadata() == (("authorization", "Bearer cb_1"),)
     host: Any = Host(Cart)
-    assert host._offer.labels == {"version": "v2"}
+    assert host._config.labels == {"version": "v2"}

@@ -53,7 +53,7 @@ class Scene:
         return self.queue.add(one, lambda after: self.sends.append(f"{one}<{after}".rstrip("<")))
 
     def sent(self, within: float = 0) -> str:
-        """The sends since the last time, as "b<a" for b after a."""
+        """Returns the sends since the last check. "b<a" means that b was sent after a."""
         end = self.now + within
         while self.timer is not None and self.timer[0] <= end:
             self.now, task = self.timer

@@ -1,4 +1,4 @@
-"""The test kit plays what the command line recorded at a real node."""
+"""Tests that the test kit replays turns that the CLI recorded on a real node."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Till(JsonActor[State]):
     @action()
     async def sell(self, ctx: Context[State], price: int) -> None:
         ctx.state = {"lines": [{"price": price + self.changed}], "key": f"{ctx.self.key}\u2028é"}
-        if self.changed:  # which is no difference
+        if self.changed:  # does not count as a difference
             ctx.state = dict(reversed(ctx.state.items()))
 
     @action(read_only=True)
@@ -58,7 +58,7 @@ class Changed(Till):
 
 @pytest.fixture(scope="module")
 def recording(server: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One turn of each action of a round: nobody knows with which the recorder begins."""
+    """Returns one recorded turn per action. The recording may start with any of them."""
     file = tmp_path_factory.mktemp("play") / "till.jsonl"
     limits = ("--count", str(len(ROUND)), "--rate", "1000", "--for", "10m", "--value-bytes", "200")
     command = ("--server", server, "trace", "Till", "--record", str(file), *limits)

@@ -1,4 +1,4 @@
-"""The SDK in the processes of others: forks, signals, proxies."""
+"""Tests for forks, signals and proxies in the application's process."""
 
 from __future__ import annotations
 

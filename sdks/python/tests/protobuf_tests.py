@@ -146,12 +146,12 @@ def all_generated_code_runs_on_protobuf(version: str, generated: Path, tmp_path:
     environment = tmp_path / "venv"
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", environment], check=True)
     python = environment / "bin" / "python"
-    # This environment's pip serves them all: installing one into each takes the longest.
+    # Use this environment's pip for all, because installing pip into each is the slowest step.
     pip = [sys.executable, "-m", "pip", "--python", str(python), "install", "--quiet"]
     pip.append("--disable-pip-version-check")
     variables = {**os.environ}
-    if version == "<8":  # once as users install it, which shows what the package leaves out
-        # From a copy: setuptools builds in the folder, where others may install from meanwhile.
+    if version == "<8":  # a regular install, to detect files missing from the package
+        # Install from a copy, because setuptools builds in place and other installs may be running.
         copy = tmp_path / "sdk"
         made = shutil.ignore_patterns("*.egg-info", "__pycache__")
         shutil.copytree(SDK / "src", copy / "src", ignore=made)

@@ -16,7 +16,7 @@ from callboard.testing import TestKit
 
 
 def meet(place: Path) -> int:
-    """A job that ends only when a second process has begun it too. Answers who ran it."""
+    """Blocks until a second process has started the same job, and returns the process id."""
     (place / str(os.getpid())).touch()
     deadline = time.monotonic() + 120
     while len(list(place.iterdir())) < 2:

@@ -17,14 +17,14 @@ from callboard import Actor, Client, Host
 T = TypeVar("T")
 
 ROOT = Path(__file__).parents[3]
-#: Many times what anything here takes on a busy machine.
+#: A generous timeout in seconds, even for a busy machine.
 TIMEOUT = 120
 POLL = 0.02
 
 
 @functools.cache
 def binary() -> Path:
-    """The command line; built if it is not there."""
+    """Returns the path of the CLI, building it if necessary."""
     given = os.environ.get("CALLBOARD")
     if given:
         return Path(given)
@@ -34,7 +34,7 @@ def binary() -> Path:
 
 @contextmanager
 def callboard(*arguments: str, stdout: int = subprocess.PIPE) -> Iterator[subprocess.Popen[bytes]]:
-    """The command line, which is ended with the block."""
+    """Runs the CLI, and terminates it when the block exits."""
     environment = {name: one for name, one in os.environ.items() if not name.startswith("OTEL_")}
     command = [str(binary()), "-q", "-o", "jsonl", *arguments]
     with subprocess.Popen(command, stdout=stdout, env=environment) as running:
@@ -46,7 +46,7 @@ def callboard(*arguments: str, stdout: int = subprocess.PIPE) -> Iterator[subpro
 
 @contextmanager
 def real_node() -> Iterator[str]:
-    """The address of a node."""
+    """Starts a node and yields its address."""
     with callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0") as node:
         assert node.stdout
         yield json.loads(node.stdout.readline())["address"]
@@ -54,7 +54,7 @@ def real_node() -> Iterator[str]:
 
 @asynccontextmanager
 async def served(server: str, *actors: type[Actor[Any, Any]]) -> AsyncIterator[Client]:
-    """A client of a node, while a host runs these actors there."""
+    """Runs a host with these actors, and yields a client."""
     async with Host(*actors, server=server, version="v7") as host:
         await host.ready()
         async with Client(server, timeout=TIMEOUT) as client:
@@ -62,7 +62,9 @@ async def served(server: str, *actors: type[Actor[Any, Any]]) -> AsyncIterator[C
 
 
 async def until(ask: Callable[[], Awaitable[T]], wanted: Callable[[T], bool]) -> T:
-    """Asks until the answer is as wanted: a node counts a turn beside answering it, not before."""
+    """Polls until the result is as wanted, because a node may update its counters after
+    it replies.
+    """
     while True:
         answer = await ask()
         if wanted(answer):

@@ -1,4 +1,4 @@
-"""Which nodes a host serves, and under which of their addresses."""
+"""Tests for the choice of nodes and addresses that a host connects to."""
 
 from __future__ import annotations
 

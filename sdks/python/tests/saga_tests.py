@@ -1,4 +1,4 @@
-"""Sagas: every step done or taken back, whatever fails and whenever it crashes."""
+"""Tests that a saga completes or compensates every step, under any failure or crash."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Count:
 
 
 class Counter(JsonActor[Count]):
-    """What the steps change."""
+    """The actor that the steps change."""
 
     state_type = Count
 
@@ -53,10 +53,10 @@ class Counter(JsonActor[Count]):
 
 @dataclass
 class Work:
-    """What the saga works on."""
+    """The saga's data."""
 
     amount: int = 2
-    #: What goes wrong, by "STEP" or "STEP/undo": "refuse", or a number of bugs.
+    #: The injected failures, by "STEP" or "STEP/undo": "refuse", or a number of crashes.
     wrong: dict[str, Any] = field(default_factory=dict)
     seen: list[str] = field(default_factory=list)
 
@@ -69,7 +69,7 @@ class Order:
     spoiled: int = 0
 
 
-#: How often each part failed on purpose; outside of all state, as a bug would be.
+#: The number of injected failures so far. It is kept outside the state, so it is not rolled back.
 FAILURES: dict[str, int] = {}
 
 Do = Callable[[Context[Order], Work], Awaitable[None]]
@@ -160,7 +160,7 @@ def _progress(kit: TestKit[Order, Any]) -> Progress:
     return kit.state.saga
 
 
-#: What goes wrong, and how it ends: the status, and the steps whose changes are taken back.
+#: Each case has the injected failures, the final status and the compensated steps.
 STORIES: dict[str, tuple[dict[str, Any], str, int]] = {
     "all goes well": ({}, "done", 0),
     "a refusal at the first step": ({"one": "refuse"}, "compensated", 0),
@@ -250,8 +250,8 @@ async def what_a_failed_try_did_to_state_tags_and_data_is_undone() -> None:
     assert kit.state.spoiled == 3 and _progress(kit).data["seen"] == list(STEPS)
     kit = _kit()
     await _play(kit, {"two": "refuse"})
-    assert set(kit.tags) == {"one", "one/undo"}  # what the refused step set is gone
-    # What a step told is told once; what a failed one told, never.
+    assert set(kit.tags) == {"one", "one/undo"}  # the rejected step's changes were discarded
+    # A successful step's tell is delivered once, and a failed step's tell never.
     assert sum(effect.target.key == "log" for effect in kit.effects) == 2
     error = _progress(kit).error
     assert error is not None and (error.step, error.reason) == ("two", "ODD")
@@ -292,7 +292,7 @@ async def a_refused_compensation_is_tried_under_a_new_id() -> None:
 
 
 class Bank(JsonActor[Count]):
-    """Asks a service outside, which knows payments by their keys, and then crashes on purpose."""
+    """Calls an external service that deduplicates payments by key, and then crashes on purpose."""
 
     paid: set[str] = set()
     crashes = 0
@@ -313,7 +313,7 @@ class Bank(JsonActor[Count]):
 
     @action
     async def refund(self, ctx: Context[Count]) -> None:
-        """Takes back what was paid, if anything."""
+        """Refunds the payment, if there was one."""
         Bank.paid.clear()
 
 
@@ -425,7 +425,7 @@ async def a_turn_that_vanished_is_noticed_by_the_watch() -> None:
     kit = _kit()
     kit.inject(_at_turn(2, "crashed-host"))
     await kit.call("start", Work())
-    # The first watch knows of the first turn only, and looks again a minute later.
+    # The first watchdog call refers to the first turn, so it checks again a minute later.
     await kit.clock.advance(119)
     assert (_progress(kit).status, _progress(kit).turn) == ("running", 2)
     await kit.clock.advance(1)

@@ -20,7 +20,7 @@ from generated.actors_rpc import Plain, Scratch
 async def served(
     may_fail: asyncio.Event | None = None,
 ) -> AsyncIterator[tuple[ServiceClient, asyncio.Event]]:
-    """A client of a server, and the event that one of its streams is over."""
+    """Yields a client, and an event that is set when one of the server's streams ends."""
     over = asyncio.Event()
 
     async def write(request: Request, context: Any) -> Reply:

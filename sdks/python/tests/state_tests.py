@@ -1,4 +1,6 @@
-"""What a turn commits can be read again, as it was, also by the next version of its actor."""
+"""Tests that a committed state is read back unchanged, including by the next version of
+its actor.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +69,7 @@ class Visit(TypedDict, total=False):
 
 
 class Account(BaseModel):
-    """Everything that makes Pydantic write what it cannot read."""
+    """A model with the features whose default Pydantic output cannot be read back."""
 
     model_config = ConfigDict(strict=True, extra="forbid")
 
@@ -130,7 +132,7 @@ _FULL = Everything(
 
 
 class Keeper(JsonActor[Everything]):
-    """Keeps what it is given."""
+    """Stores its argument."""
 
     @action
     async def keep(self, ctx: Context[Everything], name: str) -> None:
@@ -139,7 +141,7 @@ class Keeper(JsonActor[Everything]):
 
     @action
     async def break_(self, ctx: Context[Everything], how: int) -> None:
-        """Puts something into the state that would not come back."""
+        """Stores a value that would not survive a round trip."""
         _BROKEN[how][1](ctx.state)
 
 
@@ -275,7 +277,7 @@ async def an_initial_state_that_an_action_answered_from_is_the_state_from_then_o
 
 @dataclass
 class OldItem:
-    """What the old version knows of an item."""
+    """The old version of an item."""
 
     sku: str
     count: int = 1
@@ -283,7 +285,7 @@ class OldItem:
 
 @dataclass
 class OldOrder:
-    """What the old version knows of an order."""
+    """The old version of an order."""
 
     items: list[OldItem] = field(default_factory=list)
     paid: int = 0
@@ -294,7 +296,7 @@ class Order(JsonActor[OldOrder]):
 
     @action
     async def pay(self, ctx: Context[OldOrder], amount: int) -> int:
-        """Changes a member in place."""
+        """Changes a field in place."""
         ctx.state.paid += amount
         return ctx.state.paid
 
@@ -306,7 +308,7 @@ class Order(JsonActor[OldOrder]):
 
     @action
     async def clear(self, ctx: Context[OldOrder]) -> None:
-        """Puts another thing in the place of the first."""
+        """Replaces the first item with a different one."""
         ctx.state.items = [OldItem("new")]
 
     @action
@@ -339,7 +341,7 @@ async def what_an_old_version_does_not_know_survives_its_turns() -> None:
 
 @dataclass
 class OldLine:
-    """What the old version knows of a line."""
+    """The old version of a line."""
 
     sku: str
     size: str
@@ -347,7 +349,7 @@ class OldLine:
 
 @dataclass
 class OldCart:
-    """What the old version knows of a cart."""
+    """The old version of a cart's state."""
 
     lines: list[OldLine]
     card: str = ""
@@ -361,7 +363,7 @@ class Cart(JsonActor[OldCart]):
 
     @action
     async def exchange(self, ctx: Context[OldCart], out: str) -> None:
-        """Puts another line in the place of one."""
+        """Replaces a line with a different one."""
         lines = [one for one in ctx.state.lines if one.size != out]
         ctx.state.lines = [*lines, OldLine("shirt", "XL")]
 

@@ -1,4 +1,4 @@
-"""Who is blamed when a call is refused: the caller for its own argument, else the action."""
+"""Tests that a rejected call is blamed on the caller only if its own argument was invalid."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What turns set going, in the test kit: effects, messages, the actor that answers, timers."""
+"""Tests for side effects in the test kit: tells, broadcasts, pipes, forwards and timers."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ from callboard.testing import Effect, NextCall, TestKit
 
 @dataclass
 class Log:
-    """What an actor heard."""
+    """The values that an actor has received."""
 
     lines: list[str] = field(default_factory=list)
 
 
 class Audit(JsonActor[Log]):
-    """Remembers what it is told."""
+    """Records the values that it receives."""
 
     state_type = Log
 
@@ -54,7 +54,7 @@ class Audit(JsonActor[Log]):
 
 
 class Teller(JsonActor[Log], channels=["news", Channel("all", "hear_all", Deliver.EVERY)]):
-    """Sets going what its argument asks for."""
+    """Triggers the side effects that its argument specifies."""
 
     state_type = Log
 
@@ -66,30 +66,30 @@ class Teller(JsonActor[Log], channels=["news", Channel("all", "hear_all", Delive
 
     @action()
     async def tell_later(self, ctx: Context[Log], seconds: float) -> None:
-        """Tells it after a while."""
+        """Sends a delayed tell."""
         ctx.tell(ctx.ref("Audit", "a").call("note", f"after {seconds}"), delay=seconds)
 
     @action()
     async def tell_and_fail(self, ctx: Context[Log]) -> None:
-        """Tells, says, and fails."""
+        """Sends a tell and a broadcast, and then fails."""
         ctx.tell(ctx.ref("Audit", "a").call("note", "lost"))
         ctx.broadcast("news", "lost")
         raise ActorError(Code.ABORTED, "ON_PURPOSE")
 
     @action()
     async def say(self, ctx: Context[Log], line: str) -> None:
-        """Says it to everybody who listens."""
+        """Publishes the argument to a channel."""
         ctx.broadcast("news", line, metadata={"tone": "loud"})
         ctx.broadcast("all", line)
 
     @action()
     async def receive(self, ctx: Context[Log], line: str) -> None:
-        """Hears the news."""
+        """Receives the news."""
         ctx.state.lines.append(f"{ctx.metadata['callboard-channel']}: {line}")
 
     @action()
     async def hear_all(self, ctx: Context[Log], line: str) -> None:
-        """Hears what all hear."""
+        """Receives the messages that go to every actor."""
         ctx.state.lines.append(f"{ctx.metadata['callboard-channel']}: {line}")
 
     @action()
@@ -100,7 +100,7 @@ class Teller(JsonActor[Log], channels=["news", Channel("all", "hear_all", Delive
 
     @action()
     async def forward(self, ctx: Context[Log], line: str) -> Any:
-        """Hands its own argument on."""
+        """Forwards its own argument."""
         return ctx.forward(ctx.ref("Audit", "a").action("note"))
 
     @action()
@@ -116,7 +116,7 @@ class Teller(JsonActor[Log], channels=["news", Channel("all", "hear_all", Delive
 
     @action()
     async def both(self, ctx: Context[Log]) -> None:
-        """Asks for what cannot be."""
+        """Requests an invalid side effect."""
         ctx.tell(ctx.ref("Audit", "a").call("note", "x"), delay=1, at=ctx.now())
 
 
@@ -192,7 +192,7 @@ async def the_actor_of_a_named_type_hears_before_it_was_ever_called() -> None:
 
         @action()
         async def hear(self, ctx: Context[Log], line: str) -> None:
-            """Hears the news."""
+            """Receives the news."""
             ctx.state.lines.append(line)
 
     kit = TestKit(Journal)
@@ -245,7 +245,7 @@ class Ticker(JsonActor[Log]):
 
     @action()
     async def start(self, ctx: Context[Log]) -> None:
-        """Comes to life."""
+        """Runs at activation."""
 
     @timer(every=7)
     async def slow(self, ctx: Context[Log]) -> None:
@@ -269,7 +269,7 @@ async def timers_fire_in_order_while_the_actor_is_in_memory() -> None:
     await kit.clock.advance(timedelta(hours=1))
     assert not kit.active
     ticks = len(kit.state.lines)
-    assert 26 <= ticks <= 29  # a minute's worth: timers keep nobody in memory
+    assert 26 <= ticks <= 29  # one minute of ticks: timers do not keep an actor in memory
     await kit.call("start")
     await kit.clock.advance(3)
     assert len(kit.state.lines) == ticks + 1

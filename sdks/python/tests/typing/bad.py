@@ -57,7 +57,7 @@ class Wrong(IncrementorActor):
 
 
 class Misled(IncrementorActor):
-    """Leaves answers to those who cannot give them."""
+    """Forwards and pipes to actions of the wrong type."""
 
     async def init(self, ctx: IncrementorCtx, request: InitRequest) -> InitResponse:
         ctx.tell(AddRequest(amount=1))

@@ -87,7 +87,7 @@ class Relay(
     channels=["news", Channel("alerts", "cast", Deliver.EVERY)],
     history=History(revisions=10, age=timedelta(days=1)),
 ):
-    """Leaves answers to others, in the two ways to write that down."""
+    """Delegates its replies, using both supported annotations."""
 
     async def init(self, ctx: IncrementorCtx, request: InitRequest) -> InitResponse:
         ctx.deactivate()
@@ -124,7 +124,7 @@ class Note:
 
 
 class Notes(JsonActor[Note]):
-    """A JSON actor that needs something to work with."""
+    """A JSON actor with an injected dependency."""
 
     state_type = Note
 
