@@ -107,6 +107,11 @@ impl RoutedCall {
         Ok(Self { actor_type, key, key_hash, shard, call })
     }
 
+    /// Returns the type id and the shard number of the call's target.
+    pub(crate) fn shard_key(&self) -> Place {
+        (self.actor_type.view.id, self.shard)
+    }
+
     /// Sends the call to another instance of its pool, because its own one has no room. False if there is none, or if it
     /// was moved before.
     pub(crate) fn move_seat(&mut self, node: NodeId) -> bool {

@@ -1,211 +1,137 @@
-//! Accepted calls that wait in the store, because there is no room for them in memory.
+//! Accepted calls that wait in the store because there is no memory for them.
 //!
-//! The row is all that an accepted call needs. While the memory is fuller than it should be, newly accepted calls leave it
-//! as soon as their rows are durable; those of an earlier life are found by their places, and not read before there is
-//! room. Of an actor that has calls there, others wait until these have been read: the order in which they came is kept.
+//! An accepted call needs only its inbox row. Under memory pressure, a newly accepted call leaves memory as soon as its row is
+//! durable. The rows that a previous owner left behind are likewise read only when there is capacity. To preserve the order of
+//! arrival, new calls to an actor wait until its backlog has been read.
 
 mod rows;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use callboard_statestore::InboxRow;
-use callboard_types::{CallError, Epoch, ErrorKind, limits, shard::key_hash};
+use callboard_types::{Epoch, limits, shard::key_hash};
 
-use rows::Page;
-pub(super) use rows::{Backlog, Row};
-
-use super::{Worker, shutting_down, types::ShardState};
+use super::{context::Context, table::Entry};
 use crate::{
     activation::outcome::id_hash,
-    call::ReplyTo,
     catalog::Place,
     store::{InboxRead, ReadJob},
-    workers::{RoutedCall, Slot},
+    workers::{RoutedCall, StoredCall},
 };
+use rows::{Page, Row, ShardBacklog};
 
-/// The shards of a worker that have calls in the store only.
+/// The backlogs of a worker's shards.
 #[derive(Debug, Default)]
-pub(super) struct Backlogs {
-    places: BTreeSet<Place>,
-    /// Where the next round begins, so that no shard is always the last.
+pub(super) struct Backlog {
+    shards: BTreeMap<Place, ShardBacklog>,
+    /// The shard that is read first next time, so that no shard is always last.
     cursor: Place,
-    /// About how many bytes are being read.
-    reading: u64,
+    /// The approximate size of the reads in flight.
+    bytes_in_flight: u64,
 }
 
-impl Worker {
-    /// Keeps a call that must not overtake those of its actor that are in the store. Gives others back.
+impl Backlog {
+    /// Returns true if the call must wait so that it does not overtake its actor's backlog.
     ///
-    /// An accepted call goes on, and follows them there; unless it may be one of them.
-    pub(super) fn wait_for_backlog(&mut self, routed: RoutedCall) -> Option<RoutedCall> {
-        if self.backlogs.places.is_empty() {
-            return Some(routed);
-        }
-        let place = (routed.actor_type.view.id, routed.shard);
-        let Some(shard) = self.shard_mut(place) else { return Some(routed) };
-        if shard.backlog.of(routed.key_hash) == 0 {
-            return Some(routed);
-        }
+    /// A new accepted call need not wait, because it joins the backlog. It waits only if it could be a retry of a call
+    /// that is already there.
+    pub(super) fn blocks(&self, routed: &RoutedCall) -> bool {
+        let backlog = self.shards.get(&routed.shard_key());
+        let Some(backlog) = backlog.filter(|it| it.of(routed.key_hash) > 0) else { return false };
         let call = &routed.call;
-        let follows = call.asynchronous && !call.delivery && !call.action.starts_with('$');
-        if follows && shard.backlog.is_new(routed.key_hash, id_hash(&call.request_id)) {
-            return Some(routed);
+        let joins = call.asynchronous && !call.delivery && !call.action.starts_with('$');
+        !(joins && backlog.is_new(routed.key_hash, id_hash(&call.request_id)))
+    }
+
+    /// Returns the number of calls in one actor's backlog.
+    pub(super) fn of_actor(&self, shard: Place, key: &str) -> usize {
+        self.shards.get(&shard).map_or(0, |backlog| backlog.of(key_hash(key)))
+    }
+
+    /// Returns the number of calls in the backlogs of one type.
+    pub(super) fn of_type(&self, type_id: u32) -> usize {
+        self.shards.range((type_id, 0)..=(type_id, u32::MAX)).map(|(_, it)| it.len()).sum()
+    }
+
+    /// Returns the number of calls in all backlogs.
+    pub(super) fn len(&self) -> usize {
+        self.shards.values().map(ShardBacklog::len).sum()
+    }
+
+    /// Adds a call whose row is durable and which has left memory.
+    pub(super) fn add(&mut self, actor: &Entry, sequence: u64, id_hash: u64, bytes: u64) {
+        let row = Row { key_hash: key_hash(&actor.key), id_hash: Some(id_hash), bytes };
+        self.shards.entry(actor.shard_key()).or_default().add(sequence, row);
+    }
+
+    /// Adds the calls that were found when a shard was claimed.
+    pub(super) fn add_stored(&mut self, shard: Place, calls: Vec<StoredCall>) {
+        for StoredCall { sequence, key_hash, bytes } in calls {
+            let row = Row { key_hash, id_hash: None, bytes };
+            self.shards.entry(shard).or_default().add(sequence, row);
         }
-        self.park(routed);
-        None
     }
 
-    /// How many calls of an actor are in the store only.
-    pub(super) fn behind(&self, place: Place, key_hash: u64) -> usize {
-        let slot_type = self.types.get(place.0 as usize).and_then(Option::as_ref);
-        let shard = slot_type.and_then(|slot| slot.shards.get(place.1 as usize));
-        shard.map_or(0, |shard| shard.backlog.of(key_hash))
+    /// Forgets a shard whose epoch has ended.
+    pub(super) fn forget(&mut self, shard: Place) {
+        self.shards.remove(&shard);
     }
 
-    /// The same for an activation.
-    pub(super) fn behind_of(&self, slot: Slot) -> usize {
-        let entry = self.table.get(slot).filter(|_| !self.backlogs.places.is_empty());
-        entry.map_or(0, |entry| self.behind((entry.type_id, entry.shard), key_hash(&entry.key)))
-    }
-
-    /// The row of an accepted call is durable, and the call has left the memory.
-    pub(super) fn leave_in_store(&mut self, slot: Slot, sequence: u64, id_hash: u64, bytes: u64) {
-        let Some(entry) = self.table.get(slot) else { return };
-        let key_hash = key_hash(&entry.key);
-        let place = (entry.type_id, entry.shard);
-        if let Some(shard) = self.shard_mut(place) {
-            shard.backlog.add(sequence, Row { key_hash, id_hash: Some(id_hash), bytes });
-            self.backlogs.places.insert(place);
-        }
-    }
-
-    /// A shard was claimed: its accepted calls are read from now on.
-    pub(super) fn open_backlog(&mut self, place: Place, rows: Vec<(u64, Row)>) {
-        if rows.is_empty() {
+    /// Requests as many calls from the store as the memory budget allows.
+    ///
+    /// When the budget is used up, `trickle` still reads one call of each shard that has a host, within a separate limit.
+    /// The calls that fill the memory might otherwise block the backlog forever. A draining node reads only the shards for
+    /// which `has_waiting_calls` returns true.
+    pub(super) fn read(
+        &mut self,
+        cx: &mut Context,
+        trickle: bool,
+        has_waiting_calls: impl Fn(Place) -> bool,
+    ) {
+        if self.shards.is_empty() {
             return;
         }
-        if let Some(shard) = self.shard_mut(place) {
-            rows.into_iter().for_each(|(sequence, row)| shard.backlog.add(sequence, row));
-            self.backlogs.places.insert(place);
-        }
-    }
-
-    /// Reads accepted calls as far as there is room. If there is none, `trickle` reads one of each shard that has a host
-    /// all the same, within a limit of its own: what fills the memory may be waiting for ever.
-    pub(super) fn read_backlogs(&mut self, trickle: bool) {
-        if self.backlogs.places.is_empty() {
-            return;
-        }
-        let from = self.backlogs.cursor;
-        let later = self.backlogs.places.range(from..);
-        let places: Vec<Place> = later.chain(self.backlogs.places.range(..from)).copied().collect();
-        for place in places {
-            let room =
-                self.budget.below(limits::MEMORY_STORES_PERCENT) / self.workers.count() as u64;
-            let room = room.saturating_sub(self.backlogs.reading);
-            let last_room = self.budget.below(limits::MEMORY_TRICKLES_PERCENT);
-            if room == 0 && (!trickle || last_room <= self.backlogs.reading) {
-                self.backlogs.cursor = place;
+        self.shards.retain(|_, backlog| backlog.len() > 0);
+        let in_turn = self.shards.range(self.cursor..).chain(self.shards.range(..self.cursor));
+        for shard in in_turn.map(|(shard, _)| *shard).collect::<Vec<_>>() {
+            let free = cx.budget.below(limits::MEMORY_STORES_PERCENT);
+            let share = free / cx.shards.workers.count() as u64;
+            let capacity = share.saturating_sub(self.bytes_in_flight);
+            let reserve = cx.budget.below(limits::MEMORY_TRICKLES_PERCENT);
+            if capacity == 0 && (!trickle || reserve <= self.bytes_in_flight) {
+                self.cursor = shard;
                 return;
             }
-            let slot_type = self.types.get(place.0 as usize).and_then(Option::as_ref);
-            if room == 0 && slot_type.is_none_or(|slot_type| slot_type.offers.is_empty()) {
-                // Nobody could run them.
+            let cannot_run = capacity == 0 && !cx.shards.has_host(shard.0);
+            if cannot_run || (cx.round.draining && !has_waiting_calls(shard)) {
                 continue;
             }
-            // A node that stops reads on only for those who wait.
-            let stops = self.refusing && !self.waiting.contains_key(&place);
-            let Some(shard) = self.shard_mut(place).filter(|shard| shard.backlog.len() > 0) else {
-                self.backlogs.places.remove(&place);
-                continue;
-            };
-            if shard.state != ShardState::Held || shard.moving || stops {
-                continue;
+            if let Some(state) = cx.shards.get(shard).filter(|state| state.is_settled())
+                && let Some(id) = cx.shards.id(shard)
+                && let Some(backlog) = self.shards.get_mut(&shard)
+                && let Some(Page { after, limit, bytes }) = backlog.next_page(capacity)
+            {
+                self.bytes_in_flight += bytes;
+                let epoch = state.epoch;
+                let read = InboxRead { place: shard, shard: id, epoch, after, limit, bytes };
+                cx.out.read(ReadJob::Inbox(read));
             }
-            let epoch = shard.epoch;
-            let Some(page) = shard.backlog.next_page(room) else { continue };
-            let Some(shard) = self.shard_id(place) else { continue };
-            self.backlogs.reading += page.bytes;
-            let Page { after, limit, bytes } = page;
-            let read = InboxRead { place, shard, epoch, after, limit, bytes };
-            self.outbox.read(ReadJob::Inbox(read));
         }
     }
 
-    /// Puts accepted calls back into their actors' mailboxes, before any call that waits for them.
-    pub(super) fn on_inbox_read(
+    /// Removes a page that was read from the backlog, and returns the calls to replay. Returns `None` if the page was
+    /// requested in an earlier epoch.
+    pub(super) fn on_page(
         &mut self,
-        place: Place,
-        epoch: Epoch,
+        cx: &Context,
+        (shard, epoch): (Place, Epoch),
         (limit, bytes): (usize, u64),
         rows: Vec<InboxRow>,
-    ) {
-        self.backlogs.reading = self.backlogs.reading.saturating_sub(bytes);
-        let Some(shard) = self.shard_mut(place).filter(|shard| shard.epoch == epoch) else {
-            return;
-        };
-        let rows = shard.backlog.take(limit, rows);
-        if shard.state == ShardState::Held && !shard.moving {
-            // Otherwise they are found again with the next claim, here or elsewhere.
-            self.replay(place.0, place.1, rows);
-        }
-        self.readmit_waiting(place);
-        self.read_backlogs(false);
-    }
-
-    /// The node stops: callers who wait for accepted calls of their actors may try again elsewhere.
-    pub(super) fn let_waiting_callers_go(&mut self) {
-        let types = &self.types;
-        let is_held = |place: &Place| {
-            let slot = types.get(place.0 as usize).and_then(Option::as_ref);
-            let shard = slot.and_then(|slot| slot.shards.get(place.1 as usize));
-            shard.is_some_and(|shard| shard.state == ShardState::Held)
-        };
-        // A refusal would be the outcome of the turn that calls.
-        let may_go =
-            |to: &ReplyTo| !matches!(to, ReplyTo::Turn { .. } | ReplyTo::Nobody | ReplyTo::Walk(_));
-        let mut left = Vec::new();
-        for (_, waiting) in self.waiting.iter_mut().filter(|(place, _)| is_held(place)) {
-            left.extend(waiting.extract_if(.., |routed| may_go(&routed.call.reply_to)));
-        }
-        self.waiting.retain(|_, waiting| !waiting.is_empty());
-        self.held = self.held.saturating_sub(left.len());
-        for routed in left {
-            let error = routed.call.refused_for(shutting_down());
-            self.refuse(routed.call.reply_to, error);
-        }
-    }
-
-    /// How many accepted calls are in the store only.
-    pub(super) fn backlog_len(&self) -> usize {
-        let of = |place: &Place| {
-            let slot = self.types.get(place.0 as usize)?.as_ref()?;
-            Some(slot.shards.get(place.1 as usize)?.backlog.len())
-        };
-        self.backlogs.places.iter().filter_map(of).sum()
-    }
-
-    /// Why a call that waited for its shard, or for accepted calls of its actor, was not run in time.
-    pub(super) fn waited_too_long(&self, routed: &RoutedCall) -> CallError {
-        let type_id = routed.actor_type.view.id as usize;
-        let slot = self.types.get(type_id).and_then(Option::as_ref);
-        let shard = slot.and_then(|slot| slot.shards.get(routed.shard as usize));
-        if self.in_outage || self.outbox.store_is_down() {
-            return self.store_unavailable();
-        }
-        let (kind, text) = if shard.is_none_or(|shard| shard.state != ShardState::Held) {
-            (ErrorKind::DeadlineExceeded, "before the actor's shard was taken over")
-        } else if slot.is_some_and(|slot| slot.offers.is_empty()) {
-            (
-                ErrorKind::NoHost,
-                "while accepted calls of the actor waited for a host, and none is connected",
-            )
-        } else {
-            (
-                ErrorKind::DeadlineExceeded,
-                "while accepted calls of the actor waited for room in memory",
-            )
-        };
-        CallError::new(kind, format!("the deadline passed {text}; the call was not run. Retry it"))
+    ) -> Option<Vec<InboxRow>> {
+        self.bytes_in_flight = self.bytes_in_flight.saturating_sub(bytes);
+        let state = cx.shards.get(shard).filter(|state| state.epoch == epoch)?;
+        let rows = self.shards.get_mut(&shard).map(|backlog| backlog.take(limit, rows));
+        // If the shard is not settled, the next claim finds these calls again, here or on another node.
+        Some(rows.filter(|_| state.is_settled()).unwrap_or_default())
     }
 }

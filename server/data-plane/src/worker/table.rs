@@ -1,9 +1,20 @@
 //! The activations of one worker, found by type and key or by slot.
 
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use callboard_types::shard::key_hash;
 use hashbrown::HashTable;
 use slab::Slab;
 
-use crate::{activation::machine::Activation, workers::Slot};
+use crate::{
+    activation::machine::Activation,
+    call::Call,
+    catalog::{Place, TypeRuntime},
+    workers::{RoutedCall, Slot},
+};
 
 /// One activation with its name.
 #[derive(Debug)]
@@ -24,6 +35,24 @@ pub(super) struct Entry {
     pub queued: bool,
     /// The machine.
     pub activation: Activation,
+}
+
+impl Entry {
+    pub(super) fn shard_key(&self) -> Place {
+        (self.type_id, self.shard)
+    }
+
+    /// Addresses a call to this actor.
+    pub(super) fn routed(&self, actor_type: Arc<TypeRuntime>, call: Call) -> RoutedCall {
+        let (key, key_hash) = (self.key.to_string(), key_hash(&self.key));
+        RoutedCall { actor_type, key, key_hash, shard: self.shard, call }
+    }
+}
+
+/// Builds a turn id from a counter (32 bits), the activation's table index (24 bits) and the worker's number (8 bits). A
+/// result can then be routed to its activation without a lookup table.
+pub(super) fn turn_id(counter: u32, slot: Slot, worker: usize) -> u64 {
+    u64::from(counter) << 32 | u64::from(slot.index) << 8 | worker as u64
 }
 
 /// All activations of a worker.
@@ -102,9 +131,26 @@ impl Table {
         (entry.generation == slot.generation).then_some(entry)
     }
 
-    /// The slot at a place, whoever uses it now.
-    #[must_use]
-    pub(super) fn at_place(&self, index: u32) -> Option<Slot> {
+    /// Returns the activation at the table index in a turn id. It may be a later activation than the turn's own.
+    pub(super) fn slot_of_turn(&self, turn_id: u64) -> Option<Slot> {
+        self.at_index(u32::try_from(turn_id >> 8 & 0xff_ffff).expect("24 bits fit"))
+    }
+
+    /// Returns the activations of the given shards, in one pass over the table.
+    pub(super) fn slots_by_shard(&self, shards: &BTreeSet<Place>) -> HashMap<Place, Vec<Slot>> {
+        let mut found: HashMap<Place, Vec<Slot>> = HashMap::new();
+        if shards.is_empty() {
+            return found;
+        }
+        for (slot, (_, entry)) in self.slots().zip(&self.entries) {
+            if shards.contains(&entry.shard_key()) {
+                found.entry(entry.shard_key()).or_default().push(slot);
+            }
+        }
+        found
+    }
+
+    fn at_index(&self, index: u32) -> Option<Slot> {
         self.entries.contains(index as usize).then(|| self.slot_at(index))
     }
 
@@ -113,7 +159,7 @@ impl Table {
     pub(super) fn slots_from(&self, from: usize, places: usize) -> (Vec<Slot>, usize) {
         let end = from.saturating_add(places).min(self.entries.capacity());
         let at = (from..end).filter_map(|at| u32::try_from(at).ok());
-        let slots = at.filter_map(|at| self.at_place(at)).collect();
+        let slots = at.filter_map(|at| self.at_index(at)).collect();
         (slots, if end < self.entries.capacity() { end } else { 0 })
     }
 

@@ -21,8 +21,8 @@ use callboard_statestore::{
     memory::MemoryStore,
 };
 use callboard_types::{
-    Action, ActorId, ClusterView, Durability, Epoch, Kind, SessionId, ShardId, ShardOwner,
-    TypeDefinition, TypeView, shard::key_hash,
+    Action, ActorId, CallError, ClusterView, Durability, Epoch, ErrorKind, Kind, Millis, SessionId,
+    ShardId, ShardOwner, TypeDefinition, TypeView, limits, shard::key_hash,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -31,7 +31,7 @@ use super::*;
 use crate::{
     activation::machine::TurnEnd,
     budget::Budget,
-    call::{Metadata, Outcome, Payload, StreamAnswer, StreamSink},
+    call::{Call, Metadata, Outcome, Payload, ReplyTo, StreamAnswer, StreamSink},
     deliveries::broadcast::NobodyListens,
     forward::News,
     ports::{Directory, Hosting},
@@ -283,12 +283,10 @@ impl Stage {
     }
 
     fn round(&mut self, messages: Vec<Message>) {
-        self.worker.now = self.now;
-        self.worker.look_at_lease();
+        self.worker.begin_round(self.now);
         for message in messages {
             self.worker.on_message(message);
         }
-        self.worker.run_timers();
         self.worker.end_round();
     }
 

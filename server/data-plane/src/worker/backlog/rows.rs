@@ -11,7 +11,7 @@ const PAGE_BYTES: u64 = 4 * 1_024 * 1_024;
 
 /// The accepted calls of a shard that wait in the store until there is room for them, in the order in which they came.
 #[derive(Debug, Default)]
-pub(in crate::worker) struct Backlog {
+pub(super) struct ShardBacklog {
     rows: BTreeMap<u64, Row>,
     /// What each actor has among them, by the hash of its key.
     actors: HashMap<u64, Count>,
@@ -23,13 +23,13 @@ pub(in crate::worker) struct Backlog {
 
 /// An accepted call in the store.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::worker) struct Row {
+pub(super) struct Row {
     /// The hash of its actor's key.
-    pub(in crate::worker) key_hash: u64,
+    pub(super) key_hash: u64,
     /// The hash of its request id, if that is known: those of an earlier life are not.
-    pub(in crate::worker) id_hash: Option<u64>,
+    pub(super) id_hash: Option<u64>,
     /// Its size.
-    pub(in crate::worker) bytes: u64,
+    pub(super) bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -40,18 +40,18 @@ struct Count {
 
 /// What to read next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::worker) struct Page {
+pub(super) struct Page {
     /// Rows above this place.
-    pub(in crate::worker) after: u64,
+    pub(super) after: u64,
     /// At most so many.
-    pub(in crate::worker) limit: usize,
+    pub(super) limit: usize,
     /// About how many bytes they have.
-    pub(in crate::worker) bytes: u64,
+    pub(super) bytes: u64,
 }
 
-impl Backlog {
+impl ShardBacklog {
     /// Adds a call that is in the store and not in memory.
-    pub(in crate::worker) fn add(&mut self, sequence: u64, row: Row) {
+    pub(super) fn add(&mut self, sequence: u64, row: Row) {
         if self.rows.insert(sequence, row).is_some() {
             return;
         }
@@ -64,23 +64,23 @@ impl Backlog {
     }
 
     /// How many calls of an actor are here.
-    pub(in crate::worker) fn of(&self, key_hash: u64) -> usize {
+    pub(super) fn of(&self, key_hash: u64) -> usize {
         self.actors.get(&key_hash).map_or(0, |count| count.rows)
     }
 
     /// True if a call with this request id is surely not among those of its actor.
-    pub(in crate::worker) fn is_new(&self, key_hash: u64, id_hash: u64) -> bool {
+    pub(super) fn is_new(&self, key_hash: u64, id_hash: u64) -> bool {
         let nameless = self.actors.get(&key_hash).map_or(0, |count| count.nameless);
         nameless == 0 && !self.ids.contains(&(key_hash, id_hash))
     }
 
     /// How many calls are here.
-    pub(in crate::worker) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.rows.len()
     }
 
     /// The next page for so much room, and at least one call. `None` if there is nothing to read, or a page is under way.
-    pub(in crate::worker) fn next_page(&mut self, room: u64) -> Option<Page> {
+    pub(super) fn next_page(&mut self, room: u64) -> Option<Page> {
         let first = *self.rows.first_key_value()?.0;
         if self.reading.is_some() {
             return None;
@@ -99,7 +99,7 @@ impl Backlog {
 
     /// Takes what was read out of the backlog and gives back what was in it: the others are in memory already. What should
     /// have been there and was not has been answered.
-    pub(in crate::worker) fn take(&mut self, limit: usize, found: Vec<InboxRow>) -> Vec<InboxRow> {
+    pub(super) fn take(&mut self, limit: usize, found: Vec<InboxRow>) -> Vec<InboxRow> {
         let Some(until) = self.reading.take() else { return Vec::new() };
         let last = found.last().filter(|_| found.len() >= limit).map(|row| row.sequence);
         let until = last.map_or(until, |last| last.min(until));
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn calls_are_read_in_their_order_as_far_as_there_is_room_and_one_in_any_case() {
-        let mut backlog = Backlog::default();
+        let mut backlog = ShardBacklog::default();
         (5..10).for_each(|at| backlog.add(at, row(1, Some(at), 100)));
         assert_eq!(backlog.next_page(250), Some(Page { after: 4, limit: 2, bytes: 200 }));
         assert_eq!(backlog.next_page(250), None, "one page at a time");
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn what_is_in_memory_is_not_taken_twice_and_what_was_answered_is_forgotten() {
-        let mut backlog = Backlog::default();
+        let mut backlog = ShardBacklog::default();
         [3, 5, 6].into_iter().for_each(|at| backlog.add(at, row(at, None, 1)));
         assert_eq!(backlog.next_page(100).map(|page| page.limit), Some(3));
         // 4 is in memory, 5 was answered, and 6 did not fit into the page.
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_repetition_is_told_from_a_new_call_unless_ids_are_not_known() {
-        let mut backlog = Backlog::default();
+        let mut backlog = ShardBacklog::default();
         backlog.add(1, row(7, Some(70), 1));
         assert!(backlog.is_new(7, 71) && !backlog.is_new(7, 70));
         backlog.add(2, row(7, None, 1));

@@ -36,7 +36,7 @@ async fn a_backlog_ends_at_its_share_of_the_memory_and_a_node_with_less_memory_w
     let mut stage = Stage::over(Arc::clone(&doors), memory(), counter(Durability::Durable));
     let states = memory() / 100 * limits::MEMORY_STORES_PERCENT;
     let states = vec![0; usize::try_from(states).expect("small")];
-    let _states = stage.worker.budget.hold(Part::States, states.into());
+    let _states = stage.worker.executor.cx.budget.hold(Part::States, states.into());
     stage.agree(ShardOwner::new(ME, Epoch(1)));
     let accepted = accepted_until_refused(&mut stage).await;
     assert_eq!(accepted.len(), ROOM);
@@ -47,7 +47,7 @@ async fn a_backlog_ends_at_its_share_of_the_memory_and_a_node_with_less_memory_w
     stage.offer();
     let next = |stage: &mut Stage| match stage.frame() {
         Some(Frame::Run(run)) => Some(run.turns),
-        _ => (stage.worker.held == 0).then(Vec::new),
+        _ => (stage.worker.admission.calls_held(&stage.worker.executor) == 0).then(Vec::new),
     };
     let mut ran = Vec::new();
     while ran.len() < accepted.len() {

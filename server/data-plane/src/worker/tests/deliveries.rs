@@ -39,10 +39,10 @@ impl Stage {
                 return found;
             }
             let mut ends = Vec::new();
-            while let Ok(end) = self.worker.sender.heard.try_recv() {
+            while let Ok(end) = self.worker.delivery_results.try_recv() {
                 ends.push(end);
             }
-            self.worker.on_delivery_ends(&mut ends);
+            self.worker.on_delivery_results(&mut ends);
             let message = tokio::time::timeout(Duration::from_millis(5), self.worker.inbox.recv());
             let message = message.await.ok().flatten();
             self.round(message.into_iter().collect());
@@ -78,13 +78,13 @@ impl Stage {
     async fn deliver_unheard(&mut self) {
         let turn = self.effect_turn().await;
         self.answer(&turn, "b");
-        let heard = |stage: &mut Self| (!stage.worker.sender.heard.is_empty()).then_some(());
+        let heard = |stage: &mut Self| (!stage.worker.delivery_results.is_empty()).then_some(());
         self.until("the end of the attempt", heard).await;
     }
 
     /// Goes on until nothing of any delivery is under way.
     async fn until_idle(&mut self) {
-        let idle = |stage: &mut Self| (!stage.worker.sender.machine.is_busy()).then_some(());
+        let idle = |stage: &mut Self| (!stage.worker.executor.deliveries.is_busy()).then_some(());
         self.go_on("the end of all deliveries", idle).await;
     }
 
@@ -182,7 +182,8 @@ async fn a_target_of_another_node_is_told_in_one_call_of_all_rows_that_went() {
     for id in ["1", "2"] {
         let confirmed = Confirmed { request_id: id.into(), restamped: false };
         let target = ActorId::parse("default", "Counter", "b").expect("a valid name");
-        stage.worker.confirm(target, confirmed);
+        let Executor { cx, deliveries, .. } = &mut stage.worker.executor;
+        assert!(deliveries.confirm(cx, target, confirmed).is_none());
     }
     stage.pass(GATHER_MS - 1);
     assert!(stage.given_away().is_empty());

@@ -5,7 +5,7 @@ use callboard_types::Revision;
 
 use super::*;
 use crate::{
-    worker::types::ShardState,
+    worker::actor_type::ClaimState,
     workers::{ClaimedShard, Message},
 };
 
@@ -28,8 +28,9 @@ async fn an_answer_to_a_claim_of_an_earlier_epoch_counts_for_nothing() {
     let message = stage.worker.inbox.recv().await.expect("the first answer");
     assert!(matches!(message, Message::Claimed { .. }));
     stage.round(vec![message]);
-    let state = |stage: &Stage| stage.worker.types[0].as_ref().map(|slot| slot.shards[0].state);
-    assert_eq!(state(&stage), Some(ShardState::Claiming));
+    let state =
+        |stage: &Stage| stage.worker.executor.cx.shards.get((0, 0)).map(|shard| shard.claim);
+    assert_eq!(state(&stage), Some(ClaimState::Claiming));
     Doors::open(&stage.doors.claims);
     let turns = stage.run().await;
     stage.answer(&turns[0], "one");
@@ -44,8 +45,8 @@ async fn an_answer_to_a_claim_that_was_given_up_counts_for_nothing_after_a_secon
     stage.run().await;
     Doors::shut(&stage.doors.claims);
     let slot = |stage: &Stage| {
-        let slot = &stage.worker.types[0].as_ref().expect("registered").shards[0];
-        (slot.state, slot.claim)
+        let slot = stage.worker.executor.cx.shards.get((0, 0)).expect("registered");
+        (slot.claim, slot.claim_number)
     };
     // Two moves begin and are cancelled; the shard is claimed again after each.
     stage.agree_on_move(1);
@@ -57,9 +58,9 @@ async fn an_answer_to_a_claim_that_was_given_up_counts_for_nothing_after_a_secon
     let (inbox, epoch) = (vec![], Epoch(1));
     let shards = vec![ClaimedShard { shard: 0, epoch, claimed, inbox, last_row: 0 }];
     stage.round(vec![Message::Claimed { type_id: 0, number, shards }]);
-    assert_eq!(slot(&stage).0, ShardState::Claiming, "what was accepted since is not in it");
+    assert_eq!(slot(&stage).0, ClaimState::Claiming, "what was accepted since is not in it");
     Doors::open(&stage.doors.claims);
-    let held = |stage: &mut Stage| (slot(stage).0 == ShardState::Held).then_some(());
+    let held = |stage: &mut Stage| (slot(stage).0 == ClaimState::Held).then_some(());
     stage.until("the answer to the second claim", held).await;
 }
 
@@ -281,10 +282,10 @@ async fn calls_of_a_session_that_is_over_wait_neither_for_the_lease_nor_in_custo
     };
     stage.lease.revoke();
     stage.call_with("1", "add", |call| call.reply_to = of_turn(0));
-    assert_eq!(stage.worker.unleased.len(), 1);
+    assert_eq!(stage.worker.admission.unleased_len(), 1);
     session.close();
     stage.round(vec![Message::SessionClosed(SessionId(6))]);
-    assert!(stage.worker.unleased.is_empty());
+    assert_eq!(stage.worker.admission.unleased_len(), 0);
     stage.agree(ShardOwner::new(OTHER, Epoch(2)));
     stage.call_with("2", "add", |call| call.reply_to = of_turn(1));
     stage.round(vec![Message::SessionClosed(SessionId(6))]);
@@ -305,8 +306,8 @@ async fn nothing_is_left_of_a_type_that_was_removed() {
     let (to, _waiter) = oneshot::channel();
     let routed = stage.routed("2", "add", ReplyTo::Unary(to), |_| ());
     stage.round(vec![Message::Catalog(catalog), Message::Calls(vec![routed])]);
-    assert_eq!(stage.worker.table.len(), 0);
+    assert_eq!(stage.worker.executor.table.len(), 0);
     assert_eq!(stage.given_away(), ["2"], "custody knows what to say");
     // Its shards are not claimed any more, which would keep everybody's outcomes.
-    assert!(stage.worker.types.iter().all(Option::is_none));
+    assert_eq!(stage.worker.executor.cx.shards.types().count(), 0);
 }

@@ -60,7 +60,7 @@ async fn turns_that_outlast_the_limit_are_cancelled_and_their_calls_leave() {
     assert_eq!([waiting, stage.given_away()].concat(), ["1", "1"]);
     assert_eq!(stage.released(), GONE);
     stage.answer(&turns[0], "late");
-    assert_eq!(stage.worker.held, 0);
+    assert_eq!(stage.worker.admission.calls_held(&stage.worker.executor), 0);
 }
 
 #[tokio::test]

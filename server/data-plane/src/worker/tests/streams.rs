@@ -40,7 +40,7 @@ impl Stage {
     /// Calls the streaming action, always under one request id.
     fn list(&mut self, sink: u64) -> Reading {
         let (to, messages, end) =
-            ReplyTo::reader(sink, self.worker.budget.clone(), Default::default());
+            ReplyTo::reader(sink, self.worker.executor.cx.budget.clone(), Default::default());
         let deadline = self.now.plus_millis(10 * TIMEOUT_MS);
         let routed = self.routed("listing", "list", to, |call| call.deadline = deadline);
         self.round(vec![Message::Calls(vec![routed])]);
@@ -49,8 +49,12 @@ impl Stage {
 
     fn yields(&mut self, turn: &Turn, bytes: usize) {
         let payload = Payload { data: vec![0; bytes].into(), ..Payload::default() };
-        let messages =
-            vec![Yielded::new(turn.turn_id, payload, Metadata::new(), &self.worker.budget)];
+        let messages = vec![Yielded::new(
+            turn.turn_id,
+            payload,
+            Metadata::new(),
+            &self.worker.executor.cx.budget,
+        )];
         self.round(vec![Message::Yielded { session: Arc::clone(&self.session), messages }]);
     }
 
@@ -129,9 +133,9 @@ async fn small_messages_weigh_until_they_are_read_and_a_full_memory_ends_the_str
     let turn = stage.run().await.remove(0);
     (0..150).for_each(|_| stage.yields(&turn, 1_000));
     assert_eq!(reading.error(), ErrorKind::StreamInterrupted);
-    assert!((50_000..100_000).contains(&stage.worker.budget.of(Part::Replies)));
+    assert!((50_000..100_000).contains(&stage.worker.executor.cx.budget.of(Part::Replies)));
     drop(reading);
-    assert_eq!(stage.worker.budget.of(Part::Replies), 0);
+    assert_eq!(stage.worker.executor.cx.budget.of(Part::Replies), 0);
 }
 
 #[tokio::test]

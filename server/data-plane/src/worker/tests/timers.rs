@@ -64,7 +64,7 @@ async fn timers_of_many_actors_fire_at_their_rate_in_bounded_memory() {
     for _ in 0..50 {
         stage.pass(10);
         fired += stage.answer_everything();
-        most = most.max(stage.worker.timers.len());
+        most = most.max(stage.worker.executor.timer_count());
     }
     assert_eq!(fired, 50 * ACTORS);
     assert!(most <= 3 * ACTORS, "{most} wake-ups for {ACTORS} actors");
@@ -80,10 +80,10 @@ async fn actors_with_timers_leave_memory_when_nobody_calls_them_and_their_timers
         fired += stage.answer_everything();
     }
     assert!((15 * ACTORS..=21 * ACTORS).contains(&fired), "{fired}");
-    assert_eq!(stage.worker.table.len(), 0);
+    assert_eq!(stage.worker.executor.table.len(), 0);
     stage.pass(30_000);
     assert_eq!(
-        stage.worker.timers.len(),
+        stage.worker.executor.timer_count(),
         0,
         "not even the deadlines of their first calls are left"
     );
@@ -121,7 +121,7 @@ async fn no_timer_fires_while_the_lease_has_lapsed() {
     let mut stage = Stage::serving(ticking(60_000));
     let lease = Lease::lapsed();
     lease.extend_to(stage.now.plus_millis(25));
-    stage.worker.lease = lease.clone();
+    stage.worker.executor.cx.round.set_lease(lease.clone());
     stage.wake(1);
     let mut fired = Vec::new();
     for step in 0..6 {

@@ -1,0 +1,328 @@
+//! Decides whether an incoming call is rejected, redirected, parked or passed to its actor's mailbox.
+//!
+//! A call is parked while its shard is being claimed, while its actor's backlog is being read, and while commits are
+//! failing. A database failover takes seconds, so callers wait for it. Their calls do not run meanwhile, so a caller that
+//! times out knows that nothing was applied.
+
+mod checks;
+mod parked;
+
+use std::collections::{HashSet, VecDeque};
+
+use callboard_statestore::InboxRow;
+use callboard_types::{CallError, Durability, ErrorKind, limits, shard::key_hash};
+
+use super::{
+    TICK_MS,
+    actor_type::{ClaimState, ShardStatus},
+    claims, commits,
+    context::Context,
+    errors::{lease_lost, not_served, shutting_down},
+    executor::Executor,
+};
+use crate::{
+    activation::{
+        inbox_record,
+        machine::{Env, cancelled_by_caller},
+        operate::Tool,
+    },
+    budget::Part,
+    call::{Call, Reply, ReplyTo},
+    catalog::Place,
+    deliveries::confirm::CONFIRM_ACTION,
+    workers::{RoutedCall, Slot},
+};
+use parked::ParkedCalls;
+
+/// During a store outage, a call fails this long before its deadline, so that the caller learns the cause before its own
+/// timer fires.
+const NOTICE_MS: u64 = 2 * TICK_MS;
+
+/// Owns the calls that have reached the worker but not yet their actors.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    parked: ParkedCalls,
+    /// Whether some parked calls are waiting for the store to recover.
+    in_outage: bool,
+    /// Accepted calls and calls of local turns that arrived while the node had no lease.
+    unleased: VecDeque<RoutedCall>,
+    /// Streamed calls that were cancelled in this round, as (sink, stream id).
+    cancelled: HashSet<(u64, u64)>,
+    /// Whether some caller has disconnected or cancelled a call in this round.
+    has_abandoned: bool,
+}
+
+impl Admission {
+    /// Returns the number of calls that count towards the worker's limit: parked calls and calls in activations.
+    pub(super) fn calls_held(&self, executor: &Executor) -> usize {
+        self.parked.len() + executor.calls_held()
+    }
+
+    pub(super) fn has_parked(&self, shard: Place) -> bool {
+        self.parked.contains(shard)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.parked.len() == 0 && self.unleased.is_empty()
+    }
+
+    pub(super) fn on_calls(&mut self, executor: &mut Executor, calls: Vec<RoutedCall>) {
+        let reuses_id = |routed: &RoutedCall| routed.call.reply_to.is_named_in(&self.cancelled);
+        if !self.cancelled.is_empty() && calls.iter().any(reuses_id) {
+            // Apply the cancellation first, or it would also hit the new call that reuses the stream id.
+            self.drop_abandoned(executor);
+        }
+        calls.into_iter().for_each(|call| self.on_call(executor, call));
+    }
+
+    pub(super) fn on_call(&mut self, executor: &mut Executor, routed: RoutedCall) {
+        let shard = routed.shard_key();
+        let status = executor.cx.shards.status(shard);
+        if status == ShardStatus::NotOwned {
+            return executor.cx.redirect(routed);
+        }
+        if let Err(error) = checks::check(executor, self.calls_held(executor), &routed) {
+            // These two make a forwarding node try the new owner, even if the call has already run somewhere.
+            let redirects = matches!(error.kind, ErrorKind::NotOwner | ErrorKind::LeaseLost);
+            let error = if redirects { error } else { routed.call.refused_for(error) };
+            return executor.cx.reject(routed.call.reply_to, error);
+        }
+        if !executor.cx.round.leased {
+            return self.on_call_unleased(&mut executor.cx, routed);
+        }
+        // Parked calls go first, so that this call does not overtake them.
+        self.end_outage(executor);
+        if routed.actor_type.definition.durability == Durability::Durable
+            && (self.in_outage || executor.cx.out.store_is_down())
+        {
+            return self.on_call_in_outage(&mut executor.cx, routed);
+        }
+        if status == ShardStatus::NeedsClaim {
+            claims::claim_shard(&mut executor.cx, shard);
+            return self.parked.push(routed);
+        }
+        if routed.call.action == CONFIRM_ACTION && executor.find(&routed).is_none() {
+            // The marker in the actor's row expires by itself, which is cheaper than loading the actor.
+            return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
+        }
+        if let Err(error) = checks::charge_quota(&routed, executor.cx.round.now) {
+            return executor.cx.reject(routed.call.reply_to, error);
+        }
+        if executor.backlog.blocks(&routed) {
+            return self.parked.push(routed);
+        }
+        let deactivates = Tool::named(&routed.call.action) == Some(Tool::Deactivate);
+        if deactivates && executor.find(&routed).is_none() {
+            return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
+        }
+        let slot = executor.activate(shard, &routed.key, routed.key_hash);
+        if let Some(routed) = try_other_instance(executor, slot, routed) {
+            enqueue(executor, slot, routed.call);
+        }
+    }
+
+    /// Admits the parked calls of a shard again, after its state has changed.
+    pub(super) fn readmit(&mut self, executor: &mut Executor, shard: Place) {
+        for routed in self.parked.take_shard(shard) {
+            self.on_call(executor, routed);
+        }
+    }
+
+    pub(super) fn on_tick(&mut self, executor: &mut Executor) {
+        self.end_outage(executor);
+        self.expire_parked(&mut executor.cx);
+        self.expire_unleased(&mut executor.cx);
+    }
+
+    fn expire_parked(&mut self, cx: &mut Context) {
+        let limit = cx.round.now.plus_millis(if self.in_outage { NOTICE_MS } else { 0 });
+        for routed in self.parked.take_if(|routed| routed.call.deadline <= limit) {
+            let error = match self.in_outage || cx.out.store_is_down() {
+                true => store_unavailable(cx),
+                false => parked_too_long(cx, routed.shard_key()),
+            };
+            let error = routed.call.refused_for(error);
+            cx.out.reply(routed.call.reply_to, Err(error));
+        }
+    }
+
+    /// Rejects the calls that are parked behind a backlog while the node drains. Their callers can retry elsewhere.
+    pub(super) fn reject_parked_for_drain(&mut self, cx: &mut Context) {
+        let rejected = self.parked.take_if(|routed| {
+            // A rejection would become the stored outcome of a calling turn.
+            let can_retry = !matches!(
+                routed.call.reply_to,
+                ReplyTo::Turn { .. } | ReplyTo::Nobody | ReplyTo::Walk(_)
+            );
+            can_retry && is_claimed(cx, routed.shard_key())
+        });
+        for routed in rejected {
+            let error = routed.call.refused_for(shutting_down());
+            cx.reject(routed.call.reply_to, error);
+        }
+    }
+
+    // === store outages ===
+
+    fn on_call_in_outage(&mut self, cx: &mut Context, routed: RoutedCall) {
+        // Deliveries and broadcast scans have rows, so they are retried without being parked.
+        let has_caller = matches!(
+            routed.call.reply_to,
+            ReplyTo::Unary(_) | ReplyTo::Stream { .. } | ReplyTo::Turn { .. }
+        );
+        let has_time = routed.call.deadline > cx.round.now.plus_millis(NOTICE_MS);
+        if has_caller && has_time && !routed.call.delivery && !cx.round.draining {
+            self.parked.push(routed);
+            self.in_outage = true;
+        } else {
+            let error = routed.call.refused_for(store_unavailable(cx));
+            cx.reject(routed.call.reply_to, error);
+        }
+    }
+
+    /// Readmits the parked calls if the store has recovered.
+    fn end_outage(&mut self, executor: &mut Executor) {
+        if self.in_outage && !executor.cx.out.store_is_down() {
+            self.in_outage = false;
+            for shard in self.parked.shards() {
+                self.readmit(executor, shard);
+            }
+        }
+    }
+
+    // === a lapsed lease ===
+
+    /// Handles a call that arrives without a lease. An external caller can try another node. A local turn would store a
+    /// rejection as its outcome, so its call waits, and so does an accepted call.
+    fn on_call_unleased(&mut self, cx: &mut Context, routed: RoutedCall) {
+        match &routed.call.reply_to {
+            ReplyTo::Turn { .. } | ReplyTo::Nobody => self.unleased.push_back(routed),
+            to if to.is_peer() => {
+                let error = not_served(&routed.call);
+                cx.reject(routed.call.reply_to, error);
+            }
+            _ => cx.reject(routed.call.reply_to, lease_lost()),
+        }
+    }
+
+    pub(super) fn on_lease_regained(&mut self, cx: &mut Context) {
+        cx.out.local_calls.append(&mut self.unleased);
+    }
+
+    /// Rejects waiting calls whose deadline has passed. The others are routed again, since their shard may have moved.
+    fn expire_unleased(&mut self, cx: &mut Context) {
+        for routed in std::mem::take(&mut self.unleased) {
+            if routed.call.deadline <= cx.round.now {
+                cx.reject(routed.call.reply_to, lease_lost());
+            } else {
+                cx.out.local_calls.push_back(routed);
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn unleased_len(&self) -> usize {
+        self.unleased.len()
+    }
+
+    // === cancellation ===
+
+    /// Notes that some callers have disconnected or have cancelled these streamed calls.
+    pub(super) fn on_abandoned(&mut self, cancelled: HashSet<(u64, u64)>) {
+        self.cancelled.extend(cancelled);
+        self.has_abandoned = true;
+    }
+
+    /// Drops the calls for which no caller is waiting.
+    pub(super) fn drop_abandoned(&mut self, executor: &mut Executor) {
+        if !std::mem::take(&mut self.has_abandoned) {
+            return;
+        }
+        let cancelled = std::mem::take(&mut self.cancelled);
+        let is_abandoned = |to: &ReplyTo| to.is_gone(&cancelled);
+        let parked = self.parked.take_if(|routed| is_abandoned(&routed.call.reply_to));
+        let (unleased, kept) = std::mem::take(&mut self.unleased)
+            .into_iter()
+            .partition::<Vec<_>, _>(|routed| is_abandoned(&routed.call.reply_to));
+        self.unleased = kept.into();
+        for routed in parked.into_iter().chain(unleased) {
+            executor.cx.reject(routed.call.reply_to, cancelled_by_caller());
+        }
+        for slot in executor.busy_slots() {
+            executor.step(slot, |activation, _, fx| activation.on_callers_gone(is_abandoned, fx));
+        }
+        executor.cx.out.forward_cancellations(cancelled);
+    }
+}
+
+/// Moves a pool call to another instance if this instance's mailbox is full. Returns the call if it stays. A forwarded call
+/// always stays, because only the node that received it may move it.
+fn try_other_instance(
+    executor: &mut Executor,
+    slot: Slot,
+    mut routed: RoutedCall,
+) -> Option<RoutedCall> {
+    let limit = routed.actor_type.definition.mailbox_limit as usize;
+    let is_full = || executor.table.get(slot).is_some_and(|it| it.activation.depth() >= limit);
+    let may_move = routed.call.seat.is_some() && !routed.call.reply_to.is_peer();
+    if !may_move || !is_full() || !routed.move_seat(executor.cx.shards.node) {
+        return Some(routed);
+    }
+    executor.cx.send(routed);
+    None
+}
+
+/// Passes a call to its actor's mailbox.
+fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
+    executor.stats.sample(&mut call);
+    let sequence = if call.asynchronous { commits::next_sequence(executor, slot) } else { 0 };
+    let entry = executor.table.get(slot);
+    let behind = entry.map_or(0, |it| executor.backlog.of_actor(it.shard_key(), &it.key));
+    let stays = behind > 0 || executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT);
+    executor.step(slot, |activation, env, fx| {
+        activation.on_call(Env { behind, stays, ..env }, call, sequence, false, fx)
+    });
+}
+
+/// Puts accepted calls from the store back into their actors' mailboxes. They were admitted when they were accepted.
+pub(super) fn replay(executor: &mut Executor, shard: Place, rows: Vec<InboxRow>) {
+    for row in rows {
+        match inbox_record::decode(&row.call) {
+            Ok(mut call) => {
+                call.argument.data = executor.cx.budget.hold(Part::Calls, call.argument.data);
+                let slot = executor.activate(shard, &row.id.key, key_hash(&row.id.key));
+                executor.step(slot, |activation, env, fx| {
+                    activation.on_call(env, call, row.sequence, true, fx)
+                });
+            }
+            Err(error) => {
+                tracing::error!(actor = %row.id, row.sequence, %error,
+                    "failed to decode an accepted call; leaving its row in the inbox");
+            }
+        }
+    }
+}
+
+fn is_claimed(cx: &Context, shard: Place) -> bool {
+    cx.shards.get(shard).is_some_and(|state| state.claim == ClaimState::Held)
+}
+
+fn store_unavailable(cx: &Context) -> CallError {
+    let text = format!(
+        "the state store cannot be written at the moment ({}); the call was not run. Retry it with the same request id",
+        cx.out.store_failure()
+    );
+    CallError::new(ErrorKind::StoreUnavailable, text)
+}
+
+/// Explains why a parked call did not run before its deadline.
+fn parked_too_long(cx: &Context, shard: Place) -> CallError {
+    let (kind, cause) = if !is_claimed(cx, shard) {
+        (ErrorKind::DeadlineExceeded, "before the node had claimed the actor's shard")
+    } else if cx.shards.has_host(shard.0) {
+        (ErrorKind::DeadlineExceeded, "while earlier calls of the actor waited for free memory")
+    } else {
+        (ErrorKind::NoHost, "while earlier calls of the actor waited for a host to connect")
+    };
+    CallError::new(kind, format!("the deadline passed {cause}; the call was not run. Retry it"))
+}

@@ -1,0 +1,105 @@
+//! The checks that can reject a call at the actor's owner: shutdown, addressing, limits and quotas.
+
+use callboard_types::{CallError, Durability, ErrorKind, Tick, is_firing_id, limits};
+
+use crate::{
+    call::ReplyTo,
+    worker::{
+        errors::{not_served, shutting_down},
+        executor::Executor,
+        shards::Shards,
+    },
+    workers::RoutedCall,
+};
+
+/// Checks whether the worker, which holds `calls_held` calls, may take this call.
+pub(super) fn check(
+    executor: &Executor,
+    calls_held: usize,
+    routed: &RoutedCall,
+) -> Result<(), CallError> {
+    if executor.cx.round.draining {
+        check_draining(routed)?;
+    }
+    check_key_field(routed)?;
+    check_public(&executor.cx.shards, routed)?;
+    if calls_held >= limits::WORKER_IN_FLIGHT_MAX {
+        let text =
+            "the node has reached its limit of pending calls; the call was not run. Retry it later";
+        let error = CallError::new(ErrorKind::MailboxFull, text);
+        return Err(error.with("limit", limits::WORKER_IN_FLIGHT_MAX).retry_after(100));
+    }
+    check_memory(executor, routed)
+}
+
+fn check_draining(routed: &RoutedCall) -> Result<(), CallError> {
+    match &routed.call.reply_to {
+        // The peer keeps the call until the shard has moved.
+        to if to.is_peer() => Err(not_served(&routed.call)),
+        // Running turns may still make calls, because a rejection would become their stored outcome.
+        ReplyTo::Turn { .. } | ReplyTo::Delivery(_) => Ok(()),
+        _ => Err(shutting_down()),
+    }
+}
+
+/// Checks the `actor_id` field of the argument. The argument of a pipe, a forward or a channel message was not addressed to
+/// this actor, so it may name another actor.
+fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
+    let call = &routed.call;
+    if call.hops.is_some() || matches!(call.reply_to, ReplyTo::Walk(_)) {
+        return Ok(());
+    }
+    crate::key_field::check(&routed.actor_type, &call.action, &call.argument, &routed.key)
+}
+
+/// Keeps an action internal during a deploy, when the gateway may still use the registration of an older host.
+fn check_public(shards: &Shards, routed: &RoutedCall) -> Result<(), CallError> {
+    let (view, call) = (&routed.actor_type.view, &routed.call);
+    let Some(actor_type) = shards.actor_type(view.id) else { return Ok(()) };
+    actor_type.internal_at_hosts.check_public(&view.name, &call.action).or_else(|error| {
+        let is_internal = call.lineage.is_some()
+            || matches!(call.reply_to, ReplyTo::Walk(_))
+            || is_firing_id(&call.request_id);
+        if is_internal { Ok(()) } else { Err(error) }
+    })
+}
+
+fn check_memory(executor: &Executor, routed: &RoutedCall) -> Result<(), CallError> {
+    if executor.table.len() >= limits::ACTIVATIONS_MAX {
+        let text =
+            "the node has reached its limit of active actors; the call was not run. Retry it later";
+        let error = CallError::new(ErrorKind::MailboxFull, text);
+        return Err(error.with("limit", limits::ACTIVATIONS_MAX).retry_after(1_000));
+    }
+    let budget = &executor.cx.budget;
+    if budget.is_at(100) {
+        return Err(budget.full());
+    }
+    if budget.backlog_is_full() && would_join_backlog(executor, routed) {
+        return Err(budget.full_backlog());
+    }
+    Ok(())
+}
+
+fn would_join_backlog(executor: &Executor, routed: &RoutedCall) -> bool {
+    let is_stored =
+        routed.call.asynchronous && routed.actor_type.definition.durability == Durability::Durable;
+    is_stored
+        && (executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT)
+            || executor.backlog.of_actor(routed.shard_key(), &routed.key) > 0)
+}
+
+/// Charges the system's quota for a call that did not pass a gateway: a delivery, or a call that a turn is waiting for.
+///
+/// # Errors
+/// `SystemOverQuota` for a delivery, which is retried later.
+pub(super) fn charge_quota(routed: &RoutedCall, now: Tick) -> Result<(), CallError> {
+    let usage = routed.actor_type.usage();
+    if routed.call.delivery {
+        return usage.take_up(now);
+    }
+    if routed.call.lineage.is_some() {
+        usage.charge(now);
+    }
+    Ok(())
+}

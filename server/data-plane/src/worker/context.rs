@@ -1,0 +1,95 @@
+//! The services that every component of a worker may use, and the routing of calls that start in the worker.
+
+use std::sync::Arc;
+
+use callboard_types::{CallError, ErrorKind};
+
+use super::{errors::not_served, round::Round, send_buffer::SendBuffer, shards::Shards};
+use crate::{
+    activation::machine::TurnCall,
+    budget::Budget,
+    call::ReplyTo,
+    metrics::WorkerMetrics,
+    workers::{Message, RoutedCall},
+};
+
+/// The shared part of a worker. It holds no state of any component.
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) round: Round,
+    pub(super) shards: Shards,
+    pub(super) out: SendBuffer,
+    pub(super) budget: Budget,
+    pub(super) metrics: WorkerMetrics,
+}
+
+impl Context {
+    /// Checks the lease against the current time, for output that is about to leave the node.
+    pub(super) fn lease_is_valid(&self) -> bool {
+        self.round.lease_is_valid(self.shards.view_version())
+    }
+
+    /// Replaces buffered replies that no commit covers with an error if the lease has lapsed. The shard may then belong to
+    /// another node, with newer state. A pause after this check is harmless: the replies were true when it was made.
+    ///
+    /// Call this before applying a new cluster view as well. Otherwise replies computed under the old view would benefit
+    /// from a lease that was granted for the new one.
+    pub(super) fn withhold_unleased_replies(&mut self) {
+        if self.out.has_replies() && !self.lease_is_valid() {
+            self.out.withhold_uncommitted_replies();
+        }
+    }
+
+    /// Rejects a call and counts the rejection.
+    pub(super) fn reject(&mut self, to: ReplyTo, error: CallError) {
+        self.metrics.refused(error.kind);
+        self.out.reply(to, Err(error));
+    }
+
+    /// Resolves the target of a call that a turn or a delivery makes, and sends the call there.
+    pub(super) fn route(&mut self, TurnCall { target, call }: TurnCall) {
+        let actor_type = match self.shards.catalog().require(&target.system, &target.actor_type) {
+            Ok(found) => Arc::clone(found),
+            Err(error) => return self.out.reply(call.reply_to, Err(error)),
+        };
+        match RoutedCall::aim(self.shards.node, actor_type, &target.key, call) {
+            Ok(routed) => self.send(routed),
+            Err(rejected) => self.out.reply(rejected.0.reply_to, Err(rejected.1)),
+        }
+    }
+
+    /// Sends a call to this worker, to another worker if its inbox has capacity, or to the forwarding queue.
+    pub(super) fn send(&mut self, routed: RoutedCall) {
+        let view = &routed.actor_type.view;
+        let worker = self.shards.workers.of(view.id, routed.shard);
+        let owner = view.shards.get(routed.shard as usize).map(|owner| owner.node);
+        if worker == self.shards.worker {
+            return self.out.local_calls.push_back(routed);
+        }
+        if owner != Some(self.shards.node) {
+            return self.redirect(routed);
+        }
+        let sent = self.shards.workers.try_send(worker, Message::Calls(vec![routed]));
+        if let Err(Message::Calls(calls)) = sent {
+            for routed in calls {
+                let error = CallError::new(
+                    ErrorKind::MailboxFull,
+                    "the worker that serves the actor is overloaded; the call was not run. Retry it",
+                );
+                self.out.reply(routed.call.reply_to, Err(error.retry_after(50)));
+            }
+        }
+    }
+
+    /// Passes on a call whose shard belongs to another node.
+    pub(super) fn redirect(&mut self, routed: RoutedCall) {
+        // A peer keeps its call in its own forwarding queue, and the shard's next owner resumes a broadcast scan.
+        let is_scan = matches!(routed.call.reply_to, ReplyTo::Walk(_));
+        if is_scan || routed.call.reply_to.is_peer() {
+            let error = not_served(&routed.call);
+            self.out.reply(routed.call.reply_to, Err(error));
+        } else {
+            self.out.forward(routed);
+        }
+    }
+}

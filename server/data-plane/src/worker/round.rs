@@ -1,0 +1,61 @@
+//! The clocks and the lease status, read once per round so that all components see the same values.
+
+use callboard_types::{Lease, Millis, Tick};
+
+/// The conditions under which the current round runs.
+#[derive(Debug)]
+pub(super) struct Round {
+    /// The monotonic time at the start of the round.
+    pub(super) now: Tick,
+    /// The cluster time at the start of the round.
+    pub(super) wall: Millis,
+    /// An upper bound of the cluster time.
+    pub(super) latest: Millis,
+    /// Whether the node held its lease at the start of the round.
+    pub(super) leased: bool,
+    /// Whether the node is shutting down and rejects new calls.
+    pub(super) draining: bool,
+    lease: Lease,
+}
+
+impl Round {
+    pub(super) fn new(lease: Lease) -> Self {
+        let (now, wall) = (Tick::now(), lease.clock().now());
+        Self { now, wall, latest: wall, leased: lease.holds_for(now, 0), draining: false, lease }
+    }
+
+    /// Reads the lease and the cluster time. Returns true if the node has just regained its lease.
+    ///
+    /// A regained lease counts only once the worker has applied the cluster view of that grant. Until then, a shard that
+    /// moved to another node and back during the gap would be served at its old epoch.
+    pub(super) fn refresh(&mut self, view_version: u64) -> bool {
+        let was_leased = self.leased;
+        self.leased = self.lease.holds_for(self.now, view_version);
+        // Read after the lease, because a node that holds a lease has also received the cluster time.
+        self.wall = self.lease.clock().at_after(self.now, self.wall);
+        self.latest = self.lease.clock().latest_at(self.now).max(self.wall);
+        self.leased && !was_leased
+    }
+
+    /// Checks the lease against the current time, for output that is about to leave the node.
+    pub(super) fn lease_is_valid(&self, view_version: u64) -> bool {
+        self.lease.holds_for(Tick::now(), view_version)
+    }
+
+    /// Returns true if the worker must not start work on its own initiative.
+    pub(super) fn is_paused(&self) -> bool {
+        self.draining || !self.leased
+    }
+
+    /// Converts a monotonic time to cluster time, in Unix microseconds.
+    pub(super) fn micros_at(&self, tick: Tick) -> i64 {
+        let now = Tick::now();
+        let micros = self.lease.clock().micros_at(now).unwrap_or(self.wall.0 * 1_000);
+        micros.saturating_sub_unsigned(now.micros_since(tick))
+    }
+
+    #[cfg(test)]
+    pub(super) fn set_lease(&mut self, lease: Lease) {
+        self.lease = lease;
+    }
+}

@@ -1,0 +1,135 @@
+//! Builds the calls that a running turn makes to other actors, and resolves the targets of its side effects.
+
+use std::sync::Arc;
+
+use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits};
+
+use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
+use crate::{
+    activation::{
+        machine::{TurnCall, TurnEnd},
+        workflow::breaks_a_rule,
+    },
+    call::{Call, Lineage, ReplyTo, sign_for, turn_call_id},
+    catalog::Catalog,
+    insight::{TRACE_CONTEXT, TRACEPARENT},
+    session::SessionLink,
+    workers::SessionCall,
+};
+
+/// Passes a call that a turn makes to the turn's activation, which sends it once earlier commits are durable.
+pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, request: SessionCall) {
+    let SessionCall { turn_id, call_index, .. } = request;
+    let reply_to = ReplyTo::Turn { session: Arc::clone(session), turn_id, call_index };
+    let built = executor.table.slot_of_turn(turn_id).and_then(|slot| {
+        let (own, mut request) = (executor.actor_id(slot)?, request);
+        let parent = executor.table.get(slot)?.activation.running_as(session.id, turn_id)?;
+        let actor = [&*own.actor_type, &*own.key];
+        if let Some(ids) = executor.stats.span_ids(parent.call, parent.attempts, actor) {
+            request.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
+        }
+        let built = resolve(executor.cx.shards.catalog(), &own, &mut request.target)
+            .and_then(|()| build(&executor.cx.round, own, parent.call, request));
+        Some(built.map(|call| (slot, call)))
+    });
+    let (slot, TurnCall { target, call }) = match built.unwrap_or_else(|| Err(not_running())) {
+        Ok(built) => built,
+        Err(error) => return executor.cx.out.reply(reply_to, Err(error)),
+    };
+    let call = TurnCall { target, call: Call { reply_to, ..call } };
+    let taken =
+        executor.step(slot, |actor, _, fx| actor.on_turn_call(session.id, turn_id, call, fx));
+    if let Some(Err(Some(error))) = taken {
+        tracing::debug!(session = %session.id, %error, "a turn made too many calls");
+        session.close();
+    }
+}
+
+/// Resolves the targets of a turn's side effects. If one cannot be resolved, the turn fails.
+pub(super) fn resolve_outputs(shards: &Shards, entry: &Entry, end: &mut TurnEnd) {
+    let Some(Ok(flow)) = &mut end.workflow else { return };
+    if flow.targets().all(|target| !target.key.is_empty()) {
+        return;
+    }
+    let Some(own) = shards.actor_id(entry) else { return };
+    let resolved = flow.targets().try_for_each(|target| resolve(shards.catalog(), &own, target));
+    if let Err(error) = resolved {
+        end.workflow = Some(Err(breaks_a_rule(error)));
+    }
+}
+
+/// Fills in the omitted parts of a target: the caller's own system, and the key of a type's only actor.
+///
+/// # Errors
+/// `InvalidActorKey` if the key is missing and the type is keyed.
+fn resolve(catalog: &Catalog, own: &ActorId, target: &mut ActorId) -> Result<(), CallError> {
+    if target.system.is_empty() {
+        target.system = Arc::clone(&own.system);
+    }
+    if target.key.is_empty() {
+        target.key = match catalog.type_of(&target.system, &target.actor_type) {
+            Some(found) => found.only_key()?,
+            // The type is not registered. The call will wait for a host, or fail without one.
+            None => Arc::clone(&target.actor_type),
+        };
+    }
+    Ok(())
+}
+
+fn build(
+    round: &Round,
+    own: ActorId,
+    parent: &Call,
+    mut request: SessionCall,
+) -> Result<TurnCall, CallError> {
+    let mut chain = parent.lineage.as_ref().map(|it| it.chain.clone()).unwrap_or_default();
+    chain.push(own.clone());
+    if chain.contains(&request.target) {
+        return Err(CallError::new(
+            ErrorKind::CallCycle,
+            format!(
+                "actor {} is waiting for this turn, so calling it would deadlock; the call was not \
+                 made. Reply first, or call asynchronously",
+                request.target
+            ),
+        ));
+    }
+    if chain.len() > limits::CHAIN_MAX {
+        let error = CallError::new(ErrorKind::CallCycle, "the chain of calls is too long");
+        return Err(error.with("limit", limits::CHAIN_MAX));
+    }
+    // The call continues the trace of the turn's caller.
+    for name in TRACE_CONTEXT {
+        if let Some(value) = parent.metadata.get(name)
+            && !request.metadata.contains_key(name)
+        {
+            request.metadata.insert(name.to_owned(), value.clone());
+        }
+    }
+    sign_for(&mut request.metadata, &parent.metadata);
+    let timeout_ms = match request.timeout_ms {
+        0 => limits::CALL_TIMEOUT_DEFAULT_MS,
+        millis => u64::from(millis),
+    };
+    // A call without a creation time is looked up among all outcomes, and is never rejected for its age. That is needed
+    // when the parent is an old accepted call, and when the turn chose the request id, which an earlier turn may have used.
+    let is_recent = parent.created_at > round.wall.plus(-limits::OUTCOME_WINDOW_MS / 2);
+    let inherits_time = is_recent && request.request_id.is_empty();
+    let call = Call {
+        argument: request.argument,
+        request_id: match request.request_id {
+            id if id.is_empty() => turn_call_id(&own, &parent.request_id, request.call_index),
+            given => given,
+        },
+        created_at: if inherits_time { parent.created_at } else { Millis(0) },
+        deadline: parent.deadline.min(round.now.plus_millis(timeout_ms)),
+        metadata: request.metadata,
+        lineage: Some(Box::new(Lineage { caller: Some(own), chain })),
+        ..Call::of(request.action)
+    };
+    Ok(TurnCall { target: request.target, call })
+}
+
+fn not_running() -> CallError {
+    CallError::new(ErrorKind::Cancelled, "the turn that made the call is no longer running")
+}
