@@ -1,4 +1,4 @@
-"""Nodes that have TLS and ask who calls, over real gRPC."""
+"""Tests for TLS and authentication, over real gRPC."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from callboard import CallError, Client, Host, HostError, Message
-from callboard.access import Access
+from callboard.connectionconfig import ConnectionConfig
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
     ChannelMessage,
     InvokeRequest,
@@ -52,7 +52,7 @@ async def a_host_and_a_client_reach_a_node_by_tls_and_say_who_they_are(
             assert [await one.call("T", "k", "a", 7) for one in (client, unary)] == [7, 7]
             assert (await client.get_state("Cart", "c")).revision == 3
             session = await node.sessions.get()
-            # What nodes tell has no scheme, and is reached in the same way.
+            # An advertised address has no scheme, and uses the same TLS setting.
             other = NodeAddress(node_id=2, address=node.address)
             await session.welcome(node_id=1, nodes=[other])
             await host.ready()
@@ -90,8 +90,8 @@ async def a_call_that_fails_for_want_of_tls_says_what_to_change(
     async with FakeNode(made.node()) as node, FakeNode() as plain:
         for server, ca, said in (
             (f"https://{node.address}", "shop.pem", "CERTIFICATE_VERIFY_FAILED"),
-            (f"http://{node.address}", None, "if the node has TLS, write https://"),
-            (f"https://{plain.address}", "ca.pem", "if it has none, http://"),
+            (f"http://{node.address}", None, "https:// address if the node has TLS"),
+            (f"https://{plain.address}", "ca.pem", "http:// if it does not"),
         ):
             async with Client(server, ca=ca and made.path(ca)) as client:
                 with pytest.raises(CallError, match=said):
@@ -204,7 +204,7 @@ async def a_token_does_not_go_in_the_clear_to_a_node_that_another_one_tells(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with FakeNode() as node, FakeNode() as other:
-        # It is this machine, but does not look like it.
+        # This address is local, but is not recognized as loopback.
         told = NodeAddress(node_id=2, address=f"0.0.0.0:{other.port}")
         async with Host(Cart, server=node.address, token=SECRET) as host:
             session = await node.sessions.get()
@@ -212,35 +212,35 @@ async def a_token_does_not_go_in_the_clear_to_a_node_that_another_one_tells(
             await host.ready()
             session.run("Cart", "c", ("items", b""))
             assert (await session.result()).reply.data == b"{}"
-            assert f"go to {told.address} in the clear" in caplog.text
+            assert f"sent to {told.address} without TLS" in caplog.text
             assert other.callers == []
             session.end()
 
 
 def a_token_goes_in_the_clear_only_where_nobody_listens_or_somebody_said_so() -> None:
     for server in ("node1:7070", "node1:7070,http://node2:7070", "10.0.0.1:7070,127.0.0.1:7070"):
-        with pytest.raises(ValueError, match=r"write https://.* or give the CA .* write http://"):
+        with pytest.raises(ValueError, match=r"use https://.* or set the CA .* use http://"):
             Client(server, token=SECRET)
     for server in ("localhost:1", "[::1]:1", "dns:///127.0.0.1:1", "http://node1:7070"):
-        Access(server, token=SECRET)
-    Access("http://node1:7070", token=SECRET).check_clear("10.0.0.2:7070")
+        ConnectionConfig(server, token=SECRET)
+    ConnectionConfig("http://node1:7070", token=SECRET).check_plaintext("10.0.0.2:7070")
 
 
 def all_servers_are_reached_in_the_same_way(made: Certificates) -> None:
     ca = made.path("ca.pem")
     for server, given in (("https://a:1,http://b:1", ca), ("https://a:1,b:1", None)):
-        with pytest.raises(ValueError, match="some of the servers"):
+        with pytest.raises(ValueError, match="mix TLS and plain text"):
             Client(server, ca=given)
-    with pytest.raises(ValueError, match="some of the servers"):
+    with pytest.raises(ValueError, match="mix TLS and plain text"):
         Client("http://a:1,b:1", ca=ca)
-    with pytest.raises(ValueError, match="nothing else in it") as refused:
+    with pytest.raises(ValueError, match="without a path") as refused:
         Client(f"https://me:{SECRET}@a:1")
     assert SECRET not in str(refused.value)
 
 
 @pytest.fixture
 def edited(made: Certificates, tmp_path: Path) -> Path:
-    """A folder with PEM files as editors and exports leave them."""
+    """A directory of PEM files with the quirks that editors and exports introduce."""
     plain = Path(made.path("ca.pem")).read_text()
     both = Path(made.path("shop.key")).read_text() + Path(made.path("shop.pem")).read_text()
     indented = plain.replace("\n", "\r\n  ")
@@ -273,9 +273,12 @@ def a_file_that_cannot_do_is_named_with_its_option(
         ({"ca": tmp_path / "bad.pem"}, "^ca: .*bad.pem is damaged"),
         ({"ca": key}, "^ca: there is no PEM certificate in .*shop.key"),
         ({"cert": shop}, "needs both"),
-        ({"cert": shop, "cert_key": made.path("node.key")}, "do not belong together"),
+        ({"cert": shop, "cert_key": made.path("node.key")}, "do not match"),
         ({"cert": shop, "cert_key": shop}, "^cert_key: there is no private key in .*shop.pem"),
-        ({"cert": shop, "cert_key": Path(key).read_text()}, "^cert_key is the path of a PEM file,"),
+        (
+            {"cert": shop, "cert_key": Path(key).read_text()},
+            "^cert_key must be the path of a PEM file,",
+        ),
     ]
     for options, said in cases:
         with pytest.raises(ValueError, match=said) as refused:
@@ -294,6 +297,8 @@ async def a_token_that_no_header_can_have_is_refused_and_not_shown(token: str) -
             client.subscribe("c").__aenter__,
         ]
         for ask in asked:
-            with pytest.raises(ValueError, match="token gives a") as refused:
+            with pytest.raises(
+                ValueError, match=r"token from the token (option|function) (is|contains)"
+            ) as refused:
                 await ask()  # type: ignore[misc]
             assert SECRET not in repr(refused.value)

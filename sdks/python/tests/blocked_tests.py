@@ -1,15 +1,15 @@
-"""Who blocks the event loop of a host is told while it does."""
+"""Tests that a host logs the code that is blocking its event loop."""
 
 from __future__ import annotations
 
 import logging
 import threading
 
-from callboard.blocked import Watch
+from callboard.loopmonitor import LoopMonitor
 
 
 class Heard(logging.Handler):
-    """Notices that something was logged, on whatever thread."""
+    """Records log messages from any thread."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -25,13 +25,13 @@ async def a_blocked_event_loop_is_told_with_the_line_that_blocks_it() -> None:
     heard = Heard()
     log = logging.getLogger("callboard.host")
     log.addHandler(heard)
-    watch = Watch(limit=0.05)
+    watch = LoopMonitor(limit=0.05)
     try:
-        # Blocks the loop until the log says so.
+        # Block the loop until the warning is logged.
         assert heard.one.wait(60)
     finally:
         watch.stop()
         log.removeHandler(heard)
-    assert "the event loop is blocked, at " in heard.texts[0]
+    assert "the event loop is blocked at " in heard.texts[0]
     assert "blocked_tests.py:" in heard.texts[0]
     assert "in a_blocked_event_loop_is_told" in heard.texts[0]

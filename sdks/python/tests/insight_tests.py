@@ -1,6 +1,4 @@
-"""What a client sees of a real node, and of pages and breaks that only a large or a failing cluster
-has.
-"""
+"""Tests for cluster inspection, against a real node and against fakes for paging and failures."""
 
 from __future__ import annotations
 
@@ -29,9 +27,9 @@ from callboard.protocol.callboard.control.v1 import insight_pb2
 from callboard.protocol.callboard.control.v1.control_rpc import ActorsService
 from callboard.protocol.callboard.control.v1.insight_rpc import InsightService
 from callboard.rpc import Rpc
-from callboard.stacks import stack_trace
+from callboard.stacktraces import stack_trace
 from fake_node import OWN_PORT
-from real_node import PATIENCE, served, until
+from real_node import TIMEOUT, served, until
 
 HELD, OPEN = asyncio.Event(), asyncio.Event()
 
@@ -85,9 +83,9 @@ async def all_actors_are_listed_by_prefix_tag_and_size(server: str) -> None:
         assert await keys(client, prefix="l-") == ["l-a", "l-b", "l-c"]
         assert await keys(client, prefix="l-", tags={"size": "large"}) == ["l-a", "l-c"]
         assert await keys(client, prefix="l-", largest="state", limit=2) == ["l-c", "l-a"]
-        with pytest.raises(ValueError, match="only is one of busy, stuck, failing"):
+        with pytest.raises(ValueError, match="only must be one of busy, stuck, failing"):
             await keys(client, only="idle")
-        with pytest.raises(TypeError, match="not stuck"):
+        with pytest.raises(TypeError, match="unknown option stuck"):
             await keys(client, stuck=True)
 
 
@@ -162,7 +160,7 @@ async def a_trace_has_the_turns_that_were_asked_for_and_ends_at_its_count(server
 
 async def a_blocking_client_lists_and_traces(server: str) -> None:
     def look() -> None:
-        with BlockingClient(server, timeout=PATIENCE) as blocking:
+        with BlockingClient(server, timeout=TIMEOUT) as blocking:
             blocking.call("Shelf", "blocking", "put", "x")
             (one,) = blocking.each(blocking.client.actors.list("Shelf", prefix="blocking"))
             assert one.revision == 1
@@ -188,7 +186,7 @@ async def scripted(
     port = node.add_insecure_port("127.0.0.1:0")
     await node.start()
     try:
-        async with Client(f"127.0.0.1:{port}", timeout=PATIENCE) as client:
+        async with Client(f"127.0.0.1:{port}", timeout=TIMEOUT) as client:
             yield client
     finally:
         await node.stop(None)

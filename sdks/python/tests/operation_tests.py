@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from callboard import CallError, Code, Context, Host, HostError, JsonActor, Retry, action
-from callboard.access import Access
 from callboard.backoff import Backoff
+from callboard.connectionconfig import ConnectionConfig
 from callboard.protocol.callboard.host.v1.host_pb2 import Drained, NodeFrame
 from callboard.retries import retried
 from callboard.testing import TestKit
@@ -83,7 +83,7 @@ async def a_host_drains_after_the_web_server_of_its_process() -> None:
 
 @pytest.fixture
 def delays(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """The longest delay that each backoff could have drawn. None of them is waited for."""
+    """Records the upper bound of each backoff delay, and skips the wait."""
     drawn: list[float] = []
     draw = Backoff.next
 
@@ -114,7 +114,7 @@ async def only_a_node_that_refuses_calls_gets_long_pauses(code: Code, delays: li
 
 
 class Noisy(JsonActor[list[str]]):
-    """Puts its caller's text wherever it can."""
+    """Writes its caller's text to the log in every possible way."""
 
     @action
     async def fail(self, ctx: Context[list[str]], text: str) -> None:
@@ -166,8 +166,8 @@ def a_variable_from_an_env_file_is_read_without_its_wrapping(
     values = {"SERVER": "localhost:1", "TOKEN": "cb_1", "HOST_VERSION": "v2"}
     for name, value in {**values, "CA": "", "CERT": "", "CERT_KEY": ""}.items():
         monkeypatch.setenv(f"CALLBOARD_{name}", form.format(value))
-    access = Access()
+    access = ConnectionConfig()
     assert access.addresses == ["localhost:1"]
     assert access.metadata() == (("authorization", "Bearer cb_1"),)
     host: Any = Host(Cart)
-    assert host._offer.labels == {"version": "v2"}
+    assert host._config.labels == {"version": "v2"}

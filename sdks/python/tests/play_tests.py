@@ -1,4 +1,4 @@
-"""The test kit plays what the command line recorded at a real node."""
+"""Tests that the test kit replays turns that the CLI recorded on a real node."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Till(JsonActor[State]):
     @action()
     async def sell(self, ctx: Context[State], price: int) -> None:
         ctx.state = {"lines": [{"price": price + self.changed}], "key": f"{ctx.self.key}\u2028é"}
-        if self.changed:  # which is no difference
+        if self.changed:  # does not count as a difference
             ctx.state = dict(reversed(ctx.state.items()))
 
     @action(read_only=True)
@@ -58,7 +58,7 @@ class Changed(Till):
 
 @pytest.fixture(scope="module")
 def recording(server: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One turn of each action of a round: nobody knows with which the recorder begins."""
+    """Returns one recorded turn per action. The recording may start with any of them."""
     file = tmp_path_factory.mktemp("play") / "till.jsonl"
     limits = ("--count", str(len(ROUND)), "--rate", "1000", "--for", "10m", "--value-bytes", "200")
     command = ("--server", server, "trace", "Till", "--record", str(file), *limits)
@@ -122,8 +122,8 @@ async def a_turn_whose_host_was_lost_is_not_played(lines: list[bytes], tmp_path:
 
 async def what_is_no_recording_of_the_type_is_refused(lines: list[bytes], tmp_path: Path) -> None:
     for text, why in (
-        (b"\n".join([lines[0], b"{", lines[1]]), r"line 2 of .*edited\.jsonl is no turn"),
-        (lines[0] + b'\n{"kind":"Actor"}', 'line 2 of .* no "Turn"'),
+        (b"\n".join([lines[0], b"{", lines[1]]), r"line 2 of .*edited\.jsonl is not a turn"),
+        (lines[0] + b'\n{"kind":"Actor"}', 'line 2 of .* not a "Turn"'),
         (lines[0].replace(b'"Till"', b'"Other"'), "has no turn of Till"),
         (b"", "has no turn of Till"),
     ):

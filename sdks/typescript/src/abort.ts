@@ -1,11 +1,15 @@
 /**
- * Hears aborted signals. One signal may end thousands of calls: Node takes more than ten listeners for a leak, and says so.
+ * Shares one abort listener among all users of an `AbortSignal`. One signal may cancel thousands of calls, and Node.js
+ * warns of a memory leak when a signal has more than ten listeners.
  */
 
-/** Who waits for each signal. */
+/** The callbacks that are registered for each signal. */
 const waiting = new WeakMap<AbortSignal, Set<() => void>>();
 
-/** Runs something once when a signal is aborted. Gives a function that has to be called when nobody waits for that any longer. */
+/**
+ * Calls `run` once when the signal is aborted. Returns a function that unregisters the callback; the caller must call
+ * it when the callback is not needed any more.
+ */
 export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
   if (signal === undefined) {
     return () => undefined;
@@ -16,7 +20,7 @@ export function onAbort(signal: AbortSignal | undefined, run: () => void): () =>
     all.delete(run);
     if (all.size === 0 && waiting.get(signal) === all) {
       // A listener would keep the signal in memory.
-      signal.removeEventListener("abort", tellAll);
+      signal.removeEventListener("abort", runCallbacks);
       waiting.delete(signal);
     }
   };
@@ -25,11 +29,11 @@ export function onAbort(signal: AbortSignal | undefined, run: () => void): () =>
 function listen(signal: AbortSignal): Set<() => void> {
   const all = new Set<() => void>();
   waiting.set(signal, all);
-  signal.addEventListener("abort", tellAll, { once: true });
+  signal.addEventListener("abort", runCallbacks, { once: true });
   return all;
 }
 
-function tellAll(this: AbortSignal): void {
+function runCallbacks(this: AbortSignal): void {
   const all = waiting.get(this) ?? [];
   waiting.delete(this);
   for (const run of [...all]) {

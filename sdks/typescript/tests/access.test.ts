@@ -1,6 +1,4 @@
-/**
- * How clients and hosts reach nodes that encrypt and ask who comes.
- */
+/** Tests TLS and authentication for clients and hosts. */
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +11,7 @@ import type { CallboardError, Client, ServeOptions } from "@callboard/sdk";
 import { Code, connect, defineActor, jsonAction, serve, silentLogger } from "@callboard/sdk";
 import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
-import { Access } from "#sdk/wire/access";
+import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { certify, folder, shows } from "./support/certificates.js";
 import type { Door, Visitor } from "./support/fake-node.js";
 import { FakeNode } from "./support/fake-node.js";
@@ -43,7 +41,7 @@ function answer(batch: InvokeStreamRequest): InvokeStreamResponse {
   return create(InvokeStreamResponseSchema, { replies });
 }
 
-/** A node that encrypts and tells who came, and how to write its address. */
+/** Starts a node that uses TLS and records its callers. Also returns its address. */
 async function start(door: Door = {}): Promise<{ node: FakeNode; server: string; visitors: Visitor[] }> {
   const visitors: Visitor[] = [];
   const refuses = (visitor: Visitor): number | undefined => {
@@ -63,7 +61,7 @@ function client(options: Parameters<typeof connect>[0]): Client {
 
 const say = (from: Client, text = "hello"): Promise<string> => from.ref(echo, "k").say(text, { timeout: "2m" });
 
-test("a host serves all nodes of a cluster that encrypts and asks, and its actors know who called", async () => {
+test("a host serves all nodes of a cluster with TLS and authentication, and actors see the principal", async () => {
   const [one, two] = [await start(), await start()];
   const options = { actors: [who], logger: silentLogger, handleSignals: false };
   const serving = serve({ ...options, server: one.server, ca, token: "of-the-host" });
@@ -85,7 +83,7 @@ test("a host serves all nodes of a cluster that encrypts and asks, and its actor
   assert.deepEqual(reply(await first.next("result")), { principal: null, metadata: { tenant: "t" } });
 });
 
-test("calls over a stream and without one say who makes them, by token or certificate", async () => {
+test("stream and unary calls authenticate by token or certificate", async () => {
   const { server, visitors } = await start({ credentials: shows(ofNode, authority) });
   const identity = certify("cart", authority);
   let tokens = 0;
@@ -102,7 +100,7 @@ test("calls over a stream and without one say who makes them, by token or certif
   );
 });
 
-test("the environment says all of it, for programs that say nothing", async () => {
+test("all connection options can come from the environment", async () => {
   const { node, visitors } = await start();
   const given = { SERVER: node.address, CA: ca, TOKEN: "Bearer of-the-environment\r\n" };
   const names = Object.entries(given).map(([name, value]) => [`CALLBOARD_${name}`, value] as const);
@@ -110,16 +108,16 @@ test("the environment says all of it, for programs that say nothing", async () =
   names.forEach(([name, value]) => (process.env[name] = value));
   try {
     assert.equal(await say(client(undefined)), "hello");
-    assert.throws(() => new Access({ ca: "missing.pem" }), /missing\.pem, which ca names, .*no such file/);
+    assert.throws(() => new ChannelFactory({ ca: "missing.pem" }), /missing\.pem, which ca names, .*no such file/);
     process.env["CALLBOARD_CA"] = "missing.pem";
-    assert.throws(() => new Access({}), /missing\.pem, which CALLBOARD_CA names/);
+    assert.throws(() => new ChannelFactory({}), /missing\.pem, which CALLBOARD_CA names/);
   } finally {
     before.forEach(([name, value]) => (value === undefined ? delete process.env[name] : (process.env[name] = value)));
   }
   assert.equal(visitors[0]?.authorization, "Bearer of-the-environment");
 });
 
-test("whoever is refused is told so, and is not sent again", async () => {
+test("a rejected call returns the auth error and is not retried", async () => {
   for (const reason of ["UNAUTHENTICATED", "PERMISSION_DENIED"] as const) {
     const code = Code[reason];
     const { server, visitors } = await start({ refuses: () => code });
@@ -131,7 +129,7 @@ test("whoever is refused is told so, and is not sent again", async () => {
   }
 });
 
-test("a host that is refused ends when it starts, and goes on trying once it has served", async () => {
+test("a rejected host fails at start-up, but keeps retrying if it was connected before", async () => {
   let isKnown = false;
   const lines: string[] = [];
   const { node, server } = await start({ refuses: () => (isKnown ? undefined : Code.UNAUTHENTICATED) });
@@ -167,7 +165,7 @@ test("a host that is refused ends when it starts, and goes on trying once it has
   assert.ok(!lines.join("\n").includes("of-the-host"));
 });
 
-test("calls under way outlive the end of a token that is renewed", async () => {
+test("pending calls survive the expiry of a token that is renewed", async () => {
   const ended = new Set<string>();
   const { node, server } = await start({
     refuses: ({ authorization = "" }) => (ended.has(authorization) ? Code.UNAUTHENTICATED : undefined),
@@ -209,7 +207,7 @@ test("files and tokens work as people paste them", async () => {
   assert.deepEqual(new Set(visitors.map(({ authorization }) => authorization)), new Set(["Bearer abc.def"]));
 });
 
-test("files that are no certificates are refused by their names, and nothing of a key is told", () => {
+test("invalid certificate files are rejected by name, without revealing the key", () => {
   const [empty, key] = [join(folder, "empty.pem"), readFileSync(ofNode.certKey, "utf8")];
   writeFileSync(empty, "");
   const server = "https://127.0.0.1:1";
@@ -226,12 +224,12 @@ test("files that are no certificates are refused by their names, and nothing of 
   refused({ server: "127.0.0.1:1", certKey: ofNode.certKey }, /needs its key/);
   refused({ cert: ofNode.cert, certKey: ofNode.cert }, /node\.pem, which certKey names, .*no private key/);
   refused({ cert: ofNode.cert, certKey: authority.certKey }, /authority\.key \(certKey\) cannot be used together/);
-  refused({ cert: ofNode.cert, certKey: key }, /^certKey is the path of a file/);
+  refused({ cert: ofNode.cert, certKey: key }, /^certKey must be the path of a file/);
 });
 
-test("a token that no header can hold is refused without being told", async () => {
+test("a token that is not a valid header value is rejected without revealing it", async () => {
   for (const token of ["sesame\nopen", "sesame\u0007", "sésame", 17 as unknown as string]) {
-    const isSilent = (error: Error): boolean => /^token is no token/.test(error.message) && !/s.same/.test(inspect(error));
+    const isSilent = (error: Error): boolean => /^token is not a valid token/.test(error.message) && !/s.same/.test(inspect(error));
     assert.throws(() => connect({ token }), isSilent);
   }
   const { server } = await start();
@@ -240,14 +238,14 @@ test("a token that no header can hold is refused without being told", async () =
   assert.ok(!inspect(client({ token: "sesame" }), { depth: 9, showHidden: true }).includes("sesame"));
 });
 
-test("a token goes in the clear only to this machine, or where somebody wrote http://", async () => {
+test("a token is sent unencrypted only to loopback or to an explicit http:// address", async () => {
   const node = await FakeNode.start(answer);
   nodes.push(node);
   assert.equal(await say(client({ server: node.address, token: "t" })), "hello");
-  assert.throws(() => new Access({ server: "callboard.example:7070", token: "t" }), /Write https:/);
-  assert.throws(() => new Access({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /Write https:/);
-  new Access({ server: "http://callboard.example:7070", token: "t" });
-  new Access({ server: "callboard.example:7070", token: "t", ca });
+  assert.throws(() => new ChannelFactory({ server: "callboard.example:7070", token: "t" }), /Prefix the address with https:/);
+  assert.throws(() => new ChannelFactory({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /with https:/);
+  new ChannelFactory({ server: "http://callboard.example:7070", token: "t" });
+  new ChannelFactory({ server: "callboard.example:7070", token: "t", ca });
 });
 
 test("where only one side encrypts, or one does not trust the other, the error says what to change", async () => {
@@ -255,21 +253,21 @@ test("where only one side encrypts, or one does not trust the other, the error s
   const plain = await FakeNode.start(answer);
   nodes.push(plain);
   const cases = [
-    [{ server: node.address }, /write https:/],
-    [{ server: `https://${plain.address}`, ca }, /write http:/],
+    [{ server: node.address }, /prefix its address with https:/],
+    [{ server: `https://${plain.address}`, ca }, /prefix its address with http:/],
     [{ server }, /set ca, or CALLBOARD_CA/],
     [{ server: asking.server, ca }, /set cert and certKey/],
   ] as const;
   for (const [options, message] of cases) {
     const ask = (): Promise<string> => client(options).ref(echo, "k").say("hello", { retry: false, timeout: "2m" });
-    // A machine that stands still for as long as a client waits for a connection has told nothing of the node.
+    // Retry if the machine stalled for the whole connection timeout, because that result proves nothing about the node.
     const refused = ask().catch((error: Error) => (/before the deadline/.test(error.message) ? ask() : Promise.reject(error)));
     await assert.rejects(refused, { reason: "CONNECTION_LOST", message });
   }
 });
 
 test("addresses of one client are all encrypted or none", () => {
-  assert.throws(() => new Access({ server: "https://a:1,http://b:1" }), /https:\/\/a:1, http:\/\/b:1/);
-  assert.throws(() => new Access({ server: ["https://a:1", "b:1"] }), /Some of these addresses are encrypted/);
-  assert.deepEqual(new Access({ server: "HTTPS://a:1/,b:1", ca }).addresses, ["a:1", "b:1"]);
+  assert.throws(() => new ChannelFactory({ server: "https://a:1,http://b:1" }), /https:\/\/a:1, http:\/\/b:1/);
+  assert.throws(() => new ChannelFactory({ server: ["https://a:1", "b:1"] }), /Some of these addresses are encrypted/);
+  assert.deepEqual(new ChannelFactory({ server: "HTTPS://a:1/,b:1", ca }).addresses, ["a:1", "b:1"]);
 });

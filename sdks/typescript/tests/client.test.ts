@@ -7,11 +7,11 @@ import type { Client } from "@callboard/sdk";
 import { ActorError, CallboardError, Code, connect, defineActor, jsonAction } from "@callboard/sdk";
 import { runCall } from "#sdk/client/call";
 import { Nodes } from "#sdk/client/nodes";
-import type { AttemptEnd } from "#sdk/client/transport";
+import type { AttemptResult } from "#sdk/client/transport";
 import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { InvokeMode, InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
-import type { ServerOptions } from "#sdk/wire/access";
-import { Access } from "#sdk/wire/access";
+import type { ServerOptions } from "#sdk/wire/channel-factory";
+import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { FakeNode } from "./support/fake-node.js";
 import { startFront } from "./support/front.js";
 
@@ -24,7 +24,7 @@ after(() => {
   nodes.forEach((node) => node.stop());
 });
 
-/** A gateway that answers every call with its own argument, and a client for it. */
+/** Starts a gateway that echoes each call's argument, and a client for it. */
 async function start(seen: InvokeStreamRequest[] = []): Promise<Client> {
   const node = await FakeNode.start((batch) => {
     seen.push(batch);
@@ -54,7 +54,7 @@ function answer(batch: InvokeStreamRequest): InvokeStreamResponse {
   return create(InvokeStreamResponseSchema, { replies });
 }
 
-test("an invocation tells what the reply stands on", async () => {
+test("invoke returns the revision of its reply", async () => {
   const client = await start();
   const target = { system: "default", type: "Echo", key: "k" };
   const invoked = await client.invoke(target, echo.actions.say, "hello", { idempotencyKey: "id-1" });
@@ -116,7 +116,7 @@ test("a call too large for the stream is refused alone", async () => {
   const large = { code: Code.INVALID_ARGUMENT, reason: "PAYLOAD_TOO_LARGE", retry: "never" };
   await assert.rejects(ref.say("x".repeat(5 << 20)), large);
   assert.equal(await small, "small");
-  // No node is there: it is refused before anything is sent.
+  // No node is needed, because the call is rejected before it is sent.
   const unary = connect({ server: (await startFront()).address, transport: "unary" });
   await assert.rejects(unary.ref(echo, "k").say("x".repeat(5 << 20)), large);
   await assert.rejects(unary.publish("news", "x".repeat(5 << 20)), large);
@@ -141,14 +141,14 @@ test("a proxy of the environment is not asked for a server on this machine", asy
   }
 });
 
-test("what the node says when the caller's time is over is what the caller hears", async (t) => {
+test("a timed-out call fails with the node's own error", async (t) => {
   const value = new CallboardError(Code.UNAVAILABLE, "NO_HOST", "No host is connected; it was not run.", { retry: "safe" });
-  let say: (end: AttemptEnd<never>) => void = () => undefined;
+  let say: (end: AttemptResult<never>) => void = () => undefined;
   const attempt = (_leftMs: number, done: typeof say): (() => void) => {
     say = done;
     return () => undefined;
   };
-  // On a clock of the test's own: the client's patience is shorter than what a busy machine may take to connect.
+  // Use a mock clock: a busy machine may take longer to connect than the client's grace period.
   t.mock.timers.enable({ apis: ["setTimeout", "Date"] });
   const call = runCall({ createdAtMs: Date.now(), requestId: "", attempt }, { timeoutMs: 100, retry: true, signal: undefined });
   t.mock.timers.tick(100);
@@ -190,7 +190,7 @@ test("a client stays with a node until that one cannot answer, and then goes on 
   assert.deepEqual(opened, [first], "a connection is kept for calls that are under way on it");
 });
 
-const serverAddresses = (options: ServerOptions): readonly string[] => new Access(options).addresses;
+const serverAddresses = (options: ServerOptions): readonly string[] => new ChannelFactory(options).addresses;
 
 test("addresses come from a list, from a text with commas, and from the environment", () => {
   assert.deepEqual(serverAddresses({ server: ["a:1", " http://b:2/ ", "a:1"] }), ["a:1", "b:2"]);

@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { CallboardError, Code, defineActor } from "@callboard/sdk";
 
 import { runCall } from "#sdk/client/call";
-import { Access } from "#sdk/wire/access";
+import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { Backoff } from "#sdk/wire/backoff";
 import { reason, runOf } from "./support/frames.js";
 import { startHost } from "./support/hosted.js";
@@ -80,7 +80,7 @@ test("a variable from an env file is read without its wrapping", (t) => {
   for (const form of ["#\r", '"#"\r\n', " '#' ", '" # "']) {
     const values = Object.entries({ SERVER: "localhost:1", TOKEN: "", CA: "", CERT: "", CERT_KEY: "" });
     process.env = Object.fromEntries(values.map(([name, value]) => [`CALLBOARD_${name}`, form.replace("#", value)]));
-    assert.deepEqual(new Access({}).addresses, ["localhost:1"]);
+    assert.deepEqual(new ChannelFactory({}).addresses, ["localhost:1"]);
   }
 });
 
@@ -89,7 +89,7 @@ test("grpc-js finds Node's modules in an ES module bundle", () => {
   const read = (path: string): string => readFileSync(new URL(path, dist), "utf8");
   const files = readdirSync(dist, { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".js") && !path.startsWith("cjs"));
   assert.deepEqual(files.filter((path) => read(path).includes('from "@grpc/grpc-js"')), ["wire/grpc.js"]);
-  // A bundler's stand-in for `require`, which works only if there is a global one when it is called.
+  // Imitates a bundler's `require` shim, which works only if a global `require` exists when it is called.
   const bundle = `const require = (name) => globalThis.require(name);\n${read("wire/bundled-require.js")}\nconsole.log(require("os").EOL.length > 0);`;
   assert.equal(execFileSync(process.execPath, ["--input-type=module"], { input: bundle, encoding: "utf8" }), "true\n");
 });

@@ -1,6 +1,4 @@
-/**
- * Readers that are behind their streams.
- */
+/** Tests readers that lag behind their streams. */
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
@@ -40,7 +38,7 @@ test("a slow reader gets an action's error after all of its messages", async () 
   assert.deepEqual(read, numbers);
 });
 
-test("only so much is taken ahead of a reader", async () => {
+test("the read-ahead buffer is bounded", async () => {
   const bytes = Buffer.from(toBinary(RenderRequestSchema, create(RenderRequestSchema, { name: "x".repeat(1 << 20) })));
   const stream = new Readable({ objectMode: true, read: () => undefined });
   for (let count = 0; count < 10; count += 1) {

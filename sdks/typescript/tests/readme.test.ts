@@ -7,13 +7,13 @@ const read = (path: string): string => readFileSync(new URL(path, root), "utf8")
 
 test("the code in the README is the code of the samples", () => {
   const blocks = [...read("README.md").matchAll(/<!-- (samples\/\S+) -->\n```ts\n([^]*?)```/g)];
-  assert.equal(blocks.length, 14);
+  assert.equal(blocks.length, 15);
   for (const [, path = "", code] of blocks) {
     assert.equal(code, read(path), path);
   }
 });
 
-test("the version is told the same everywhere", async () => {
+test("SDK_VERSION matches package.json", async () => {
   const { SDK_VERSION } = await import("@callboard/sdk");
   const manifest = JSON.parse(read("package.json")) as { version: string };
   assert.equal(manifest.version, SDK_VERSION);

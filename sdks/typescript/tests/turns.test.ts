@@ -1,6 +1,4 @@
-/**
- * What a host says of its turns: how they failed, how long they take, what it could not run.
- */
+/** Tests what a host logs about its turns: failures, timeouts, and turns that it could not run. */
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -31,7 +29,7 @@ const worker = defineActor({
       ctx.state.total += amount;
       return ctx.state.total;
     },
-    /** Takes the thread, as code does that computes, on the clock of the test. */
+    /** Simulates CPU-bound code that blocks the thread, by advancing the mock clock. */
     spin(_ctx, ms: number) {
       clockMs += ms;
     },
@@ -62,13 +60,13 @@ const worker = defineActor({
 
 function listening(): { logger: Logger; lines: (LogFields & { message: string })[] } {
   const lines: (LogFields & { message: string })[] = [];
-  // As production services write them.
+  // Errors in the style of production services.
   const log: Logger["log"] = (_level, message, fields) =>
     void lines.push(JSON.parse(JSON.stringify({ ...fields, message })) as LogFields & { message: string });
   return { logger: { log }, lines };
 }
 
-test("whoever is to blame for a failed turn is told, and whether it may be tried again", async () => {
+test("a failed turn reports the source of its error and whether it may be retried", async () => {
   const { session } = await startHost({ actors: [worker] });
   session.send(runOf("Worker", "w", [[1n, "refuse"], [2n, "later"], [3n, "crash"], [4n, "call"]]));
   const facts = async (): Promise<unknown[]> => {
@@ -87,7 +85,7 @@ test("whoever is to blame for a failed turn is told, and whether it may be tried
   assert.deepEqual(await facts(), ["ACTION_ERROR", true, true, Retry.NEVER, 0], "the crash of a called actor is one too");
 });
 
-test("what a host cannot run is refused before any code runs, and logged", async () => {
+test("a turn that the host cannot run is rejected before any code runs, and logged", async () => {
   const { logger, lines } = listening();
   const { session } = await startHost({ actors: [worker], logger });
   const unreadable = { ...json(0), data: Buffer.from("{no json") };
@@ -122,7 +120,7 @@ test("a turn that takes too long is logged with its actor, action and attempt", 
   const { session } = await startHost({ actors: [worker], logger });
   session.send(runOf("Worker", "w", [[1n, "hang", undefined, 20]]));
   await session.next("result");
-  const line = lines.find(({ message }) => message.includes("longer than it may"));
+  const line = lines.find(({ message }) => message.includes("exceeded its timeout"));
   assert.deepEqual([line?.["actor"], line?.["action"], line?.["attempt"], line?.["timeoutMs"]], ["Worker/w", "hang", 1, 20]);
 });
 
@@ -136,10 +134,10 @@ test("a turn that both the node and the host end for its time is logged once", a
   abort.abort();
   await kit.clock.advance("1s");
   await ended;
-  assert.deepEqual(lines.map(({ message }) => message), ["a turn took longer than it may and was ended"]);
+  assert.deepEqual(lines.map(({ message }) => message), ["a turn exceeded its timeout and was aborted"]);
 });
 
-test("the time of a turn begins when it does, and the node hears of those that waited long", async (t) => {
+test("a turn's timeout starts with the turn, and waiting turns get heartbeats", async (t) => {
   clockMs = Date.now();
   t.mock.method(Date, "now", () => clockMs);
   const { session } = await startHost({ actors: [worker] });
@@ -167,10 +165,10 @@ test("the result of an action that kept the thread leaves before the next one ta
   const first = await Promise.race([session.next("result"), closed.then(() => assert.fail("the result waited for the next action"))]);
   host.kill("SIGKILL");
   await closed;
-  assert.match(log, new RegExp(`longer than it may.* actor=Spinner/${first.turnId === 1n ? "a" : "b"} action=spin attempt=1 `));
+  assert.match(log, new RegExp(`exceeded its timeout.* actor=Spinner/${first.turnId === 1n ? "a" : "b"} action=spin attempt=1 `));
 });
 
-test("an action says that it is at work, at most once a second", async () => {
+test("an action sends at most one heartbeat per second", async () => {
   const { session } = await startHost({ actors: [worker] });
   session.send(runOf("Worker", "w", [[1n, "beat"], [2n, "refuse"]]));
   assert.deepEqual((await session.next("alive")).turnIds, [1n]);
@@ -178,7 +176,7 @@ test("an action says that it is at work, at most once a second", async () => {
   assert.equal(turnId, 1n);
 });
 
-test("an actor can delete itself, and begins anew with the next turn", async () => {
+test("an actor can delete itself, and the next turn starts with a new state", async () => {
   const { session } = await startHost({ actors: [worker] });
   session.send(runOf("Worker", "w", [[1n, "add", 5], [2n, "leave"], [3n, "add", 1]]));
   assert.equal(reply(await session.next("result")), 5);
@@ -187,7 +185,7 @@ test("an actor can delete itself, and begins anew with the next turn", async () 
   assert.equal(reply(await session.next("result")), 1);
 });
 
-test("what an action forgot to await ends no host; other errors that nobody handles still do", async () => {
+test("unawaited work does not crash the host, but other unhandled errors do", async () => {
   const program = fileURLToPath(new URL("support/forgetful.js", import.meta.url));
   const { stdout } = await promisify(execFile)(process.execPath, [program], { timeout: 180_000 });
   const lines = stdout.trim().split("\n").sort();

@@ -1,11 +1,11 @@
 """Callboard for Python: durable actors, the host that runs them, and the client that calls them.
 
-An actor is a class. Derive it from a generated `…Actor` class, or from `JsonActor` without any
-proto; run it with
-`serve`; call it through `Client`; test it with `callboard.testing.TestKit`.
+An actor is a class. Derive it from `JsonActor`, or from a `…Actor` class that was generated from a
+proto. Run it with `serve`, call it through `Client`, and test it with `callboard.testing.TestKit`.
 """
 
 from .actor import Actor, Answer, JsonActor, MaybeAwaitable, action, provide, timer
+from .actortools import ActorTools, Past, Restored, Revision
 from .blocking import BlockingClient
 from .client import Client, Stored
 from .codec import Codec, JsonCodec, ProtoCodec
@@ -37,8 +37,8 @@ from .health import HostHealth
 from .host import Host, run, serve
 from .ids import ActorId, FencingToken
 from .insight import ActionActivity, Activity, Failures, HostInfo, Hosts, Timing, TypeActivity
-from .jsonforms import json_type
 from .jsontext import JsonNumber
+from .jsonvalue import json_type
 from .listing import ActorInfo, Condition, HeldCall, ListOptions, PendingCall
 from .livetrace import EndedTurn, HostRef, Trace, TracedValue
 from .ref import (
@@ -56,10 +56,9 @@ from .ref import (
 from .saga import Progress, Saga, SagaError, SagaTurn, Step
 from .schedules import Overlap, Schedule, Schedules, When
 from .services import ServiceClient
+from .sideeffects import Forward, Pipe
 from .subscription import Message, Missed, Published, Subscription
-from .tools import ActorTools, Past, Restored, Revision
 from .version import VERSION as __version__
-from .workflow import Forward, Pipe
 
 __all__ = [
     "Accepted",

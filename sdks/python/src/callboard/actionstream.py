@@ -1,5 +1,7 @@
-"""Reads a streaming action. Up to its first item it is a call like others, with retries; after it
-another attempt would repeat messages, so every error is the reader's.
+"""Reads the messages of a streaming action.
+
+The call is retried like any other until its first item arrives. After that, a retry would repeat
+messages, so every error is raised to the reader.
 """
 
 from __future__ import annotations
@@ -15,9 +17,9 @@ from .protocol.callboard.gateway.v1.gateway_pb2 import (
     StreamActionResponse,
 )
 from .protocol.callboard.gateway.v1.gateway_rpc import GatewayService
-from .ref import CallOptions, read_reply, tell_reply_metadata
-from .retries import PATIENCE_SECONDS, age, retried
-from .running import timeout_millis
+from .ref import CallOptions, read_reply, report_reply_metadata
+from .retries import GRACE_SECONDS, age, retried
+from .runningturn import timeout_millis
 from .transport import ServerStream, UnaryTransport, connection_lost
 
 Rep = TypeVar("Rep")
@@ -30,14 +32,14 @@ async def read_action(
     options: CallOptions,
     default_timeout: float,
 ) -> AsyncGenerator[Rep, None]:
-    """The messages of one call, until its turn has committed."""
+    """Yields the messages of one call until its turn has committed."""
     timeout = timeout_millis(options.get("timeout")) / 1000 or default_timeout
 
     async def attempt(_: float, remaining: float) -> tuple[ServerStream, StreamActionResponse]:
         request.timeout_ms = max(1, round(remaining * 1000))
         request.age_ms = age(request)
         call = StreamActionRequest(call=request)
-        stream = transport.stream(GatewayService.STREAM_ACTION, call, remaining + PATIENCE_SECONDS)
+        stream = transport.stream(GatewayService.STREAM_ACTION, call, remaining + GRACE_SECONDS)
         try:
             return stream, await _item(stream)
         except BaseException:
@@ -47,10 +49,10 @@ async def read_action(
     stream, item = await retried(attempt, timeout, request.request_id)
     try:
         while item.HasField("message"):
-            tell_reply_metadata(options, item.message.metadata)
+            report_reply_metadata(options, item.message.metadata)
             yield read_reply(action, item.message.payload)
             item = await _item(stream)
-        tell_reply_metadata(options, item.end.metadata)
+        report_reply_metadata(options, item.end.metadata)
     except CallError as error:
         error.request_id = request.request_id
         raise
@@ -59,12 +61,12 @@ async def read_action(
 
 
 async def _item(stream: ServerStream) -> StreamActionResponse:
-    """The next message, or the end."""
+    """Returns the next message or the end-of-stream item."""
     while True:
         item: StreamActionResponse | None = await stream.read()
         if item is None:
             raise connection_lost(
-                "the node closed the stream before its end; the call may have run"
+                "the node closed the stream before it was complete; the call may have run"
             )
         if item.WhichOneof("item"):
             return item

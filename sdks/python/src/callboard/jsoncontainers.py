@@ -1,4 +1,4 @@
-"""The JSON forms of what holds other values: lists, sets, maps, unions."""
+"""JSON converters for containers: lists, sets, tuples, maps and unions."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from typing import Any, Literal, Union
 
 from . import jsontext
 from .errors import PayloadError, UnfitError
-from .jsonforms import ANY, Form, expected, form, misfit, shown, text_key
+from .jsonconverters import ANY, Converter, Resolver, expected, shown, text_key, type_mismatch
 from .jsontext import in_order, member
-from .jsontimes import same_moment
+from .jsontimes import same_instant
 
 _EXTRA = ("Required", "NotRequired", "ReadOnly", "Final")
-#: What a `list` may stand for. Their values are written from a tuple too, and read as a list.
+#: Types that are decoded as a list. The abstract ones also accept a tuple for encoding.
 _LISTS = (list, Sequence, Collection, Iterable)
 _MAPS = (dict, Mapping, Counter, OrderedDict, defaultdict)
 
 
-def build(kind: Any) -> Form | None:
-    """The form of a container; None for other types."""
+def build(kind: Any, form: Resolver) -> Converter | None:
+    """Returns the converter for a container type, or None for other types."""
     origin = typing.get_origin(kind)
     args = typing.get_args(kind)
     if origin is None:
-        return _bare(kind)
+        return _bare(form, kind)
     if origin in (Union, UnionType):
-        return _union(args)
+        return _union(form, args)
     if origin is typing.Annotated or getattr(origin, "_name", None) in _EXTRA:
         return form(args[0])
     if origin is Literal:
@@ -37,27 +37,27 @@ def build(kind: Any) -> Form | None:
     if origin is tuple and not (len(args) == 2 and args[1] is Ellipsis):
         return sequence(tuple, [form(one) for one in args if one != ()])
     if issubclass(origin, Mapping):
-        return _map(origin, *args)
+        return _map(form, origin, *args)
     if issubclass(origin, (list, tuple, deque, Set)) or origin in _LISTS:
-        return _items(origin, args[0])
+        return _items(form, origin, args[0])
     return None
 
 
-def _bare(kind: Any) -> Form | None:
-    """Containers that do not say what they hold."""
+def _bare(form: Resolver, kind: Any) -> Converter | None:
+    """Returns the converter for a container type without type arguments."""
     if not isinstance(kind, type):
         return None
     if hasattr(kind, "__total__") and hasattr(kind, "__annotations__"):
-        return _typed_dict(kind)
+        return _typed_dict(form, kind)
     if issubclass(kind, tuple) and hasattr(kind, "_fields"):
         hints = typing.get_type_hints(kind, include_extras=True)
         return sequence(kind, [form(hints.get(name, Any)) for name in kind._fields])
     if kind is dict or kind is Mapping:
-        return Form(_read_object, _write_object)
+        return Converter(_read_object, _write_object)
     if issubclass(kind, Mapping):
-        return _map(kind)
+        return _map(form, kind)
     if issubclass(kind, (list, tuple, deque, Set)) or kind in _LISTS:
-        return _items(kind, Any)
+        return _items(form, kind, Any)
     return None
 
 
@@ -69,12 +69,12 @@ def _read_object(value: Any) -> Any:
 
 def _write_object(value: Any) -> Any:
     if not isinstance(value, dict):
-        raise misfit("a dict", value)
+        raise type_mismatch("a dict", value)
     jsontext.check(value)
     return value
 
 
-def _items(origin: Any, item: Any) -> Form:
+def _items(form: Resolver, origin: Any, item: Any) -> Converter:
     made = form(item)
     loose = origin in (Sequence, Collection, Iterable)
     container = list if loose else set if origin is Set else origin
@@ -89,20 +89,22 @@ def _items(origin: Any, item: Any) -> Form:
 
     def write(value: Any) -> list[Any]:
         if not isinstance(value, takes):
-            raise misfit(f"a {container.__name__}", value)
+            raise type_mismatch(f"a {container.__name__}", value)
         if getattr(value, "maxlen", None) is not None:
             raise UnfitError(
-                f"{shown(value)} would come back without its maxlen; keep a deque without one, and "
-                "call popleft() when it is too long"
+                f"{shown(value)} would be read back without its maxlen; use an unbounded deque, "
+                "and call popleft() when it is too long"
             )
         written = _each(made.write, value)
         return in_order(written) if unordered else written
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def sequence(kind: type[Any], items: Sequence[Form]) -> Form:
-    """A tuple with a type for each place; missing ones at its end take a named tuple's defaults."""
+def sequence(kind: type[Any], items: Sequence[Converter]) -> Converter:
+    """Returns the converter for a fixed-length tuple. Missing trailing items take a named tuple's
+    defaults.
+    """
     make: Callable[[list[Any]], Any] = tuple if kind is tuple else lambda found: kind(*found)
     least = len(items) - len(getattr(kind, "_field_defaults", ()))
 
@@ -114,18 +116,18 @@ def sequence(kind: type[Any], items: Sequence[Form]) -> Form:
 
     def write(value: Any) -> list[Any]:
         if type(value) is not kind or len(value) != len(items):
-            raise misfit(f"a {kind.__name__} of {len(items)}", value)
+            raise type_mismatch(f"a {kind.__name__} of {len(items)}", value)
         pairs = zip(items, value, strict=True)
         return [_within(f"[{at}]", one.write, v) for at, (one, v) in enumerate(pairs)]
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Form:
+def _map(form: Resolver, origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Converter:
     if origin is Counter:
         value_kind = int
     keys, values = form(key_kind), form(value_kind)
-    make = _map_maker(origin, value_kind)
+    make = _map_maker(form, origin, value_kind)
     read_key, write_key = keys.read_key, keys.write_key
 
     def read(value: Any) -> Any:
@@ -138,30 +140,34 @@ def _map(origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Form:
 
     def write(value: Any) -> dict[str, Any]:
         if not isinstance(value, Mapping) or (make is None and type(value) not in (dict, origin)):
-            raise misfit("a dict", value)
+            raise type_mismatch("a dict", value)
         if make is not None and type(value) is not origin:
-            raise misfit(f"a {origin.__name__}", value)
+            raise type_mismatch(f"a {origin.__name__}", value)
         if write_key is None:
             raise UnfitError(
-                f"{shown(key_kind)} cannot be a key in JSON; use text, or a list of pairs"
+                f"{shown(key_kind)} cannot be a key in JSON; use str keys, or a list of pairs"
             )
         written = _pairs(write_key, values.write, value)
         if len(written) != len(value):
-            raise UnfitError("two of its keys are the same text in JSON")
+            raise UnfitError("two of its keys convert to the same JSON string")
         return written
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _map_maker(origin: Any, value_kind: Any) -> Callable[[dict[Any, Any]], Any] | None:
-    """Makes the map of a dict that was read; None where the dict will do."""
+def _map_maker(
+    form: Resolver, origin: Any, value_kind: Any
+) -> Callable[[dict[Any, Any]], Any] | None:
+    """Returns a function that converts a decoded dict to the declared mapping type, or None if a
+    plain dict is enough.
+    """
     if origin is defaultdict:
-        return lambda found: defaultdict(empty(value_kind), found)
+        return lambda found: defaultdict(empty(form, value_kind), found)
     return origin if origin in (Counter, OrderedDict) else None
 
 
-def empty(kind: Any) -> Callable[[], Any] | None:
-    """What makes the first value of a type; None where only the type itself may know."""
+def empty(form: Resolver, kind: Any) -> Callable[[], Any] | None:
+    """Returns a factory for the empty value of a type, or None if there is no known factory."""
     origin = typing.get_origin(kind) or kind
     if origin is defaultdict:
         return lambda: form(kind).read({})
@@ -175,11 +181,13 @@ def empty(kind: Any) -> Callable[[], Any] | None:
     return kind if records else None
 
 
-def _typed_dict(kind: Any) -> Form:
-    """A dict at run time. What is missing is not made up, what is unknown is kept."""
-    members: dict[str, Form] = {}  # filled at the first use, so that a type may contain itself
+def _typed_dict(form: Resolver, kind: Any) -> Converter:
+    """Returns the converter for a TypedDict. Missing keys stay missing, and unknown
+    keys are kept.
+    """
+    members: dict[str, Converter] = {}  # filled lazily, to support recursive types
 
-    def known() -> dict[str, Form]:
+    def known() -> dict[str, Converter]:
         if not members:
             hints = typing.get_type_hints(kind, include_extras=True)
             members.update({name: form(hint) for name, hint in hints.items()})
@@ -196,7 +204,7 @@ def _typed_dict(kind: Any) -> Form:
 
     def write(value: Any) -> Any:
         if not isinstance(value, dict):
-            raise misfit("a dict", value)
+            raise type_mismatch("a dict", value)
         forms = known()
         return {
             _within(member(name), text_key, name): _within(
@@ -205,10 +213,10 @@ def _typed_dict(kind: Any) -> Form:
             for name, item in value.items()
         }
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _literal(args: tuple[Any, ...]) -> Form:
+def _literal(args: tuple[Any, ...]) -> Converter:
     def of(value: Any) -> Any:
         # 1 == True, but they are not the same literal.
         return next((one for one in args if one == value and type(one) is type(value)), _NONE)
@@ -221,16 +229,16 @@ def _literal(args: tuple[Any, ...]) -> Form:
 
     def write(value: Any) -> Any:
         if of(value) is _NONE:
-            raise misfit("one of " + ", ".join(map(repr, args)), value)
+            raise type_mismatch("one of " + ", ".join(map(repr, args)), value)
         return value
 
-    return Form(read, write, read, write)
+    return Converter(read, write, read, write)
 
 
 _NONE = object()
 
 
-def _union(args: tuple[Any, ...]) -> Form:
+def _union(form: Resolver, args: tuple[Any, ...]) -> Converter:
     some = [form(one) for one in args if one is not type(None)]
     optional = len(some) < len(args)
     one = some[0] if len(some) == 1 else _either(some)
@@ -241,12 +249,14 @@ def _union(args: tuple[Any, ...]) -> Form:
     def write(value: Any) -> Any:
         return None if value is None and optional else one.write(value)
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
-def _either(forms: list[Form]) -> Form:
-    """One of several types. The first that would write the value as it stands there is taken, else
-    the one that leaves the least of it out.
+def _either(forms: list[Converter]) -> Converter:
+    """Returns the converter for a union.
+
+    Decoding picks the first type that would encode back to the same JSON, or else the type that
+    drops the fewest fields.
     """
 
     def read(value: Any) -> Any:
@@ -278,15 +288,15 @@ def _either(forms: list[Form]) -> Form:
                 problems.append(str(error))
                 continue
             back = read(written)
-            if type(back) is type(value) and (back == value or same_moment(back, value)):
+            if type(back) is type(value) and (back == value or same_instant(back, value)):
                 return written
             problems.append(
-                f"{shown(value)} would come back as {type(back).__name__}; give the types a member "
-                "that tells them apart, such as kind: Literal[...]"
+                f"{shown(value)} would be read back as {type(back).__name__}; give the types a "
+                "field that distinguishes them, such as kind: Literal[...]"
             )
         raise UnfitError("; ".join(problems))
 
-    return Form(read, write)
+    return Converter(read, write)
 
 
 def _none_fits(problems: list[Exception]) -> PayloadError:
@@ -300,7 +310,7 @@ def _none_fits(problems: list[Exception]) -> PayloadError:
 
 
 def _lost(before: Any, after: Any) -> int:
-    """How many members of an object are no longer there."""
+    """Returns how many fields of `before` are missing from `after`."""
     if not isinstance(before, dict) or not isinstance(after, dict):
         return 0
     return sum(name not in after for name in before)
@@ -309,7 +319,7 @@ def _lost(before: Any, after: Any) -> int:
 def _each(do: Callable[[Any], Any], items: Iterable[Any]) -> list[Any]:
     try:
         return [do(one) for one in items]
-    except (PayloadError, UnfitError):  # once more, to say which one it was
+    except (PayloadError, UnfitError):  # repeat to find the failing index
         return [_within(f"[{at}]", do, one) for at, one in enumerate(items)]
 
 

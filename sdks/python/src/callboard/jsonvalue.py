@@ -1,39 +1,160 @@
-"""JSON for Python values. What has a type is written and read by the form of its type; arguments
-and replies, whose reader has the type, by what they are.
+"""Selects the JSON converter for a type, and encodes arguments, replies and messages.
+
+A state is encoded according to its declared type. These values are encoded according to their
+runtime type instead, because the sender may not know the type that the receiver declares.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 import typing
 from collections import deque
 from collections.abc import Callable, Mapping, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID
 
-from . import jsonrecords, jsontext
-from .errors import UnfitError
-from .jsonforms import Form, form, registered
-from .jsontext import JsonNumber, endless, in_order, loads, member, unfit
+from . import jsoncontainers, jsonrecords, jsontext
+from .errors import PayloadError, UnfitError
+from .jsonconverters import (
+    ANY,
+    FORMS_MAX,
+    NOTHING,
+    REGISTERED,
+    SCALARS,
+    Converter,
+    derived,
+    expected,
+    lazy,
+    registered,
+    rejected,
+    type_mismatch,
+    unsupported,
+)
+from .jsontext import JsonNumber, in_order, loads, member, recursion_error, unfit
 
-#: Types whose form does not depend on anything but the type.
+#: Scalar types that are encoded by their standard converter.
 _BY_TYPE = (datetime, date, time, timedelta, UUID, bytes, bytearray, Decimal)
 
 
-def reader(kind: Any) -> Callable[[Any], Any]:
-    """A function that turns a parsed JSON value into `kind`; it raises `PayloadError` if the value
-    does not fit.
+T = TypeVar("T")
+
+
+def form(kind: Any) -> Converter:
+    """Returns the converter for a type."""
+    try:
+        return _form(kind)
+    except TypeError:  # unhashable type expressions, such as Annotated with a list
+        return _build(kind)
+
+
+@functools.lru_cache(FORMS_MAX)
+def _form(kind: Any) -> Converter:
+    return _build(kind)
+
+
+def _build(kind: Any) -> Converter:
+
+    if kind is None or kind is Any or kind is object or isinstance(kind, typing.TypeVar):
+        return ANY
+    if kind is type(None):
+        return NOTHING
+    known = REGISTERED.get(kind) or SCALARS.get(kind)
+    if known is not None:
+        return known
+    if hasattr(kind, "__supertype__"):  # NewType
+        return form(kind.__supertype__)
+    if type(kind).__name__ == "TypeAliasType":  # `type X = ...`, which may contain itself
+        return lazy(lambda: form(kind.__value__))
+    made = jsonrecords.build(kind, form) or jsoncontainers.build(kind, form)
+    if made is not None:
+        return made
+    if isinstance(kind, type) and issubclass(kind, enum.Enum):
+        return _enum(kind)
+    for base in (str, int, float):
+        if isinstance(kind, type) and issubclass(kind, base):
+            return derived(kind, base)
+    return ANY if not isinstance(kind, type) else unsupported(kind)
+
+
+def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any], T]) -> None:
+    """Registers a JSON encoding for your own type: `json_type(Money, write=str, read=Money.parse)`.
+
+    `write` must return a plain JSON value, and `read` converts it back. The encoding applies
+    wherever the type appears. A type that is written as a string can also be a dict key. Register
+    the type before you define actors that use it.
     """
+
+    def written(value: Any) -> Any:
+        if not isinstance(value, kind):
+            raise type_mismatch(kind.__name__, value)
+        plain = write(value)
+        jsontext.check(plain)
+        return plain
+
+    def made(plain: Any) -> Any:
+        try:
+            return read(plain)
+        except PayloadError:
+            raise
+        except Exception as error:
+            raise rejected(f"not a {kind.__name__}", error) from error
+
+    def key(value: Any) -> str:
+        text = written(value)
+        if not isinstance(text, str):
+            raise UnfitError(f"{kind.__name__} is not written as a string, so it cannot be a key")
+        return text
+
+    REGISTERED[kind] = Converter(made, written, made, key)
+    _form.cache_clear()
+
+
+def _enum(kind: type[enum.Enum]) -> Converter:
+    """Returns the converter for an enum, which encodes a member as its value. Combinations of flags
+    are supported too.
+    """
+
+    by_text = {jsontext.text(plain(one.value)): one for one in kind}
+
+    def read(value: Any) -> Any:
+        found = by_text.get(jsontext.text(value))
+        if found is not None:
+            return found
+        try:
+            return kind(value)
+        except ValueError as error:
+            raise expected(f"one of {kind.__name__}", value) from error
+
+    def write(value: Any) -> Any:
+        if not isinstance(value, kind):
+            raise type_mismatch(f"a {kind.__name__}", value)
+        return plain(value.value)
+
+    def read_key(text: str) -> Any:
+        found = by_text.get(jsontext.text(text)) or by_text.get(text.encode())
+        return found if found is not None else read(text)
+
+    def write_key(value: Any) -> str:
+        written = write(value)
+        return written if isinstance(written, str) else jsontext.text(written).decode()
+
+    return Converter(read, write, read_key, write_key)
+
+
+def reader(kind: Any) -> Callable[[Any], Any]:
+    """Returns a function that converts a parsed JSON value to `kind`, or raises `PayloadError`."""
     return form(kind).read
 
 
 def dumps(value: Any, *, secrets: bool = False) -> bytes:
-    """An argument or a message as compact JSON, whatever its reader takes it for. Raises
-    `UnfitError`, a TypeError, for what JSON cannot carry. With `secrets` those of Pydantic models
-    are written, and their computed fields are not, which their readers may refuse.
+    """Encodes an argument or message as compact JSON, based on its runtime type.
+
+    Raises `UnfitError`, a TypeError, if JSON cannot represent the value. With `secrets`, Pydantic
+    models include their secrets and omit their computed fields, which the receiver might reject.
     """
     try:
         try:
@@ -41,18 +162,18 @@ def dumps(value: Any, *, secrets: bool = False) -> bytes:
         except UnfitError:
             value = plain(value, secrets)
     except RecursionError as error:
-        raise endless() from error
+        raise recursion_error() from error
     return jsontext.text(value)
 
 
 def dumps_reply(value: Any, kind: Any) -> bytes:
-    """A reply as compact JSON. `kind` is what its action says that it answers; None if nothing.
-    Raises `UnfitError` for what its callers would get as something else.
+    """Encodes a reply as compact JSON. `kind` is the action's return annotation, or None. Raises
+    `UnfitError` if callers would receive a different value.
     """
     try:
         return jsontext.text(_reply(value, kind))
     except RecursionError as error:
-        raise endless() from error
+        raise recursion_error() from error
 
 
 def _reply(value: Any, kind: Any) -> Any:
@@ -66,7 +187,7 @@ def _reply(value: Any, kind: Any) -> Any:
             form(kind).write(value)
             return plain(value)
         except UnfitError:
-            pass  # it is not what it was said to be; some of it may do all the same
+            pass  # does not match the annotation; try its parts individually
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         hints = typing.get_type_hints(type(value), include_extras=True)
         names = [one.name for one in dataclasses.fields(value)]
@@ -84,7 +205,7 @@ def _reply(value: Any, kind: Any) -> Any:
 
 
 def plain(value: Any, secrets: bool = False) -> Any:
-    """A value as what JSON has, by what it is."""
+    """Converts a value to plain JSON, based on its runtime type."""
     known = registered(value)
     if known is not None:
         return known.write(value)
@@ -117,7 +238,7 @@ def _model(value: Any, secrets: bool) -> Any:
     written = dump(mode="json") if dump is not None else jsonrecords.model(value)
     if dump is not None and jsonrecords.masked(written):
         raise UnfitError(
-            f"{type(value).__name__} holds a secret, which Pydantic masks; leave it out, or write "
+            f"{type(value).__name__} contains a secret, which Pydantic would mask; omit it, or use "
             "its get_secret_value()"
         )
     return written if dump is None else jsonrecords.with_sets_in_order(written, value, dump)
@@ -128,16 +249,16 @@ def _members(value: Mapping[Any, Any], secrets: bool) -> dict[str, Any]:
         _key(name): _within(member(name), plain, item, secrets) for name, item in value.items()
     }
     if len(written) != len(value):
-        raise UnfitError("two of its keys are the same text in JSON")
+        raise UnfitError("two of its keys convert to the same JSON string")
     return written
 
 
 def _key(name: Any) -> str:
     if type(name) is str:
         return name
-    known: Form = registered(name) or form(type(name))
+    known: Converter = registered(name) or form(type(name))
     if name is None or known.write_key is None:
-        raise UnfitError(f"{name!r} cannot be a key in JSON; use text, or a list of pairs")
+        raise UnfitError(f"{name!r} cannot be a key in JSON; use str keys, or a list of pairs")
     return known.write_key(name)
 
 

@@ -1,4 +1,4 @@
-"""How a client tries a call again: under the same request id, until its timeout."""
+"""Retries a client's call with the same request id until its timeout."""
 
 from __future__ import annotations
 
@@ -8,27 +8,26 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from .backoff import RECONNECT_SECONDS_MAX, Backoff
-from .callorder import Place
+from .callorder import QueueSlot
 from .errors import CallError, Code, Retry
 from .protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, PublishRequest
 from .transport import NO_ANSWER, deadline_exceeded
 
 T = TypeVar("T")
 
-#: A call is not retried longer than this: half of the window in which the node recognises its id,
-#: in seconds.
+#: The maximum time for retries, in seconds: half of the node's deduplication window.
 RETRY_SECONDS_MAX = 300.0
 
-#: How much longer than the call's timeout its client waits, in seconds: what the node says at the
-#: end tells more than silence.
-PATIENCE_SECONDS = 0.5
+#: How many seconds a client waits beyond the call's timeout, because the node's timeout error is
+#: more informative than a local one.
+GRACE_SECONDS = 0.5
 
-#: Closer to its deadline than this a call is not tried again, in seconds.
+#: The delay before a retry is not shortened to less than this, in seconds.
 LAST_ATTEMPT_SECONDS = 0.05
 
 
 def age(request: InvokeRequest | PublishRequest) -> int:
-    """How long ago it was first made. The clock may be wrong, and is so at both times."""
+    """Returns the request's age in milliseconds. A constant clock offset cancels out."""
     return max(0, time.time_ns() // 1_000_000 - request.created_at_ms)
 
 
@@ -41,10 +40,10 @@ async def retried(
     timeout: float,
     request_id: str,
     again: Sequence[Retry] = AGAIN,
-    place: Place | None = None,
+    slot: QueueSlot | None = None,
 ) -> T:
-    """Repeats what is safe to repeat, until the timeout. With a `place`, the call's queue decides
-    when each attempt is sent.
+    """Runs `attempt`, retrying errors of the classes in `again` until the timeout. With a `place`,
+    the call's queue decides when each attempt is sent.
     """
     loop = asyncio.get_running_loop()
     started = loop.time()
@@ -53,7 +52,7 @@ async def retried(
     last: CallError | None = None
     was_sent = False
     while True:
-        may_send = place is None or await place.wait(deadline)
+        may_send = slot is None or await slot.wait(deadline)
         remaining = deadline - loop.time()
         if remaining <= 0 or not may_send:
             expired = deadline_exceeded(last) if was_sent or may_send else _never_sent()
@@ -61,16 +60,16 @@ async def retried(
             raise expired
         was_sent = True
         try:
-            result = await attempt(deadline + PATIENCE_SECONDS, remaining)
+            result = await attempt(deadline + GRACE_SECONDS, remaining)
         except CallError as error:
-            if place is not None and error.reason == "OUT_OF_ORDER" and not error.from_actor:
-                place.out_of_order()
+            if slot is not None and error.reason == "OUT_OF_ORDER" and not error.from_actor:
+                slot.out_of_order()
                 continue
-            if place is not None and (error.from_actor or error.retry not in again):
-                # An action that asks for a retry has had its turn, and may be waiting for one of
-                # the later calls.
-                place.leave(answered=True)
-                place = None
+            if slot is not None and (error.from_actor or error.retry not in again):
+                # Leave the queue even if the action requested a retry: it has already run in order,
+                # and may be waiting for one of the later calls.
+                slot.leave(answered=True)
+                slot = None
             error.request_id = request_id
             late = loop.time() >= deadline and error.reason not in NO_ANSWER
             if error.retry not in again or late:
@@ -78,21 +77,22 @@ async def retried(
             away = error.code == Code.UNAVAILABLE and not error.from_actor
             delay = max((reconnecting if away else refused).next(), error.retry_after)
             end = loop.time() + delay
-            # What the node says about later cannot come true inside this call.
+            # Give up if the retry would be past the retry window, or if the delay that the node
+            # requested ends after the deadline.
             if end - started > RETRY_SECONDS_MAX or (error.retry_after and end >= deadline):
                 raise
             last = error
         else:
-            if place is not None:
-                place.leave(answered=True)
+            if slot is not None:
+                slot.leave(answered=True)
             return result
         remaining = deadline - loop.time()
         if delay > remaining / 2 > LAST_ATTEMPT_SECONDS and not last.retry_after:
-            delay = remaining / 2  # rather try once more than sleep to the end
-        if place is None:
+            delay = remaining / 2  # leave time for one more attempt
+        if slot is None:
             await asyncio.sleep(min(delay, max(0.0, remaining)))
         else:
-            place.refused(delay)
+            slot.refused(delay)
 
 
 def _never_sent() -> CallError:

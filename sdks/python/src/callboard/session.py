@@ -1,4 +1,4 @@
-"""One session of a host with a node: handshake, frames in, batched frames out."""
+"""A host's session with one node: the handshake, incoming frames and batched outgoing frames."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from typing import Any, Protocol
 import grpc.aio
 
 from . import features, logs
-from .access import Access
-from .channel import ForkedError, Outbox
+from .channel import ForkedError, SendBuffer
+from .connectionconfig import ConnectionConfig
 from .definition import ActorDef, descriptor_set
 from .errors import CallError, HostError
+from .executor import Executor
 from .protocol.callboard.host.v1.host_pb2 import (
     ConnectRequest,
     ConnectResponse,
@@ -27,7 +28,6 @@ from .protocol.callboard.host.v1.host_pb2 import (
 )
 from .protocol.callboard.host.v1.host_rpc import HostService
 from .rpcstatus import call_error
-from .turns import Executor
 from .version import VERSION
 
 LOG = logs.logger("callboard.host")
@@ -35,26 +35,26 @@ PROTOCOL_MAJOR = 1
 PROTOCOL_MINOR = 0
 HANDSHAKE_SECONDS = 10.0
 
-#: With them a node turns a host away; connecting again does not help by itself.
+#: The error reasons with which a node rejects a host. Reconnecting alone does not fix them.
 _REFUSALS = ("PROTOCOL_VERSION", "UNAUTHENTICATED", "PERMISSION_DENIED")
 
 
 @dataclass(frozen=True)
-class Offer:
-    """What a host brings to each of its sessions."""
+class HostConfig:
+    """The host's settings and actor types, which all of its sessions share."""
 
     system: str
     definitions: tuple[ActorDef[Any], ...]
     instance_id: str
-    #: How many turns the host takes at a time, over all sessions.
+    #: The maximum number of turns in flight, across all sessions.
     credits: int
     #: In seconds.
     drain_timeout: float
-    access: Access
+    access: ConnectionConfig
     labels: Mapping[str, str] = field(default_factory=dict)
 
     def hello(self, credits: int) -> Hello:
-        """The first frame of a session that takes this many turns at a time."""
+        """Returns the first frame of a session with this many credits."""
         return Hello(
             protocol_major=PROTOCOL_MAJOR,
             protocol_minor=PROTOCOL_MINOR,
@@ -67,7 +67,7 @@ class Offer:
         )
 
     def register(self) -> Register:
-        """The actor types, with the descriptors of their messages."""
+        """Returns the frame that registers the actor types and their descriptors."""
         return Register(
             register_id=1,
             system=self.system,
@@ -77,45 +77,45 @@ class Offer:
 
 
 class SessionEnded(Exception):
-    """The session is over; the message says why."""
+    """The session has ended. The message gives the reason."""
 
 
 class Owner(Protocol):
-    """Who opens the sessions with one node."""
+    """The owner of the sessions with one node."""
 
     #: host:port of the node.
     address: str
 
     def welcomed(self, session: Session, welcome: Welcome) -> bool:
-        """The node answered Hello. False ends the session before it offers anything."""
+        """Handles the node's Welcome. Returning False ends the session before it registers."""
 
     def topology(self, topology: Topology) -> None:
-        """The nodes of the cluster changed."""
+        """Handles an update of the cluster's membership."""
 
 
 class Session:
-    """One stream. `run` ends when the stream does; the host then opens the next session."""
+    """One stream to a node. `run` returns when the stream ends, and the host then reconnects."""
 
-    def __init__(self, offer: Offer, executor: Executor, owner: Owner, credits: int) -> None:
-        self._offer = offer
+    def __init__(self, config: HostConfig, executor: Executor, owner: Owner, credits: int) -> None:
+        self._config = config
         self._owner = owner
         self._credits = credits
         self._executor = executor
         self._turns = executor.attach(self)
-        self._outbox: Outbox[ConnectRequest] = Outbox(ConnectRequest)
+        self._send_buffer: SendBuffer[ConnectRequest] = SendBuffer(ConnectRequest)
         self._broken = False
         self._drained = asyncio.Event()
         self.payload_bytes_max = 0
         self.state_bytes_max = 0
         self.message_bytes_max = 0
         self.protocol_minor = 0
-        #: True once the node greeted the host; from then on it is told when the host leaves.
+        #: True after the node's Welcome. From then on, the host must drain before it disconnects.
         self.welcomed = False
-        #: True if the node is served over another session.
-        self.superfluous = False
-        #: Set once the node took the actor types.
+        #: True if another session already serves this node.
+        self.duplicate = False
+        #: Set once the node has accepted the actor types.
         self.registered = asyncio.Event()
-        #: Set once the node said that it leaves, so that the host opens another session.
+        #: Set once the node has announced its shutdown, so that the host opens another session.
         self.leaving = asyncio.Event()
 
     @property
@@ -124,21 +124,21 @@ class Session:
         return self._owner.address
 
     def frame(self, size: int) -> HostFrame | None:
-        """A new frame in the outgoing batch; None if the session is broken."""
+        """Adds a frame to the outgoing batch. Returns None if the session is broken."""
         if self._broken:
             return None
-        return self._outbox.batch(size).frames.add()
+        return self._send_buffer.batch(size).frames.add()
 
     def set_credits(self, credits: int) -> None:
-        """Sets how many turns may come at a time."""
+        """Sets how many turns the node may have in flight."""
         frame = self.frame(8) if credits != self._credits else None
         if frame is not None:
             self._credits = credits
             frame.credit.turns = credits
 
     async def run(self) -> None:
-        """Serves until the stream ends. Raises `HostError` if the node refused the host, else
-        `SessionEnded`.
+        """Serves turns until the stream ends. Raises `HostError` if the node rejected the host, and
+        `SessionEnded` otherwise.
         """
         channel: grpc.aio.Channel | None = None
         pump: asyncio.Task[None] | None = None
@@ -151,8 +151,8 @@ class Session:
                 response = await call.read()
                 if response is grpc.aio.EOF:
                     raise SessionEnded("the node closed the session")
-                if response is None:  # what grpc answers for bytes that it cannot decode
-                    raise SessionEnded("the node sent bytes that are no message")
+                if response is None:  # gRPC returns None for bytes that it cannot decode
+                    raise SessionEnded("the node sent a message that cannot be decoded")
                 for frame in response.frames:
                     self._take(frame)
         except grpc.aio.AioRpcError as error:
@@ -171,11 +171,11 @@ class Session:
                 await channel.close()
 
     def _open(self) -> tuple[grpc.aio.Channel, Any]:
-        """A channel to the node, and what the host says of itself."""
-        access = self._offer.access
+        """Returns a channel to the node and the authentication metadata."""
+        access = self._config.access
         try:
-            access.check_clear(self._owner.address)
-        except ValueError as error:  # only one that a node told, and there may be better ones
+            access.check_plaintext(self._owner.address)
+        except ValueError as error:  # a discovered address; others may still work
             raise SessionEnded(str(error)) from error
         try:
             metadata = access.metadata()
@@ -188,11 +188,11 @@ class Session:
             raise HostError(str(error)) from error
 
     async def _send(self, call: grpc.aio.StreamStreamCall[ConnectRequest, ConnectResponse]) -> None:
-        await self._outbox.pump(call.write)
+        await self._send_buffer.pump(call.write)
         await call.done_writing()
 
     async def drain(self, permanent: bool) -> None:
-        """Asks for no more turns, and returns when the last one is answered and sent."""
+        """Asks the node to stop sending turns, and waits until all turns have completed."""
         frame = self.frame(8)
         if frame is None:
             return
@@ -201,15 +201,15 @@ class Session:
         await self._turns.idle()
 
     def finish(self) -> None:
-        """Sends what is left, and ends this side of the stream. `run` returns when the node ends
-        the other side.
+        """Flushes the remaining frames and half-closes the stream. `run` returns when the node
+        closes its side.
         """
-        self._outbox.close()
+        self._send_buffer.close()
 
     async def _handshake(
         self, call: grpc.aio.StreamStreamCall[ConnectRequest, ConnectResponse]
     ) -> None:
-        self._outbox.batch(256).frames.add().hello.CopyFrom(self._offer.hello(self._credits))
+        self._send_buffer.batch(256).frames.add().hello.CopyFrom(self._config.hello(self._credits))
         first = await asyncio.wait_for(call.read(), HANDSHAKE_SECONDS)
         if first is grpc.aio.EOF or first is None:
             raise SessionEnded("the node closed the session before Welcome")
@@ -218,12 +218,12 @@ class Session:
             raise SessionEnded("the node did not begin with Welcome")
         self._welcome(frames[0].welcome)
         if not self._owner.welcomed(self, frames[0].welcome):
-            self.superfluous = True
-            raise SessionEnded("the node is served over another session")
+            self.duplicate = True
+            raise SessionEnded("another session already serves this node")
         self.welcomed = True
-        register = self._offer.register()
+        register = self._config.register()
         features.check_types(register, self.protocol_minor)
-        self._outbox.batch(register.ByteSize()).frames.add().register.CopyFrom(register)
+        self._send_buffer.batch(register.ByteSize()).frames.add().register.CopyFrom(register)
         for frame in frames[1:]:
             self._take(frame)
 
@@ -231,7 +231,7 @@ class Session:
         if welcome.protocol_major != PROTOCOL_MAJOR:
             raise HostError(
                 f"the node ({welcome.server_version}) speaks protocol {welcome.protocol_major}, "
-                f"this SDK ({VERSION}) speaks {PROTOCOL_MAJOR}: use versions that belong together"
+                f"this SDK ({VERSION}) speaks {PROTOCOL_MAJOR}: use compatible versions"
             )
         self.protocol_minor = welcome.protocol_minor
         limits = welcome.limits
@@ -239,14 +239,16 @@ class Session:
         self.state_bytes_max = limits.state_bytes_max
         self.message_bytes_max = limits.message_bytes_max
         if limits.message_bytes_max:
-            self._outbox.bytes_max = min(self._outbox.bytes_max, limits.message_bytes_max // 2)
+            self._send_buffer.bytes_max = min(
+                self._send_buffer.bytes_max, limits.message_bytes_max // 2
+            )
 
     def _take(self, frame: NodeFrame) -> None:
         kind = frame.WhichOneof("frame")
         if kind == "run":
             if frame.run.HasField("state_token"):
-                # This host announced no state cache, so it holds none; the run comes again in full.
-                missing = self._outbox.batch(16).frames.add().state_missing
+                # This host has no state cache, so ask the node to resend the run with the state.
+                missing = self._send_buffer.batch(16).frames.add().state_missing
                 missing.turn_id = frame.run.turns[0].turn_id if frame.run.turns else 0
             else:
                 self._executor.run(frame.run, self._turns)
@@ -257,7 +259,7 @@ class Session:
         elif kind == "window":
             self._turns.grant(frame.window.turn_id, frame.window.bytes)
         elif kind == "ping":
-            self._outbox.batch(8).frames.add().pong.nonce = frame.ping.nonce
+            self._send_buffer.batch(8).frames.add().pong.nonce = frame.ping.nonce
         elif kind == "registered":
             if frame.registered.HasField("error"):
                 error = CallError.from_proto(frame.registered.error)
@@ -269,8 +271,7 @@ class Session:
             self.leaving.set()
         elif kind == "topology":
             self._owner.topology(frame.topology)
-        # Frames of later minor versions, and those that only concern hosts with a state cache, are
-        # ignored.
+        # Ignore frames of newer minor versions, and frames for hosts with a state cache.
 
 
 def _ended(error: grpc.aio.AioRpcError) -> Exception:

@@ -1,4 +1,4 @@
-"""The messages of a streaming action: taken from its generator as fast as the window allows."""
+"""Sends the messages of a streaming action, with flow control."""
 
 from __future__ import annotations
 
@@ -7,28 +7,28 @@ import inspect
 import time
 from collections.abc import AsyncGenerator, AsyncIterable
 
-from . import answers
+from . import turnresults
 from .actor import BoundAction
 from .protocol.callboard.type.v1.type_pb2 import Payload
-from .running import Running, link_broken
-from .workflow import Next
+from .runningturn import RunningTurn, link_broken
+from .sideeffects import Next
 
-#: What a message takes from the window beside its data.
+#: The per-message overhead in bytes that counts against the window.
 MESSAGE_COST = 64
-#: A generator that never waits gives the event loop back so often, or nothing would be sent and no
-#: cancellation heard.
+#: How often to yield to the event loop. Otherwise a generator that never awaits would block sending
+#: and cancellation.
 SLICE_SECONDS = 0.005
 
 
 def cost(payload: Payload) -> int:
-    """What a message takes from the window."""
+    """Returns the number of window bytes that a message uses."""
     return len(payload.data) + MESSAGE_COST
 
 
 class TurnStream:
     """The stream of one turn."""
 
-    def __init__(self, running: Running) -> None:
+    def __init__(self, running: RunningTurn) -> None:
         self._running = running
         self._window = running.turn.window_bytes
         self._granted = asyncio.Event()
@@ -37,24 +37,29 @@ class TurnStream:
         self.held = False
 
     def grant(self, size: int) -> None:
-        """The reader has read on."""
+        """Adds bytes to the window after the reader has consumed messages."""
         self._window += size
         self._granted.set()
 
     async def run(self, action: BoundAction, returned: object) -> None:
-        """Runs what the action returned to its end, and closes it whatever comes of that."""
+        """Sends all messages of the action's generator, and always closes it."""
         messages = await returned if inspect.isawaitable(returned) else returned
         if not isinstance(messages, AsyncIterable):
-            raise TypeError(f"{action.method} streams: write it with async def, and yield messages")
+            raise TypeError(
+                f"{action.method} is a streaming action: define it with async def, and yield "
+                "messages"
+            )
         rested = time.monotonic()
         try:
             async for message in messages:
                 if self._running.cancelling:  # the action caught its cancellation
                     break
                 if isinstance(message, Next):
-                    raise TypeError(f"{action.method} streams, so it cannot pipe or forward")
+                    raise TypeError(
+                        f"{action.method} is a streaming action, so it cannot pipe or forward"
+                    )
                 if self._running.turn.window_bytes:
-                    await self._send(answers.output(action, message))
+                    await self._send(turnresults.output(action, message))
                 if time.monotonic() - rested >= SLICE_SECONDS:
                     await asyncio.sleep(0)
                     rested = time.monotonic()
@@ -67,7 +72,7 @@ class TurnStream:
     async def _send(self, payload: Payload) -> None:
         running = self._running
         link = running.link.link
-        problem = answers.over_limit(link, payload.data, None, len(payload.data))
+        problem = turnresults.over_limit(link, payload.data, None, len(payload.data))
         if problem is not None:
             raise problem
         self.held = True

@@ -1,45 +1,48 @@
 /**
- * One logical call: attempts, retries and the deadline over all of them. The request id and the time of creation stay the
- * same on every attempt, which is what makes retries safe.
+ * Runs one logical call: its attempts, its retries and their common deadline. Every attempt has the same request id and
+ * creation time, which makes retries safe.
  */
 import { onAbort } from "../abort.js";
-import { callerGaveUp, CallboardError, Code } from "../errors.js";
+import { cancelledByCaller, CallboardError, Code } from "../errors.js";
 import { Backoff, RECONNECT_MAX_MS, REFUSED_MAX_MS } from "../wire/backoff.js";
-import type { Place } from "./call-order.js";
+import type { QueueHandle } from "./call-order.js";
 import { CONNECTION_LOST } from "./status.js";
-import type { AttemptEnd } from "./transport.js";
+import type { AttemptResult } from "./transport.js";
 
 /** The first delay between attempts, in milliseconds. */
 const RETRY_BASE_MS = 50;
-/** No retry after this time: half of the window in which the server remembers outcomes. */
+/** Calls older than this are not retried. It is half of the time for which the server retains outcomes. */
 const RETRY_HORIZON_MS = 5 * 60_000;
 
 /**
- * How much longer than a caller its client waits for a node that has the call: the node knows what became of it, and says so
- * when the caller's time is over.
+ * How long past a call's deadline the client waits for an attempt that is in flight. The node reports the timeout
+ * itself, and its error is more precise about whether the action ran.
  */
-export const PATIENCE_MS = 500;
+export const DEADLINE_GRACE_MS = 500;
 
-/** What a call waits for. */
+/** The timeout, retry setting and abort signal of a call. */
 export interface CallLimits {
   readonly timeoutMs: number;
   readonly retry: boolean;
   readonly signal: AbortSignal | undefined;
 }
 
-/** What is called: sent again and again, until there is an outcome or the time is over. */
+/** A call that can be attempted repeatedly until it completes or times out. */
 export interface Attempts<R> {
   /** When the call was first made, in Unix milliseconds. */
   readonly createdAtMs: number;
-  /** Names the call in errors; empty if it needs no name. */
+  /** The request id to include in errors; empty if the call has none. */
   readonly requestId: string;
-  /** Sends the call once. `done` is called once, unless the returned function is called before. */
-  attempt(timeoutMs: number, done: (end: AttemptEnd<R>) => void, afterRequestId: string): () => void;
-  /** Puts the call into a queue, which then calls `send` for each attempt. Unset for calls that keep no order. */
-  readonly enqueue?: ((send: (afterRequestId: string) => void) => Place) | undefined;
+  /**
+   * Sends one attempt and returns a function that cancels it. `done` is called once, unless the attempt is cancelled
+   * first.
+   */
+  attempt(timeoutMs: number, done: (end: AttemptResult<R>) => void, afterRequestId: string): () => void;
+  /** Puts the call into a queue, which then calls `send` for each attempt. Unset for unordered calls. */
+  readonly enqueue?: ((send: (afterRequestId: string) => void) => QueueHandle) | undefined;
 }
 
-/** Makes a call and waits for its end. */
+/** Makes a call, with retries, and returns its result. */
 export function runCall<R>(attempts: Attempts<R>, limits: CallLimits): Promise<R> {
   return new Promise((resolve, reject) => {
     new LogicalCall(attempts, limits, resolve, reject).start();
@@ -59,7 +62,7 @@ class LogicalCall<R> {
   #cancel: (() => void) | undefined;
   #leaveSignal: (() => void) | undefined;
   #lastError: CallboardError | undefined;
-  #place: Place | undefined;
+  #place: QueueHandle | undefined;
   #wasSent = false;
   #isOver = false;
 
@@ -80,19 +83,19 @@ class LogicalCall<R> {
   start(): void {
     const { signal, timeoutMs } = this.#limits;
     if (signal?.aborted === true) {
-      this.#reject(callerGaveUp(signal));
+      this.#reject(cancelledByCaller(signal));
       return;
     }
     this.#leaveSignal = onAbort(signal, () => {
       this.#cancel?.();
       this.#finish();
-      this.#reject(callerGaveUp(signal));
+      this.#reject(cancelledByCaller(signal));
     });
     this.#timer = setTimeout(() => {
       if (this.#cancel === undefined) {
         this.#onDeadline();
       } else {
-        this.#timer = setTimeout(() => this.#onDeadline(), PATIENCE_MS);
+        this.#timer = setTimeout(() => this.#onDeadline(), DEADLINE_GRACE_MS);
       }
     }, timeoutMs);
     try {
@@ -113,7 +116,8 @@ class LogicalCall<R> {
     try {
       this.#cancel = this.#attempts.attempt(leftMs, (end) => this.#onEnd(end), afterRequestId);
     } catch (error) {
-      // The request cannot be encoded. The queue is still sending this call, so the call leaves it afterwards.
+      // The request cannot be encoded. Fail in a microtask, because the queue is sending this call and is not
+      // reentrant.
       queueMicrotask(() => {
         this.#finish();
         this.#reject(error);
@@ -121,7 +125,7 @@ class LogicalCall<R> {
     }
   }
 
-  #onEnd(end: AttemptEnd<R>): void {
+  #onEnd(end: AttemptResult<R>): void {
     this.#cancel = undefined;
     if (this.#isOver) {
       // The unary transport also reports the attempts that were cancelled.
@@ -138,17 +142,18 @@ class LogicalCall<R> {
       return Date.now() < this.#deadline ? this.#place.outOfOrder() : this.#onDeadline();
     }
     if (error.fromActor || error.retry === "never") {
-      // An action that asks for a retry has had its turn, and may be waiting for one of the later calls.
+      // Leave the queue. An action that asks for a retry has had its turn, and may be waiting for one of the later
+      // calls.
       this.#place?.answered();
       this.#place = undefined;
     }
     const retryable = this.#limits.retry && error.retry !== "never";
     this.#backoff ??= new Backoff(RETRY_BASE_MS, REFUSED_MAX_MS);
-    const isAway = error.code === Code.UNAVAILABLE && !error.fromActor;
-    const delay = error.retryAfterMs + this.#backoff.next(isAway ? RECONNECT_MAX_MS : Infinity);
+    const isUnavailable = error.code === Code.UNAVAILABLE && !error.fromActor;
+    const delay = error.retryAfterMs + this.#backoff.next(isUnavailable ? RECONNECT_MAX_MS : Infinity);
     const inTime = Date.now() + delay < this.#giveUp;
     if (retryable && !inTime && error.reason === CONNECTION_LOST) {
-      // Nothing was heard from the server: what the call ends with is its deadline, not this.
+      // The server never replied, so let the call fail at its deadline instead of with this error.
       this.#lastError = error;
       this.#place?.abandoned();
       return;
@@ -172,7 +177,7 @@ class LogicalCall<R> {
     const last = this.#lastError;
     const { requestId } = this.#attempts;
     const outcome = this.#wasSent
-      ? "The action may have run; send it again only with the same id."
+      ? "The action may have run; retry only with the same idempotency key."
       : "The call was not sent: earlier calls to the same actor were still being retried.";
     this.#reject(
       new CallboardError(

@@ -1,6 +1,6 @@
 /**
- * One session: one stream to one node, from Hello to its end. It belongs to the `Link`, which opens the next one. All of
- * its work is synchronous reaction to frames; nothing in it waits.
+ * A host session: one stream to one node, from Hello until the stream closes. Its `NodeConnection` opens the next
+ * session. The session handles all frames synchronously and never awaits.
  */
 import { fromBinary } from "@bufbuild/protobuf";
 import type { ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
@@ -14,61 +14,63 @@ import { ConnectResponseSchema } from "../gen/callboard/host/v1/host_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import type { CallRequest } from "../turn/calls.js";
-import type { TurnEnd, TurnWorld } from "../turn/execution.js";
+import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
 import { supportedEnd, unsupportedTypes } from "./features.js";
-import type { Introduction } from "./frames.js";
+import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
-import type { LaneEvents } from "./lane.js";
-import { Lane } from "./lane.js";
-import { ReadyLanes } from "./ready.js";
-import { RecentIds } from "./recent.js";
+import type { TurnQueueEvents } from "./turn-queue.js";
+import { TurnQueue } from "./turn-queue.js";
+import { TurnScheduler } from "./turn-scheduler.js";
+import { RecentIds } from "./recent-ids.js";
 
-/** The stream of a session: encoded messages out, encoded messages in. */
+/** The gRPC stream of a session, which carries encoded messages in both directions. */
 export type SessionStream = ClientDuplexStream<Buffer, Buffer>;
 
-/** What a session needs to know. */
+/** The configuration of a session. */
 export interface SessionConfig {
-  readonly who: Introduction;
+  readonly identity: HostIdentity;
   readonly system: string;
-  /** By actor type. */
+  /** The bindings, keyed by actor type name. */
   readonly bindings: ReadonlyMap<string, Binding>;
   readonly logger: Logger;
 }
 
-/** What a session tells its link. */
+/** The events that a session reports to its `NodeConnection`. */
 export interface SessionEvents {
-  /** The node answered Hello. False ends the session before it offers anything. */
+  /** The node sent Welcome. Return false to close the session before it registers any types. */
   welcomed(welcome: Welcome): boolean;
-  /** The nodes of the cluster changed. */
+  /** The cluster's membership changed. */
   topology(topology: Topology): void;
-  /** The node has taken the types: turns may come. */
+  /** The node has registered the types, and may send turns. */
   registered(): void;
-  /** The node refused the types. */
+  /** The node rejected the types. */
   refused(error: CallboardError): void;
-  /** The node is leaving and everything that it sent is answered: time for another session. */
+  /** The node is draining and all of its turns have finished, so a new session should be opened. */
   left(): void;
-  /** The stream is over, with an error unless both sides agreed. */
+  /** The stream closed. `error` is undefined after a clean shutdown. */
   closed(error: Error | undefined): void;
 }
 
-/** Longest wait for Welcome. */
+/** How long to wait for Welcome. */
 const WELCOME_TIMEOUT_MS = 10_000;
-/** How much later than the node a host ends a turn for its time: the node knows what is to become of the call. */
-const NODE_FIRST_MS = 100;
-/** How long the node may take to close the stream once the host did. */
+/**
+ * How long after a turn's deadline the host aborts it. The node must time out first: it decides on retries.
+ */
+const TIMEOUT_GRACE_MS = 100;
+/** How long the node may take to close the stream after the host has closed its side. */
 const CLOSE_TIMEOUT_MS = 2_000;
 
 /** A host's side of one stream. */
-export class Session implements LaneEvents {
+export class Session implements TurnQueueEvents {
   readonly #stream: SessionStream;
   readonly #config: SessionConfig;
   readonly #events: SessionEvents;
   readonly #writer: BatchWriter;
-  readonly #world: TurnWorld;
-  readonly #lanes = new Map<string, Lane>();
-  readonly #ready: ReadyLanes;
+  readonly #environment: TurnEnvironment;
+  readonly #queues = new Map<string, TurnQueue>();
+  readonly #scheduler: TurnScheduler;
   readonly #turns = new Map<bigint, Execution>();
   readonly #seen = new RecentIds();
   #unwatched: Execution[] = [];
@@ -80,9 +82,9 @@ export class Session implements LaneEvents {
   #timeout: NodeJS.Timeout | undefined;
   #closing = false;
   #drained = false;
-  #nodeLeaves = false;
+  #nodeDraining = false;
   #halfClosed = false;
-  #over = false;
+  #closed = false;
 
   constructor(stream: SessionStream, config: SessionConfig, credits: number, events: SessionEvents) {
     this.#stream = stream;
@@ -90,25 +92,25 @@ export class Session implements LaneEvents {
     this.#credits = credits;
     this.#events = events;
     this.#writer = new BatchWriter(stream, () => this.#watchTurns());
-    this.#world = {
+    this.#environment = {
       logger: config.logger,
       now: Date.now,
       call: (turn, request) => this.#sendCall(turn, request),
-      alive: (turn) => this.#sayAlive([turn]),
+      alive: (turn) => this.#sendHeartbeat([turn]),
       message: (turn, message) => this.#writer.push(frames.message(turn.spec.turnId, message, this.#limits)),
     };
-    this.#ready = new ReadyLanes((waiting) => this.#sayAlive(waiting));
+    this.#scheduler = new TurnScheduler((waiting) => this.#sendHeartbeat(waiting));
     stream.on("data", (message: Buffer) => this.#receive(message));
     stream.on("error", (error: ServiceError) => this.#close(error));
     stream.on("end", () => this.#close(undefined));
-    this.#writer.push(frames.hello(config.who, credits));
+    this.#writer.push(frames.hello(config.identity, credits));
     this.#timeout = setTimeout(
-      () => this.abort(new Error("The server did not answer Hello within 10 s.")),
+      () => this.abort(new Error("The server did not respond to Hello within 10 s.")),
       WELCOME_TIMEOUT_MS,
     );
   }
 
-  /** Offers the types; answered by `registered` or `refused`. */
+  /** Registers the types. The result is reported through the `registered` or `refused` event. */
   register(): void {
     const defs = [...this.#config.bindings.values()].map(({ def }) => def);
     const types = defs.map(definitionOf);
@@ -121,36 +123,36 @@ export class Session implements LaneEvents {
     this.#writer.push(frames.register(this.#registerId, this.#config.system, types, descriptorSetOf(defs)));
   }
 
-  /** Sets how many turns may come at a time. */
+  /** Sets the maximum number of concurrent turns. */
   setCredits(credits: number): void {
-    if (credits !== this.#credits && !this.#over) {
+    if (credits !== this.#credits && !this.#closed) {
       this.#credits = credits;
       this.#writer.push(frames.credit(credits));
     }
   }
 
-  /** Asks the node to send no more turns; the stream is closed when the last one is answered. */
+  /** Asks the node to stop sending turns. The stream is closed when the last turn has finished. */
   drain(permanent: boolean): void {
     this.#closing = true;
-    if (this.#nodeLeaves) {
+    if (this.#nodeDraining) {
       this.#closeIfDone();
     } else {
       this.#writer.push(frames.drain(permanent));
     }
   }
 
-  /** Ends the session at once: results of running turns are dropped. */
+  /** Closes the session immediately. The results of running turns are dropped. */
   abort(error: Error | undefined): void {
-    if (!this.#over) {
+    if (!this.#closed) {
       this.#close(error);
       this.#stream.cancel();
     }
   }
 
-  // === frames in ===
+  // === incoming frames ===
 
   #receive(message: Buffer): void {
-    if (this.#over) {
+    if (this.#closed) {
       return;
     }
     let received: readonly NodeFrame[];
@@ -160,19 +162,19 @@ export class Session implements LaneEvents {
       this.abort(new Error("The server sent a message that cannot be decoded.", { cause: error }));
       return;
     }
-    const touched = new Set<Lane>();
+    const touched = new Set<TurnQueue>();
     for (const { frame } of received) {
       if (frame.case === "run") {
-        const lane = this.#accept(frame.value);
-        if (lane !== undefined) {
-          touched.add(lane);
+        const queue = this.#accept(frame.value);
+        if (queue !== undefined) {
+          touched.add(queue);
         }
       } else {
         this.#control(frame);
       }
     }
-    // Only now: what the node says must be heard before actions take the thread.
-    this.#ready.add(touched);
+    // Start turns last, so that control frames are handled before an action can block the thread.
+    this.#scheduler.add(touched);
   }
 
   #control(frame: NodeFrame["frame"]): void {
@@ -196,14 +198,14 @@ export class Session implements LaneEvents {
         this.#drained = this.#closing;
         return this.#closeIfDone();
       case "draining":
-        this.#config.logger.log("info", "the node is leaving; finishing turns, then reconnecting", {});
-        this.#nodeLeaves = true;
+        this.#config.logger.log("info", "the node is draining; finishing running turns, then reconnecting", {});
+        this.#nodeDraining = true;
         this.#drained = true;
         return this.#closeIfDone();
       case "topology":
         return this.#events.topology(frame.value);
       default:
-        // Deactivated: nothing is kept between runs. Unknown: a later minor version.
+        // Ignore "deactivated", because no state is cached between runs, and unknown frames from a later minor version.
         return;
     }
   }
@@ -246,12 +248,12 @@ export class Session implements LaneEvents {
     this.#turns.get(value.turnId)?.calls.settle(value.callIndex, end);
   }
 
-  #accept(run: TurnRun): Lane | undefined {
+  #accept(run: TurnRun): TurnQueue | undefined {
     const actor = idToAddress(run.actor);
     const binding = this.#config.bindings.get(actor.type);
     const first = run.turns[0];
     if (run.state.case === "stateToken" && first !== undefined) {
-      // Hello promised no cache of states, so no token can be known here.
+      // This host announced no state cache in Hello, so it cannot resolve a state token.
       this.#writer.push(frames.stateMissing(first.turnId));
       return undefined;
     }
@@ -264,7 +266,7 @@ export class Session implements LaneEvents {
         this.#writer.push(frames.result(turn.turnId, this.#unknownType(actor, turn)));
         continue;
       }
-      const execution = new Execution(binding, frames.specOf(run, actor, turn), this.#world);
+      const execution = new Execution(binding, frames.specOf(run, actor, turn), this.#environment);
       this.#turns.set(turn.turnId, execution);
       turns.push(execution);
     }
@@ -272,18 +274,18 @@ export class Session implements LaneEvents {
       return undefined;
     }
     const id = `${run.activationId}/${actor.type}/${actor.key}`;
-    let lane = this.#lanes.get(id);
-    if (lane === undefined) {
-      lane = new Lane(id, this);
-      this.#lanes.set(id, lane);
+    let queue = this.#queues.get(id);
+    if (queue === undefined) {
+      queue = new TurnQueue(id, this);
+      this.#queues.set(id, queue);
     }
     const state = run.state.case === "stateFull" ? run.state.value : undefined;
-    lane.add({ image: { state, tags: run.tags }, turns });
-    return lane;
+    queue.add({ image: { state, tags: run.tags }, turns });
+    return queue;
   }
 
-  #unknownType(actor: ActorAddress, { action, attempt, requestId }: Turn): TurnEnd {
-    const why = `This host does not run actors of type "${actor.type}". Nothing was run.`;
+  #unknownType(actor: ActorAddress, { action, attempt, requestId }: Turn): TurnCompletion {
+    const why = `This host does not serve actors of type "${actor.type}". The action did not run.`;
     const error = new CallboardError(Code.NOT_FOUND, "UNKNOWN_ACTION", why);
     const facts = { actor: addressText(actor), action, attempt, requestId, reason: error.reason, why };
     this.#config.logger.log("error", "a turn could not be run", facts);
@@ -293,9 +295,9 @@ export class Session implements LaneEvents {
   // === turns ===
 
   /** @internal */
-  ready(lane: Lane): void {
-    if (!this.#over) {
-      this.#ready.add([lane]);
+  ready(queue: TurnQueue): void {
+    if (!this.#closed) {
+      this.#scheduler.add([queue]);
     }
   }
 
@@ -306,7 +308,7 @@ export class Session implements LaneEvents {
   }
 
   /** @internal */
-  finished(turn: Execution, end: TurnEnd): TurnEnd {
+  finished(turn: Execution, end: TurnCompletion): TurnCompletion {
     const { turnId } = turn.spec;
     const supported = supportedEnd(end, this.#nodeMinor);
     const { sent, frame } = frames.resultWithin(turnId, supported, turn.replyMetadata, this.#limits, this.#writer.maxBytes);
@@ -318,15 +320,15 @@ export class Session implements LaneEvents {
   }
 
   /** @internal */
-  idle(lane: Lane): void {
-    this.#lanes.delete(lane.id);
+  idle(queue: TurnQueue): void {
+    this.#queues.delete(queue.id);
     if (this.#drained) {
       this.#closeIfDone();
     }
   }
 
-  #sayAlive(turns: readonly Execution[]): void {
-    if (!this.#over) {
+  #sendHeartbeat(turns: readonly Execution[]): void {
+    if (!this.#closed) {
       this.#writer.push(frames.alive(turns.map(({ spec }) => spec.turnId)));
     }
   }
@@ -335,12 +337,15 @@ export class Session implements LaneEvents {
     const refusal = frames.callTooLarge(request, this.#limits);
     if (refusal !== undefined) {
       turn.calls.settle(request.index, { case: "error", value: refusal });
-    } else if (!this.#over) {
+    } else if (!this.#closed) {
       this.#writer.push(frames.turnCall(turn.spec.turnId, request));
     }
   }
 
-  /** Gives a timer to the turns that are still running: most end before one is needed. */
+  /**
+   * Starts timeout timers for the turns that are still running. This is deferred because most turns finish before they
+   * need one.
+   */
   #watchTurns(): void {
     const started = this.#unwatched;
     this.#unwatched = [];
@@ -349,32 +354,32 @@ export class Session implements LaneEvents {
 
   #watch(turn: Execution): void {
     if (!turn.ended && Number.isFinite(turn.deadlineMs)) {
-      const leftMs = (): number => turn.deadlineMs + NODE_FIRST_MS - Date.now();
+      const leftMs = (): number => turn.deadlineMs + TIMEOUT_GRACE_MS - Date.now();
       // A heartbeat may have moved the deadline since the timer was set.
       turn.timer = setTimeout(() => (leftMs() > 0 ? this.#watch(turn) : turn.abort("timeout")), Math.max(0, leftMs()));
     }
   }
 
-  // === the end ===
+  // === shutdown ===
 
   #closeIfDone(): void {
-    if (this.#drained && this.#turns.size === 0 && !this.#over && !this.#halfClosed) {
+    if (this.#drained && this.#turns.size === 0 && !this.#closed && !this.#halfClosed) {
       this.#halfClosed = true;
       this.#writer.flushAll();
       this.#stream.end();
       clearTimeout(this.#timeout);
       this.#timeout = setTimeout(() => this.abort(undefined), CLOSE_TIMEOUT_MS);
-      if (this.#nodeLeaves && !this.#closing) {
+      if (this.#nodeDraining && !this.#closing) {
         this.#events.left();
       }
     }
   }
 
   #close(error: Error | undefined): void {
-    if (this.#over) {
+    if (this.#closed) {
       return;
     }
-    this.#over = true;
+    this.#closed = true;
     clearTimeout(this.#timeout);
     this.#writer.close();
     for (const turn of this.#turns.values()) {
@@ -382,8 +387,8 @@ export class Session implements LaneEvents {
       turn.abort("detached");
     }
     this.#turns.clear();
-    this.#lanes.clear();
-    this.#ready.clear();
+    this.#queues.clear();
+    this.#scheduler.clear();
     this.#events.closed(error);
   }
 }

@@ -1,6 +1,4 @@
-/**
- * The node that the test kit stands in for: activation, mailbox, commit and outcomes of one actor.
- */
+/** Simulates a node for the test kit: the activation, mailbox, commits and stored outcomes of one actor. */
 import type { Binding } from "../binding.js";
 import { samePayload } from "../codec.js";
 import type { ActionSettings, AnyAction } from "../definition.js";
@@ -13,17 +11,17 @@ import { requestIdOf } from "../ids.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import type { CallRequest } from "../turn/calls.js";
-import type { ActorImage, Execution, TurnEnd, TurnOutcome, TurnSpec, TurnWorld } from "../turn/execution.js";
+import type { ActorImage, Execution, TurnCompletion, TurnOutcome, TurnSpec, TurnEnvironment } from "../turn/execution.js";
 import { principalOf } from "../turn/principal.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
 import { checkCall, checkTurnCall, checkType } from "./limits.js";
 import type { PendingTimer } from "./named-timers.js";
 import type { RecordedTurn } from "./recording.js";
-import { isAnswer } from "./retries.js";
+import { isFinalError } from "./retries.js";
 import type { KitEnd } from "./runner.js";
 import { DEFAULT_TIMEOUT_MS, KitRunner } from "./runner.js";
 import { StubRegistry } from "./stubs.js";
-import type { CallMade, OwnTell } from "./outbox.js";
+import type { CallMade, SelfCall } from "./outbox.js";
 import { KitOutbox } from "./outbox.js";
 import type { KitCallOptions } from "./test-kit.js";
 import { KitTimers } from "./timers.js";
@@ -33,19 +31,19 @@ export interface KitCall {
   readonly action: AnyAction;
   readonly argument: unknown;
   readonly options: KitCallOptions;
-  /** True if nobody waits for it: it is made again as its action asks for. */
+  /** True for a one-way call, which is retried according to the action's retry policy. */
   readonly told?: boolean;
-  /** False if no caller's timeout applies: for told calls and timers. */
+  /** False if no caller timeout applies, as for one-way calls and timers. */
   readonly waited?: boolean;
-  /** The argument as it was told, which must not be encoded twice. */
+  /** The already encoded argument of a one-way call. */
   readonly encoded?: Payload | undefined;
   /** The named timer that makes the call. */
   readonly timer?: PendingTimer | undefined;
-  /** Takes the messages of a streaming action. */
-  readonly reader?: TurnWorld["message"];
+  /** Receives the messages of a streaming action. */
+  readonly reader?: TurnEnvironment["message"];
 }
 
-/** The end of a call. */
+/** The result of a successful call. */
 export interface KitReply {
   readonly reply: Payload | undefined;
   readonly requestId: string;
@@ -63,7 +61,7 @@ interface Outcome {
   readonly replyMetadata: Record<string, string>;
 }
 
-interface World {
+interface KitEnvironment {
   readonly now: () => number;
   readonly logger: Logger;
 }
@@ -74,7 +72,7 @@ const BLANK: ActorImage = { state: undefined, tags: {} };
 
 /** Runs the calls of one actor, one after the other. */
 export class KitNode {
-  /** What is committed. */
+  /** The committed state and tags. */
   image: ActorImage = BLANK;
   revision = 0n;
   active = false;
@@ -84,7 +82,7 @@ export class KitNode {
 
   readonly #binding: Binding;
   readonly #self: ActorAddress;
-  readonly #world: World;
+  readonly #environment: KitEnvironment;
   readonly #outcomes = new Map<string, Outcome>();
   readonly #idleMs: number;
   readonly #outcomesMs: number;
@@ -95,29 +93,29 @@ export class KitNode {
   #lastCallMs: number;
   #tail: Promise<unknown> = Promise.resolve();
 
-  constructor(binding: Binding, self: ActorAddress, world: World) {
+  constructor(binding: Binding, self: ActorAddress, environment: KitEnvironment) {
     checkType(binding.def);
     this.#binding = binding;
     this.outbox = new KitOutbox(self);
-    this.#runner = new KitRunner(binding, world.logger, this.outbox.timers, (turn, request) => void this.#outgoing(turn, request));
+    this.#runner = new KitRunner(binding, environment.logger, this.outbox.timers, (turn, request) => void this.#outgoing(turn, request));
     this.#self = self;
-    this.#world = world;
-    this.#lastCallMs = world.now();
+    this.#environment = environment;
+    this.#lastCallMs = environment.now();
     this.#timers = new KitTimers(binding.def);
     const { idleTimeout = DEFAULT_IDLE, outcomes = DEFAULT_OUTCOMES } = binding.def.settings ?? {};
     this.#idleMs = toMillis(idleTimeout);
     this.#outcomesMs = Math.max(toMillis(outcomes), toMillis(DEFAULT_OUTCOMES));
   }
 
-  /** Queues a call behind those before it, as an actor's mailbox does. */
+  /** Queues a call after the earlier ones, as an actor's mailbox does. */
   call(call: KitCall): Promise<KitReply> {
     const end = this.#tail.then(() => this.#serve(call));
     this.#tail = end.catch(() => undefined);
     return end;
   }
 
-  /** Runs a recorded turn by itself, on its own state and at its own time. Nothing of it is committed. */
-  alone(turn: RecordedTurn): Promise<TurnEnd> {
+  /** Runs a recorded turn in isolation, with its recorded state and time. Commits nothing. */
+  replay(turn: RecordedTurn): Promise<TurnCompletion> {
     const { key, action, argument, requestId, arrivedAtMs, attempt, caller } = turn;
     const def = this.#binding.actions.get(action)?.def ?? { name: action, readOnly: false };
     const given = this.#spec(def, argument, requestId, { attempt, ...(caller && { caller }) });
@@ -128,27 +126,27 @@ export class KitNode {
     return end;
   }
 
-  /** Loses the activation once the calls so far are done. */
+  /** Deactivates the actor after the queued calls have completed. */
   async restart(): Promise<void> {
     await this.#tail;
     this.#deactivate();
     this.#epoch += 1n;
   }
 
-  /** Runs what the actor told itself, as far as it is due, and answers how many turns that were. */
+  /** Delivers the actor's due calls to itself. Returns the number of turns that ran. */
   async deliver(fault: KitCallOptions["fault"]): Promise<number> {
     let delivered = 0;
-    for (; (this.outbox.dueMs ?? Infinity) <= this.#world.now(); delivered += 1) {
-      await this.#deliver(this.outbox.shift() as OwnTell, fault);
+    for (; (this.outbox.dueMs ?? Infinity) <= this.#environment.now(); delivered += 1) {
+      await this.#deliver(this.outbox.shift() as SelfCall, fault);
     }
     return delivered;
   }
 
-  /** Moves the time, with everything that happens on the way in its order. */
+  /** Advances the time, and runs the events that become due in order. */
   async pass(untilMs: number, setNow: (nowMs: number) => void): Promise<void> {
     const { kind } = this.#binding.def.settings ?? {};
     if (kind === "named" && !this.#timers.none && !this.#runner.busy) {
-      // It is in memory from its registration on.
+      // A named actor with timers is active as soon as its type is registered.
       await this.#activate();
     }
     while (!this.#runner.busy) {
@@ -158,9 +156,9 @@ export class KitNode {
       if (eventMs > untilMs) {
         break;
       }
-      setNow(Math.max(this.#world.now(), eventMs));
+      setNow(Math.max(this.#environment.now(), eventMs));
       if (eventMs === ownMs) {
-        await this.#deliver(this.outbox.shift() as OwnTell, undefined);
+        await this.#deliver(this.outbox.shift() as SelfCall, undefined);
       } else if (eventMs === timerMs) {
         await this.#tick();
       } else {
@@ -171,7 +169,7 @@ export class KitNode {
     setNow(untilMs);
   }
 
-  async #deliver(told: OwnTell, fault: KitCallOptions["fault"]): Promise<void> {
+  async #deliver(told: SelfCall, fault: KitCallOptions["fault"]): Promise<void> {
     this.#requests += 1;
     const { action, payload, metadata, principal, attempt = 1, requestId = `test-delivery-${this.#requests}` } = told;
     const send = (options: KitCallOptions): Promise<unknown> =>
@@ -190,27 +188,27 @@ export class KitNode {
       error = await send({});
     }
     const { retry } = this.#settingsOf(action);
-    if (isCallboardError(error) && !isAnswer(error, retry) && this.outbox.timers.isCurrent(told.timer)) {
-      this.outbox.failed({ ...told, requestId }, error, retry, this.#world.now());
+    if (isCallboardError(error) && !isFinalError(error, retry) && this.outbox.timers.isCurrent(told.timer)) {
+      this.outbox.failed({ ...told, requestId }, error, retry, this.#environment.now());
     } else {
       this.outbox.timers.ended(told.timer);
     }
   }
 
   async #tick(): Promise<void> {
-    const timer = this.#timers.fire(this.#world.now());
+    const timer = this.#timers.fire(this.#environment.now());
     const last = this.#lastCallMs;
     const metadata = { [TIMER_ENTRY]: timer.name };
     await this.call({ action: timer, argument: undefined, options: { metadata }, waited: false }).catch((error: unknown) => {
-      if (isCallboardError(error) && !isAnswer(error)) {
+      if (isCallboardError(error) && !isFinalError(error)) {
         this.outbox.timerFailed(timer, error);
       }
     });
-    // A timer keeps nobody in memory.
+    // Timer calls do not reset the idle timeout.
     this.#lastCallMs = last;
   }
 
-  /** When the actor leaves memory if nobody calls it. */
+  /** The time at which the actor is deactivated unless it receives a call. */
   get #idleAtMs(): number {
     const { kind } = this.#binding.def.settings ?? {};
     return !this.active || (kind === "named" && !this.#timers.none) ? Infinity : this.#lastCallMs + this.#idleMs;
@@ -242,14 +240,14 @@ export class KitNode {
     if (waited && options.caller === undefined && this.#settingsOf(action).internal) {
       throw isInternal(this.#self.type, action.name);
     }
-    this.#lastCallMs = this.#world.now();
+    this.#lastCallMs = this.#environment.now();
     await this.#activate();
     if (!this.outbox.timers.isCurrent(timer)) {
       // A turn ahead of this call in the mailbox replaced or cancelled its timer.
       return reply({ case: "cancelled" }, requestId, this.revision, {});
     }
     const known = this.#outcomes.get(requestId);
-    if (known !== undefined && this.#world.now() - known.atMs < this.#outcomesMs) {
+    if (known !== undefined && this.#environment.now() - known.atMs < this.#outcomesMs) {
       if (known.action !== action.name || !samePayload(known.argument, payload)) {
         throw reused(requestId);
       }
@@ -260,7 +258,7 @@ export class KitNode {
     }
     const spec = this.#spec(action, payload, requestId, options);
     const callerMs = !waited ? Infinity : options.timeout === undefined ? undefined : toMillis(options.timeout);
-    const turn = { spec, image: this.image, now: this.#world.now, callerMs, signal: options.signal };
+    const turn = { spec, image: this.image, now: this.#environment.now, callerMs, signal: options.signal };
     const lost = options.fault === "before-commit";
     if (lost) {
       await this.#runner.run(turn);
@@ -271,20 +269,23 @@ export class KitNode {
     if (end.workflow?.deactivate === true) {
       this.#deactivate();
     }
-    const { outcome } = await this.#answered(end, spec);
+    const { outcome } = await this.#finalResult(end, spec);
     if (options.fault === "after-commit") {
       throw new CallboardError(
         Code.UNAVAILABLE,
         "OUTCOME_UNKNOWN",
-        "The reply was lost. The action may have run; send it again only with the same id.",
+        "The reply was lost. The action may have run; retry only with the same idempotency key.",
         { retry: "same-id", metadata: { request_id: requestId } },
       );
     }
     return reply(outcome, requestId, this.revision, end.replyMetadata);
   }
 
-  /** What the caller gets: the answer of the next actor's stand-in, if the turn left it to that one and there is one. */
-  async #answered(end: TurnEnd, { requestId, argument }: TurnSpec): Promise<TurnEnd> {
+  /**
+   * Returns the result for the caller. After a pipe or forward, it is the reply of the next actor's stub, if there is
+   * one.
+   */
+  async #finalResult(end: TurnCompletion, { requestId, argument }: TurnSpec): Promise<TurnCompletion> {
     const next = end.workflow?.next;
     if (next === undefined || end.outcome.case !== "reply") {
       return end;
@@ -305,7 +306,7 @@ export class KitNode {
     if (init !== undefined) {
       this.#requests += 1;
       const spec = this.#spec(init, undefined, `test-init-${this.#requests}`, {});
-      const end = await this.#runner.run({ spec, image: this.image, now: this.#world.now, callerMs: Infinity });
+      const end = await this.#runner.run({ spec, image: this.image, now: this.#environment.now, callerMs: Infinity });
       if (end.outcome.case === "error") {
         const cause = errorFromWire(end.outcome.value);
         throw new CallboardError(
@@ -318,7 +319,7 @@ export class KitNode {
       this.#commit(spec, init, end, false);
     }
     this.active = true;
-    this.#timers.arm(this.#world.now());
+    this.#timers.arm(this.#environment.now());
   }
 
   #spec(
@@ -334,7 +335,7 @@ export class KitNode {
       action: action.name,
       argument,
       requestId,
-      createdAtMs: this.#world.now(),
+      createdAtMs: this.#environment.now(),
       attempt: options.attempt ?? 1,
       timeoutMs: this.#timeoutMs(action),
       caller: caller && { system: this.#self.system, type: "", key: "", ...caller },
@@ -352,7 +353,7 @@ export class KitNode {
     try {
       checkTurnCall(request);
     } catch (error) {
-      // Not before the action has got the promise for this call.
+      // Defer the rejection until the action has received the promise for this call.
       queueMicrotask(() => turn.calls.settle(request.index, { case: "error", value: errorToWire(error, false) }));
       return;
     }
@@ -369,7 +370,7 @@ export class KitNode {
     if (end.outcome.case === "reply") {
       this.image = { state: end.state ?? this.image.state, tags: { ...(end.tags ?? this.image.tags) } };
       this.revision += 1n;
-      this.outbox.commit(end, this.#world.now(), spec.principal);
+      this.outbox.commit(end, this.#environment.now(), spec.principal);
       if (end.workflow?.delete === true) {
         this.image = BLANK;
         this.#deactivate();
@@ -383,17 +384,19 @@ export class KitNode {
       argument: spec.argument,
       outcome: end.outcome,
       revision: this.revision,
-      atMs: this.#world.now(),
+      atMs: this.#environment.now(),
       replyMetadata: end.replyMetadata,
     });
   }
 
-  /** True if a repetition of the call gets this error again; after others it runs. */
+  /**
+   * Returns true if the error is stored as the call's outcome, so that a retry receives it instead of running again.
+   */
   #isOutcome(error: CallboardError, action: AnyAction, told: boolean): boolean {
     if (error.reason === "TURN_CRASHED_HOST") {
       return true;
     }
-    return told ? isAnswer(error, this.#settingsOf(action).retry) : error.fromActor && error.retry === "never";
+    return told ? isFinalError(error, this.#settingsOf(action).retry) : error.fromActor && error.retry === "never";
   }
 }
 

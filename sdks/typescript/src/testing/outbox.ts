@@ -1,12 +1,11 @@
 /**
- * What the committed turns of the actor under test set going: recorded for the test, and kept until it is due where the
- * actor told itself.
+ * Records the side effects of the tested actor's committed turns, and queues its calls to itself until they are due.
  */
 import type { AnyAction, RetrySettings } from "../definition.js";
 import type { CallboardError } from "../errors.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
-import type { TurnEnd } from "../turn/execution.js";
+import type { TurnCompletion } from "../turn/execution.js";
 import type { EffectOut, NextOut, TurnWorkflow } from "../turn/outputs.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
 import type { PendingTimer } from "./named-timers.js";
@@ -15,21 +14,21 @@ import { isStartFailure, pauseAfter } from "./retries.js";
 
 /** A call that the actor made inside a turn. */
 export interface CallMade {
-  /** Whom it called. */
+  /** The actor that was called. */
   readonly target: ActorAddress;
-  /** The action, by wire name. */
+  /** The action's wire name. */
   readonly action: string;
-  /** The argument as the other actor gets it. */
+  /** The argument, decoded as the target would receive it. */
   readonly argument: unknown;
 }
 
-/** A call that a committed turn told. What was not said is not there. */
+/** A one-way call that a committed turn made with `ctx.tell`. Options that were not set are absent. */
 export interface Effect extends CallMade {
-  /** How long it waits after the commit, in milliseconds. */
+  /** The delay after the commit, in milliseconds. */
   readonly delayMs?: number;
   /** When it is due. */
   readonly at?: Date;
-  /** What travels with it. */
+  /** The call's metadata. */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
@@ -37,33 +36,33 @@ export interface Effect extends CallMade {
 export interface BroadcastMade {
   /** The channel's name. */
   readonly channel: string;
-  /** The message as subscribers get it. */
+  /** The message, decoded as subscribers would receive it. */
   readonly message: unknown;
-  /** What travels with it, if anything does. */
+  /** The message's metadata, if it has any. */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
-/** Whom a committed turn left its answer to. */
+/** The pipe or forward with which a committed turn passed its call on. */
 export interface NextMade {
   readonly kind: NextOut["kind"];
-  /** Who answers. */
+  /** The actor that replies to the caller. */
   readonly target: ActorAddress;
-  /** The action, by wire name. */
+  /** The action's wire name. */
   readonly action: string;
-  /** What the other actor gets; of a pipe only. */
+  /** The argument for the other actor. Set only for a pipe. */
   readonly argument?: unknown;
 }
 
-/** A call that the actor told itself, and that was given up because its action failed too often; or a timer whose action fails. */
+/** A call from the actor to itself that used up its attempts, or a timer whose action failed. */
 export interface DeadLetterMade extends CallMade {
-  /** Why it failed the last time. */
+  /** The error of the last attempt. */
   readonly error: CallboardError;
-  /** How often it was tried. */
+  /** The number of attempts. */
   readonly attempts: number;
 }
 
-/** Something that the actor told itself. */
-export interface OwnTell {
+/** A queued one-way call from the actor to itself. */
+export interface SelfCall {
   /** When it first became due, which decides its position in the queue. */
   readonly dueMs: number;
   /** When its next attempt is due, after a failure. */
@@ -77,7 +76,7 @@ export interface OwnTell {
   readonly action: AnyAction;
   readonly payload: Payload | undefined;
   readonly metadata: Readonly<Record<string, string>>;
-  /** Who outside made the call that led to it. */
+  /** The principal of the external call that caused this one. */
   readonly principal: string | undefined;
   /** The named timer that makes this call. */
   readonly timer?: PendingTimer;
@@ -89,20 +88,20 @@ export class KitOutbox {
   readonly broadcasts: BroadcastMade[] = [];
   readonly deadLetters: DeadLetterMade[] = [];
   readonly timers = new KitNamedTimers();
-  /** Of the newest committed turn. */
+  /** The pipe or forward of the latest committed turn. */
   next: NextMade | undefined;
   readonly #self: ActorAddress;
   /** One queue for tells and timers, as on a node: while the head waits for a retry, the rest waits too. */
-  #own: OwnTell[] = [];
-  /** One for each timer, however often it fires. */
+  #own: SelfCall[] = [];
+  /** The dead letter of each interval timer. Repeated failures update the same entry. */
   readonly #ofTimers = new Map<string, DeadLetterMade>();
 
   constructor(self: ActorAddress) {
     this.#self = self;
   }
 
-  /** Takes what a turn set going that was committed at this time. */
-  commit(end: TurnEnd, nowMs: number, principal: string | undefined): void {
+  /** Records the side effects of a turn that was committed at `nowMs`. */
+  commit(end: TurnCompletion, nowMs: number, principal: string | undefined): void {
     const { workflow, outcome } = end;
     this.next = workflow?.next && this.#nextOf(workflow.next, outcome.case === "reply" ? outcome.value : undefined);
     if (workflow !== undefined) {
@@ -111,19 +110,19 @@ export class KitOutbox {
     }
   }
 
-  /** When the first of what the actor told itself is due. */
+  /** The due time of the first queued call. */
   get dueMs(): number | undefined {
     const head = this.#own[0];
     return head?.retryAtMs ?? head?.dueMs;
   }
 
-  /** The first of what the actor told itself. */
-  shift(): OwnTell | undefined {
+  /** Removes and returns the first queued call. */
+  shift(): SelfCall | undefined {
     return this.#own.shift();
   }
 
-  /** Keeps a call whose action failed for its next attempt, or as a dead letter. */
-  failed(told: OwnTell, error: CallboardError, policy: RetrySettings | undefined, nowMs: number): void {
+  /** Requeues a failed call for its next attempt, or records it as a dead letter. */
+  failed(told: SelfCall, error: CallboardError, policy: RetrySettings | undefined, nowMs: number): void {
     const failures = told.failures + 1;
     const pauseMs = pauseAfter(failures, error, policy);
     if (pauseMs === undefined) {
@@ -137,19 +136,19 @@ export class KitOutbox {
     }
   }
 
-  /** Keeps that the action of a timer failed: nobody waits for it who would hear of that. */
+  /** Records the failure of an interval timer's action, which has no caller to report it to. */
   timerFailed({ name }: AnyAction, error: CallboardError): void {
     const place = this.deadLetters.indexOf(this.#ofTimers.get(name) as DeadLetterMade);
     const attempts = (this.deadLetters[place]?.attempts ?? 0) + 1;
-    const letter = { target: this.#self, action: name, argument: undefined, error, attempts };
-    this.#ofTimers.set(name, letter);
-    this.deadLetters.splice(place < 0 ? this.deadLetters.length : place, 1, letter);
+    const deadLetter = { target: this.#self, action: name, argument: undefined, error, attempts };
+    this.#ofTimers.set(name, deadLetter);
+    this.deadLetters.splice(place < 0 ? this.deadLetters.length : place, 1, deadLetter);
   }
 
-  #keep(told: OwnTell, nowMs: number): void {
+  #enqueue(told: SelfCall, nowMs: number): void {
     // A time in the past counts as now, so that the call cannot overtake earlier ones.
     this.#own.push({ ...told, dueMs: Math.max(told.dueMs, nowMs) });
-    // Stable: what is due at one time keeps its order.
+    // The sort is stable, so calls with the same due time keep their order.
     this.#own.sort((a, b) => a.dueMs - b.dueMs);
   }
 
@@ -165,7 +164,7 @@ export class KitOutbox {
         ...withEntries(metadata),
       });
       if (address.system === this.#self.system && address.type === this.#self.type && address.key === this.#self.key) {
-        this.#keep({ dueMs: dueOf({ delayMs, dueAtMs }, nowMs), failures: 0, action, payload, metadata, principal }, nowMs);
+        this.#enqueue({ dueMs: dueOf({ delayMs, dueAtMs }, nowMs), failures: 0, action, payload, metadata, principal }, nowMs);
       }
     }
     for (const { channel, codec, payload, metadata } of broadcasts) {
@@ -183,7 +182,7 @@ export class KitOutbox {
       const dueMs = dueOf(call, nowMs);
       const timer = { name, action: action.name, argument: action.input.decode(payload) as unknown, at: new Date(dueMs) };
       this.timers.set(timer);
-      this.#keep({ dueMs, failures: 0, action, payload, metadata: { ...call.metadata, [TIMER_ENTRY]: name }, principal, timer }, nowMs);
+      this.#enqueue({ dueMs, failures: 0, action, payload, metadata: { ...call.metadata, [TIMER_ENTRY]: name }, principal, timer }, nowMs);
     }
     if (workflow.delete) {
       this.timers.cancelAll();

@@ -1,6 +1,6 @@
 /**
- * A program with a host and a web server, which answers its first request when the test says so. Its argument is how long it
- * waits for the end of both.
+ * A program with a host and a web server, which responds to its first request on the test's signal. Its argument is the
+ * drain timeout.
  */
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -8,9 +8,9 @@ import type { AddressInfo } from "node:net";
 import { defineActor, serve, silentLogger } from "@callboard/sdk";
 
 const actor = defineActor({ type: "Page", initial: () => ({}), actions: { show: () => "shown" } });
-const [, , patience] = process.argv;
-const drainTimeout = Number(patience ?? 600_000);
-const host = await serve({ actors: [actor], drainTimeout, ...(patience === undefined && { logger: silentLogger }) });
+const [, , timeout] = process.argv;
+const drainTimeout = Number(timeout ?? 600_000);
+const host = await serve({ actors: [actor], drainTimeout, ...(timeout === undefined && { logger: silentLogger }) });
 const web = createServer((_request, response) => {
   process.send?.("asked");
   process.once("message", () => {

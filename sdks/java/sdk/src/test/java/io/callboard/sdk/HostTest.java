@@ -48,9 +48,9 @@ class HostTest {
   private final CompletableFuture<Void> mayPrint = new CompletableFuture<>();
   private final FakeNode node = new FakeNode();
   private final Host host =
-      Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(FakeNode.PATIENCE).actor(actor()).start();
+      Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(FakeNode.TIMEOUT).actor(actor()).start();
 
-  /** Holds its turn at the last moment before the result is sent: when the stack trace is written for the node. */
+  /** Blocks its turn just before the result is sent, while the stack trace is being formatted for the node. */
   private final class SlowToPrint extends Exception {
     private static final long serialVersionUID = 1;
 
@@ -242,10 +242,11 @@ class HostTest {
   }
 
   @Test
-  void resultsOfOneMomentShareAMessage() throws Exception {
+  void resultsOfOneTickShareAMessage() throws Exception {
     FakeSession session = node.session();
     int before = session.messages();
-    // Those of an unknown type need no thread, so they are of one moment however threads are scheduled.
+    // Turns of an unknown type fail on the event loop, so their results are in one tick regardless of thread
+    // scheduling.
     session.send(run("Unknown", "a", 1, "add", "{}", "add", "{}"), run("Unknown", "b", 3, "add", "{}"));
     for (int turn = 1; turn <= 3; turn++) {
       assertEquals(turn, session.result().getTurnId());
@@ -290,7 +291,7 @@ class HostTest {
   @Test
   void closingDrains() throws Exception {
     FakeSession session = node.session();
-    host.awaitReady(FakeNode.PATIENCE);
+    host.awaitReady(FakeNode.TIMEOUT);
     session.send(run("T", "a", 1, "block", "{}"));
     var closing = Executors.newSingleThreadExecutor();
     var closed = closing.submit(host::close);
@@ -300,14 +301,14 @@ class HostTest {
     release.countDown();
     assertEquals(1, session.result().getTurnId());
     assertTrue(session.awaitEnd());
-    closed.get(FakeNode.PATIENCE_S, TimeUnit.SECONDS);
+    closed.get(FakeNode.TIMEOUT_S, TimeUnit.SECONDS);
     closing.shutdown();
   }
 
   @Test
   void aHostThatIsNotReadyInTimeSaysWhatItWaitsFor() {
     TimeoutException late = assertThrows(TimeoutException.class, () -> host.awaitReady(Duration.ofMillis(20)));
-    assertTrue(late.getMessage().startsWith("no node took the actor types within 20 ms"), late.getMessage());
+    assertTrue(late.getMessage().startsWith("no node accepted the host's registration within 20 ms"), late.getMessage());
   }
 
   @Test

@@ -7,7 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.callboard.sdk.internal.Environment;
-import io.callboard.sdk.internal.Loop;
+import io.callboard.sdk.internal.IoLoop;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeSession;
 import io.grpc.Status;
@@ -22,7 +22,7 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** A host in production: its health, reconnects, log and environment. */
+/** Tests the operational behavior of a host: health, reconnects, logging and environment variables. */
 @Timeout(180)
 class OperationTest {
   private static final JsonActor<Void> NOISY =
@@ -48,9 +48,9 @@ class OperationTest {
       Host host = host(node);
       assertFalse(host.health().connected());
       FakeSession session = node.session();
-      assertEquals(new HostHealth(true, List.of(node.address()), Optional.empty()), host.awaitReady(FakeNode.PATIENCE).health());
+      assertEquals(new HostHealth(true, List.of(node.address()), Optional.empty()), host.awaitReady(FakeNode.TIMEOUT).health());
       session.close(Status.UNAVAILABLE.withDescription("gone fishing"));
-      // The node does not answer the next session until the test takes it.
+      // The fake node does not respond to the next session until the test accepts it.
       while (host.health().connected()) {
         Thread.onSpinWait();
       }
@@ -58,7 +58,7 @@ class OperationTest {
       assertTrue(reason.startsWith("no session with " + node.address()) && reason.contains("gone fishing"), reason);
       assertThrows(TimeoutException.class, () -> host.awaitReady(Duration.ofMillis(1)));
       node.session();
-      assertTrue(host.awaitReady(FakeNode.PATIENCE).health().connected());
+      assertTrue(host.awaitReady(FakeNode.TIMEOUT).health().connected());
       host.close();
       assertEquals(Optional.of("the host is shutting down"), host.health().reason());
     }
@@ -66,8 +66,8 @@ class OperationTest {
 
   @Test
   void onlyANodeThatRefusesGetsLongPauses() {
-    assertTrue(IntStream.range(1, 200).allMatch(failures -> Loop.backoffMs(failures, false) < 500));
-    assertTrue(IntStream.range(1, 200).anyMatch(failures -> Loop.backoffMs(failures, true) > 500));
+    assertTrue(IntStream.range(1, 200).allMatch(failures -> IoLoop.backoffMs(failures, false) < 500));
+    assertTrue(IntStream.range(1, 200).anyMatch(failures -> IoLoop.backoffMs(failures, true) > 500));
   }
 
   @Test

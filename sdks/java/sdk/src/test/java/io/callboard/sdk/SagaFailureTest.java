@@ -13,7 +13,7 @@ import java.util.Map;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 
-/** Sagas whose called actors crash, whose hosts are of other versions, and whose amounts are large. */
+/** Tests sagas with crashing actors, hosts of other versions, and large numbers. */
 class SagaFailureTest {
   record State(SagaProgress saga) {}
 
@@ -47,7 +47,7 @@ class SagaFailureTest {
     return order;
   }
 
-  /** Plays a saga of one step whose first calls fail; answers the ids of all its calls. */
+  /** Runs a one-step saga whose first calls fail. Returns the request ids of all its calls. */
   private static List<String> play(TestKit<State> kit, int failures, Supplier<ActorError> failure) {
     int[] left = {failures};
     kit.stub(
@@ -91,7 +91,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void aStepThatIsGivenUpAfterCrashesIsTakenBackItself() {
+  void aStepThatRunsOutOfAttemptsIsCompensatedToo() {
     Saga<State, Order> saga = saga().attempts(2).step("pay", SagaFailureTest::charge, SagaFailureTest::refund).build();
     TestKit<State> kit = TestKit.of(coordinator(saga), "s");
     assertEquals(List.of("ID/pay/0", "ID/pay/0/1", "ID/pay/undo/0"), play(kit, 9, SagaFailureTest::crash));
@@ -218,7 +218,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void anActorThatIsCalledAnewAfterACrashSeesOneKeyAndNamesItsOwnCallsByIt() {
+  void aRetryAfterACrashKeepsTheIdempotencyKeyAndNestedCallIds() {
     Action<Void, String> pay = Action.json("pay", Void.class, String.class);
     JsonActor<State> payment =
         JsonActor.define("Payment", State.class)
@@ -236,7 +236,7 @@ class SagaFailureTest {
       TestCall call = TestCall.plain().withRequestId(id).withMetadata(Map.of("callboard-key", "S/pay/0"));
       assertEquals("S/pay/0", kit.call(pay, null, call));
     }
-    // The same in every language.
+    // These ids are the same in every SDK.
     assertEquals(
         List.of("S/pay/0/0-dfe0f2f1", "S/pay/0/0-dfe0f2f1"), kit.calls().stream().map(call -> call.requestId()).toList());
   }

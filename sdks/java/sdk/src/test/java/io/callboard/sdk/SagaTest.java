@@ -24,7 +24,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Sagas: every step done or taken back, whatever fails and whenever it crashes. */
+/** Tests that every saga step is completed or compensated, for each kind of failure and each crash point. */
 class SagaTest {
   private static final List<String> STEPS = List.of("one", "two", "three");
   private static final int REFUSE = -1;
@@ -32,7 +32,7 @@ class SagaTest {
   /** A counter, and the calls that reached it. */
   record Count(long total, List<String> changes) {}
 
-  /** What the saga works on: what goes wrong, by STEP or STEP/undo; a number of bugs, or REFUSE. */
+  /** The saga's data. {@code wrong} maps STEP or STEP/undo to the number of failures to inject, or to REFUSE. */
   record Work(long amount, Map<String, Integer> wrong, List<String> seen) {}
 
   /** The coordinator's state. */
@@ -58,7 +58,10 @@ class SagaTest {
               })
           .build();
 
-  /** How often each part failed on purpose; outside of all state, as a bug would be. */
+  /**
+   * How often each step has failed on purpose. Kept outside the actors' state, so that a discarded turn does not reset
+   * it.
+   */
   private final Map<String, Integer> failures = new HashMap<>();
 
   private final Saga<Order, Work> saga =
@@ -131,30 +134,30 @@ class SagaTest {
     return STEPS.stream().map(name -> kit.add(COUNTER, name).state().changes()).toList();
   }
 
-  /** What goes wrong, and how it ends: the status, and of how many steps the changes are taken back. */
-  record Story(String name, Map<String, Integer> wrong, SagaStatus status, int undone) {
+  /** A scenario: the injected failures, the expected status, and the expected number of compensated steps. */
+  record Scenario(String name, Map<String, Integer> wrong, SagaStatus status, int undone) {
     @Override
     public String toString() {
       return name;
     }
   }
 
-  static Stream<Story> stories() {
+  static Stream<Scenario> scenarios() {
     return Stream.of(
-        new Story("all goes well", Map.of(), SagaStatus.DONE, 0),
-        new Story("a refusal at the first step", Map.of("one", REFUSE), SagaStatus.COMPENSATED, 0),
-        new Story("a refusal at the second step", Map.of("two", REFUSE), SagaStatus.COMPENSATED, 1),
-        new Story("a refusal at the third step", Map.of("three", REFUSE), SagaStatus.COMPENSATED, 2),
-        new Story("a bug at the first step", Map.of("one", 1), SagaStatus.DONE, 0),
-        new Story("two bugs at the second step", Map.of("two", 2), SagaStatus.DONE, 0),
-        new Story("a bug at the third step", Map.of("three", 1), SagaStatus.DONE, 0),
-        new Story("a second step that is given up", Map.of("two", 9), SagaStatus.COMPENSATED, 2),
-        new Story(
+        new Scenario("all goes well", Map.of(), SagaStatus.DONE, 0),
+        new Scenario("a refusal at the first step", Map.of("one", REFUSE), SagaStatus.COMPENSATED, 0),
+        new Scenario("a refusal at the second step", Map.of("two", REFUSE), SagaStatus.COMPENSATED, 1),
+        new Scenario("a refusal at the third step", Map.of("three", REFUSE), SagaStatus.COMPENSATED, 2),
+        new Scenario("a bug at the first step", Map.of("one", 1), SagaStatus.DONE, 0),
+        new Scenario("two bugs at the second step", Map.of("two", 2), SagaStatus.DONE, 0),
+        new Scenario("a bug at the third step", Map.of("three", 1), SagaStatus.DONE, 0),
+        new Scenario("a second step that is given up", Map.of("two", 9), SagaStatus.COMPENSATED, 2),
+        new Scenario(
             "a compensation that fails twice",
             Map.of("three", REFUSE, "two/undo", 2),
             SagaStatus.COMPENSATED,
             2),
-        new Story(
+        new Scenario(
             "a compensation that fails until it is resumed",
             Map.of("three", REFUSE, "one/undo", 3),
             SagaStatus.COMPENSATED,
@@ -162,11 +165,11 @@ class SagaTest {
   }
 
   @ParameterizedTest
-  @MethodSource("stories")
-  void aSagaEndsAsItsStorySays(Story story) {
-    play(story.wrong());
-    assertEquals(story.status(), saga.status(kit.state()).orElseThrow());
-    boolean done = story.status() == SagaStatus.DONE;
+  @MethodSource("scenarios")
+  void eachScenarioEndsInItsExpectedStatus(Scenario scenario) {
+    play(scenario.wrong());
+    assertEquals(scenario.status(), saga.status(kit.state()).orElseThrow());
+    boolean done = scenario.status() == SagaStatus.DONE;
     assertEquals(done ? List.of(2L, 2L, 2L) : List.of(0L, 0L, 0L), totals());
     List<List<String>> expected = new ArrayList<>();
     for (int i = 0; i < STEPS.size(); i++) {
@@ -174,7 +177,7 @@ class SagaTest {
       if (done) {
         expected.add(List.of(name + "/0"));
       } else {
-        expected.add(i < story.undone() ? List.of(name + "/0", name + "/undo/0") : List.of());
+        expected.add(i < scenario.undone() ? List.of(name + "/0", name + "/undo/0") : List.of());
       }
     }
     assertEquals(expected, changes());
@@ -182,17 +185,17 @@ class SagaTest {
   }
 
   @ParameterizedTest
-  @MethodSource("stories")
-  void aCrashAtAnyTurnChangesNoTargetTwice(Story story) {
-    play(story.wrong());
+  @MethodSource("scenarios")
+  void aCrashAtAnyTurnChangesNoTargetTwice(Scenario scenario) {
+    play(scenario.wrong());
     List<List<String>> undisturbed = changes();
     int turns = progress().turn();
     for (Fault fault : List.of(Fault.BEFORE_COMMIT, Fault.AFTER_COMMIT)) {
       for (int crash = 1; crash <= turns; crash++) {
         fresh().inject(atTurn(crash, fault));
-        play(story.wrong());
+        play(scenario.wrong());
         String at = fault + " of turn " + crash;
-        assertEquals(story.status(), progress().status(), at);
+        assertEquals(scenario.status(), progress().status(), at);
         assertEquals(undisturbed, changes(), at);
       }
     }
@@ -229,7 +232,7 @@ class SagaTest {
     fresh();
     play(Map.of("two", REFUSE));
     assertEquals(Set.of("one", "one/undo"), kit.tags().keySet());
-    // What a step told is told once; what a failed one told, never.
+    // The tells of a successful step are sent once, and those of a failed step are never sent.
     assertEquals(2, kit.effects().stream().filter(effect -> effect.target().key().equals("log")).count());
     assertEquals("two", progress().error().step());
     assertEquals("ODD", progress().error().reason());
@@ -293,7 +296,7 @@ class SagaTest {
   void aTurnThatVanishedIsNoticedByTheWatch() {
     kit.inject(atTurn(2, Fault.CRASHED_HOST));
     kit.call(START, new Work(2, Map.of(), new ArrayList<>()));
-    // The first watch knows of the first turn only, and looks again a minute later.
+    // The first watchdog call checks only the first turn, and schedules another check a minute later.
     kit.clock().advance(Duration.ofSeconds(119));
     assertEquals(SagaStatus.RUNNING, progress().status());
     assertEquals(2, progress().turn());
@@ -314,7 +317,7 @@ class SagaTest {
   }
 
   @Test
-  void theProgressTravelsAsTextInTheWordsOfEveryLanguage() {
+  void theProgressHasTheSameJsonInEverySdk() {
     kit.call(START, new Work(2, Map.of(), new ArrayList<>()));
     String text = progress().toJson();
     assertTrue(text.contains("\"status\":\"running\",\"step\":\"one\",\"turn\":1,\"attempt\":0"), text);

@@ -16,16 +16,17 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
- * Platform threads for turns. A few run at a time; where these are blocked, by a database say, others are added until every
- * waiting turn has one. Turns that compute are not: more threads would only make each of them slower.
+ * A pool of platform threads for turns. A fixed number of turns run at a time. If these block, for example on a
+ * database, threads are added for the waiting turns. No threads are added for CPU-bound turns, because that would only
+ * slow each of them down.
  *
- * <p>Calls inside turns are known to block and get their thread at once, from the pool below. For everything else a watcher looks
- * which threads compute, while turns wait.
+ * <p>A call inside a turn is known to block, so the underlying {@link ForkJoinPool} compensates for it immediately.
+ * Other blocking is detected by a monitor thread, which samples each thread's CPU time while turns are waiting.
  */
 final class GrowingPool extends AbstractExecutorService {
-  private static final long WATCH_MS = 50;
-  /** A thread that computed less than this between two looks was blocked. */
-  private static final long COMPUTES_NANOS = TimeUnit.MILLISECONDS.toNanos(WATCH_MS) / 20;
+  private static final long SAMPLE_MS = 50;
+  /** A thread that used less CPU time than this between two samples is considered blocked. */
+  private static final long COMPUTES_NANOS = TimeUnit.MILLISECONDS.toNanos(SAMPLE_MS) / 20;
   private static final int IDLE_SECONDS = 60;
 
   private final AtomicInteger number = new AtomicInteger();
@@ -36,10 +37,10 @@ final class GrowingPool extends AbstractExecutorService {
   private final int threads;
   private final ForkJoinPool pool;
   private final ThreadMXBean times = ManagementFactory.getThreadMXBean();
-  private final Object watcherLock = new Object();
-  private volatile boolean watched;
+  private final Object monitorLock = new Object();
+  private volatile boolean monitoring;
 
-  /** Runs {@code threads} turns at a time, and {@code blockedMax} more that are blocked. */
+  /** Creates a pool that runs {@code threads} turns at a time, plus up to {@code blockedMax} blocked ones. */
   GrowingPool(int threads, int blockedMax) {
     this.threads = threads;
     this.addedMax = blockedMax;
@@ -72,7 +73,7 @@ final class GrowingPool extends AbstractExecutorService {
   public void execute(Runnable task) {
     waiting.add(task);
     pool.execute(this::runNext);
-    watchIfFull();
+    startMonitorIfFull();
   }
 
   private boolean runNext() {
@@ -82,7 +83,7 @@ final class GrowingPool extends AbstractExecutorService {
     }
     Thread thread = Thread.currentThread();
     working.add(thread);
-    watchIfFull();
+    startMonitorIfFull();
     try {
       task.run();
     } finally {
@@ -93,33 +94,34 @@ final class GrowingPool extends AbstractExecutorService {
 
   // === blocked threads ===
 
-  private void watchIfFull() {
-    if (watched || working.size() < threads || waiting.isEmpty()) {
+  private void startMonitorIfFull() {
+    if (monitoring || working.size() < threads || waiting.isEmpty()) {
       return;
     }
-    synchronized (watcherLock) {
-      if (!watched) {
-        watched = true;
-        Thread watcher = new Thread(this::watchUntilNothingWaits, "callboard-turn-watch");
-        watcher.setDaemon(true);
-        watcher.start();
+    synchronized (monitorLock) {
+      if (!monitoring) {
+        monitoring = true;
+        Thread monitor = new Thread(this::monitorUntilQueueIsEmpty, "callboard-turn-watch");
+        monitor.setDaemon(true);
+        monitor.start();
       }
     }
   }
 
-  private void watchUntilNothingWaits() {
+  private void monitorUntilQueueIsEmpty() {
     Map<Thread, Long> before = cpuNanos();
     while (true) {
-      synchronized (watcherLock) {
-        // First this and then the look, so that a turn that comes now is seen here or starts the next watcher.
-        watched = false;
+      synchronized (monitorLock) {
+        // Clear the flag before checking the queue, so that a concurrently added turn is either seen here or starts a
+        // new monitor.
+        monitoring = false;
         if (waiting.isEmpty() || pool.isTerminated()) {
           return;
         }
-        watched = true;
+        monitoring = true;
       }
       try {
-        Thread.sleep(WATCH_MS);
+        Thread.sleep(SAMPLE_MS);
       } catch (InterruptedException e) {
         Thread.currentThread().interrupt();
       }
@@ -130,7 +132,7 @@ final class GrowingPool extends AbstractExecutorService {
     }
   }
 
-  /** What each thread at work has computed so far. */
+  /** Returns the CPU time of each thread that is running a task. */
   private Map<Thread, Long> cpuNanos() {
     boolean known = times.isThreadCpuTimeSupported() && times.isThreadCpuTimeEnabled();
     Map<Thread, Long> nanos = new HashMap<>();
@@ -140,7 +142,7 @@ final class GrowingPool extends AbstractExecutorService {
     return nanos;
   }
 
-  /** How many threads do more than wait; those that have just begun are believed to. */
+  /** Counts the threads that used CPU time between two samples. Threads without an earlier sample count too. */
   private static int computing(Map<Thread, Long> before, Map<Thread, Long> now) {
     int computing = 0;
     for (Map.Entry<Thread, Long> thread : now.entrySet()) {
@@ -173,7 +175,7 @@ final class GrowingPool extends AbstractExecutorService {
     }
   }
 
-  // === the end ===
+  // === shutdown ===
 
   @Override
   public void shutdown() {

@@ -18,40 +18,40 @@ import java.util.concurrent.Executors;
 import java.util.stream.Collectors;
 
 /**
- * The sessions of one host: one to every node of the cluster, or as a sidecar to the one that it was given. What happens
- * to one node disturbs no session with another.
+ * Manages the sessions of a host: one per node of the cluster, or a single one in sidecar mode. A failure of one node
+ * does not affect the sessions with other nodes.
  */
 public final class HostRunner implements NodeLink.Owner {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
 
-  private final Loop loop = new Loop("callboard-host");
+  private final IoLoop loop = new IoLoop("callboard-host");
   private final HostSettings settings;
   private final ExecutorService executor;
   private final ExecutorService callbackRunner;
-  /** Complete while there is a session; replaced when the last one is lost. */
+  /** Is complete while the host has a session. Replaced by a new future when the last session is lost. */
   private volatile CompletableFuture<Void> ready = new CompletableFuture<>();
 
   private volatile HostHealth health = new HostHealth(false, List.of(), Optional.of("not connected yet"));
   private final CompletableFuture<Void> done = new CompletableFuture<>();
   // On the event loop only.
-  private final Roster roster;
+  private final SessionPlanner planner;
   private final Map<String, NodeLink> links = new HashMap<>();
-  /** Links that are wanted no more and finish their turns. */
-  private final Set<NodeLink> leaving = new HashSet<>();
+  /** Links that were removed and are finishing their turns. */
+  private final Set<NodeLink> drainingLinks = new HashSet<>();
   private CallException refusal;
   private boolean everRegistered;
   private boolean draining;
 
   /**
-   * Prepares a host. Owns the executor from now on.
+   * Creates the runner, which takes ownership of the executor.
    *
-   * @param addresses host:port of the nodes that it was given
-   * @param discovers false to serve only them
-   * @param settings what the host offers
+   * @param addresses the configured host:port addresses
+   * @param discovers false to serve only the configured nodes
+   * @param settings the host's settings
    * @param executor runs the turns
    */
   public HostRunner(List<String> addresses, boolean discovers, HostSettings settings, ExecutorService executor) {
-    this.roster = new Roster(addresses, discovers);
+    this.planner = new SessionPlanner(addresses, discovers);
     this.settings = settings;
     this.executor = executor;
     this.callbackRunner =
@@ -63,16 +63,16 @@ public final class HostRunner implements NodeLink.Owner {
             });
   }
 
-  /** Begins to connect. */
+  /** Starts connecting. */
   public void start() {
-    settings.engines().values().forEach(engine -> Initialisation.warn(engine.definition()));
-    loop.onLoop(this::adjust);
+    settings.engines().values().forEach(engine -> InitAction.warn(engine.definition()));
+    loop.onLoop(this::reconcileLinks);
   }
 
   /**
-   * The sessions at this moment.
+   * Returns the current connection status.
    *
-   * @return never null
+   * @return the status, never null
    */
   public HostHealth health() {
     return health;
@@ -83,24 +83,24 @@ public final class HostRunner implements NodeLink.Owner {
   }
 
   /**
-   * Completes when the host has a session with a node that has taken the types.
+   * Returns a future that completes when a node has accepted the host's registration.
    *
-   * @return completes exceptionally if the host is refused or drained before
+   * @return the future, which fails if the host is rejected or drained first
    */
   public CompletableFuture<Void> ready() {
     return ready;
   }
 
   /**
-   * Completes when the host has ended.
+   * Returns a future that completes when the host has stopped.
    *
-   * @return completes exceptionally if the nodes refused the host
+   * @return the future, which fails if the nodes rejected the host
    */
   public CompletableFuture<Void> done() {
     return done;
   }
 
-  /** Begins to drain. {@link #done} completes when that is over, at the latest after the drain timeout. */
+  /** Starts draining. {@link #done} completes when the drain has finished or timed out. */
   public void drain() {
     loop.onLoop(
         () -> {
@@ -110,14 +110,14 @@ public final class HostRunner implements NodeLink.Owner {
           draining = true;
           List<NodeLink> all = List.copyOf(links.values());
           links.clear();
-          leaving.addAll(all);
+          drainingLinks.addAll(all);
           publishHealth();
           all.forEach(NodeLink::drain);
           finishIfDone();
         });
   }
 
-  // === what links tell ===
+  // === link callbacks ===
 
   @Override
   public int credits() {
@@ -126,20 +126,20 @@ public final class HostRunner implements NodeLink.Owner {
 
   @Override
   public boolean welcomed(NodeLink link, Welcome welcome) {
-    boolean serves = roster.welcomed(link.address(), welcome.getNodeId(), members(welcome.getNodesList()));
+    boolean serves = planner.welcomed(link.address(), welcome.getNodeId(), members(welcome.getNodesList()));
     if (!serves) {
       links.remove(link.address(), link);
-      leaving.add(link);
+      drainingLinks.add(link);
     }
-    // The link first becomes one of those that share the credits.
-    loop.nextTick(this::adjust);
+    // Deferred so that the link is live, and gets a share of the credits, when this runs.
+    loop.nextTick(this::reconcileLinks);
     return serves;
   }
 
   @Override
   public void topology(Topology topology) {
-    roster.topology(topology.getViewVersion(), members(topology.getNodesList()));
-    adjust();
+    planner.topology(topology.getViewVersion(), members(topology.getNodesList()));
+    reconcileLinks();
   }
 
   @Override
@@ -156,20 +156,20 @@ public final class HostRunner implements NodeLink.Owner {
   @Override
   public void lost(NodeLink link, boolean answered) {
     if (answered) {
-      roster.closed(link.address());
+      planner.closed(link.address());
     } else if (links.get(link.address()) == link) {
-      roster.failed(link.address());
+      planner.failed(link.address());
     }
-    adjust();
+    reconcileLinks();
   }
 
   @Override
   public boolean refused(NodeLink link, CallException cause) {
     if (everRegistered) {
-      // Others have taken the types: this node may be older or newer, and comes round when it is replaced.
+      // The registration was accepted before. This node may run another version, so keep retrying until it is replaced.
       return false;
     }
-    LOG.log(System.Logger.Level.ERROR, "the node at {0} refused this host: {1}", link.address(), cause);
+    LOG.log(System.Logger.Level.ERROR, "the node at {0} rejected this host: {1}", link.address(), cause);
     refusal = cause;
     drain();
     return true;
@@ -177,22 +177,22 @@ public final class HostRunner implements NodeLink.Owner {
 
   @Override
   public void ended(NodeLink link) {
-    leaving.remove(link);
+    drainingLinks.remove(link);
     finishIfDone();
   }
 
-  // === what follows from it ===
+  // === link management ===
 
-  /** Opens and closes links until they are those that are wanted, and shares the credits out anew. */
-  private void adjust() {
+  /** Opens and closes links to match the wanted addresses, and redistributes the credits. */
+  private void reconcileLinks() {
     if (draining) {
       return;
     }
-    Set<String> wanted = roster.wanted();
+    Set<String> wanted = planner.wanted();
     for (NodeLink link : List.copyOf(links.values())) {
       if (!wanted.contains(link.address())) {
         links.remove(link.address());
-        leaving.add(link);
+        drainingLinks.add(link);
         link.drain();
       }
     }
@@ -220,7 +220,7 @@ public final class HostRunner implements NodeLink.Owner {
     }
     String problems =
         links.values().stream().map(link -> "no session with " + link.address() + ": " + link.problem()).collect(Collectors.joining("; "));
-    String ending = refusal == null ? "the host is shutting down" : "the node refused the host: " + refusal.getMessage();
+    String ending = refusal == null ? "the host is shutting down" : "the node rejected the host: " + refusal.getMessage();
     health = new HostHealth(false, nodes, Optional.of(draining ? ending : problems));
   }
 
@@ -232,12 +232,12 @@ public final class HostRunner implements NodeLink.Owner {
     return Math.max(1, settings.credits() / sessions);
   }
 
-  private static List<Roster.Member> members(List<NodeAddress> nodes) {
-    return nodes.stream().map(node -> new Roster.Member(node.getNodeId(), node.getAddress())).toList();
+  private static List<SessionPlanner.Member> members(List<NodeAddress> nodes) {
+    return nodes.stream().map(node -> new SessionPlanner.Member(node.getNodeId(), node.getAddress())).toList();
   }
 
   private void finishIfDone() {
-    if (!draining || !leaving.isEmpty() || done.isDone()) {
+    if (!draining || !drainingLinks.isEmpty() || done.isDone()) {
       return;
     }
     executor.shutdown();

@@ -41,54 +41,55 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 
 /**
- * One session with a node: one stream, from Hello to its end. Frames are handled on the event loop; turns run on the
- * executor. Made and dropped by {@link NodeLink}.
+ * One session with a node, which is a single stream that starts with Hello. Frames are handled on the event loop, and
+ * turns run on the executor. Owned by a {@link NodeLink}.
  */
 final class HostSession {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
   private static final long REGISTER_ID = 1;
   private static final int MESSAGES_AHEAD = 4;
   private static final long WELCOME_MS_MAX = 10_000;
-  // A node that does not close its side in this time is not waited for.
+  // How long to wait for the node to close its side of the stream.
   private static final long HALF_CLOSED_MS_MAX = 2_000;
-  // Far more than the turns in flight, which the credits bound; a duplicate comes soon or never.
+  // Far more than the number of turns in flight, which the credits bound. A duplicate turn arrives soon after the
+  // original, if at all.
   private static final int TURN_IDS_REMEMBERED = 16_384;
-  private static final long LOOK_MS_MIN = 50;
-  private static final long LOOK_MS_MAX = 1_000;
+  private static final long CHECK_MS_MIN = 50;
+  private static final long CHECK_MS_MAX = 1_000;
 
-  /** What the owner of a session is told, on the event loop. */
+  /** Callbacks for the owner of a session. They run on the event loop. */
   interface Owner {
-    /** The node answered Hello. False ends the session before it offers anything. */
+    /** Called when the node replies to Hello. Returns false to end the session before the types are registered. */
     boolean welcomed(HostSession session, Welcome welcome);
 
-    /** The nodes of the cluster changed. */
+    /** Called when the cluster's membership changes. */
     void topology(Topology topology);
 
-    /** The node took the types: turns come from now on. */
+    /** Called when the node has accepted the registration and may send turns. */
     void sessionReady(HostSession session);
 
-    /** The session is over. */
-    void sessionEnded(HostSession session, CallException cause, boolean hopeless);
+    /** Called when the session has ended. */
+    void sessionEnded(HostSession session, CallException cause, boolean permanent);
   }
 
-  private final Loop loop;
+  private final IoLoop loop;
   private final HostSettings settings;
   private final Executor executor;
   private final Executor callbackRunner;
   private final Owner owner;
   private final ClientCall<ConnectRequest, ConnectResponse> call;
-  private final FrameOutbox outbox;
-  private final Lanes lanes;
+  private final FrameSendBuffer sendBuffer;
+  private final RunQueues runQueues;
   private final RecentIds seen = new RecentIds(TURN_IDS_REMEMBERED);
   private final Map<Long, RunningTurn> turns = new ConcurrentHashMap<>();
   private volatile Limits limits = Limits.getDefaultInstance();
   private volatile NodeFeatures features = new NodeFeatures(0);
   private volatile boolean closed;
-  /** True once no more turns come, so that the session ends when the last one is answered. */
-  private volatile boolean lastTurnsCame;
+  /** True once the node has stopped sending turns. The session then ends after the last result is sent. */
+  private volatile boolean noMoreTurns;
   private int credits;
-  /** When turns are looked at next; 0 for never. */
-  private long looksAt;
+  /** The {@link System#nanoTime} of the next timeout check; 0 if none is scheduled. */
+  private long nextCheckAt;
   private boolean welcomed;
   private boolean registered;
   private boolean drainAsked;
@@ -96,7 +97,7 @@ final class HostSession {
   private boolean halfClosed;
 
   HostSession(
-      Link link,
+      NodeChannel link,
       HostSettings settings,
       Executor executor,
       Executor callbackRunner,
@@ -109,80 +110,81 @@ final class HostSession {
     this.owner = owner;
     this.credits = credits;
     this.call = link.channel().newCall(HostServiceMethods.CONNECT, CallOptions.DEFAULT);
-    this.outbox = new FrameOutbox(loop, call);
-    this.lanes = new Lanes(executor);
+    this.sendBuffer = new FrameSendBuffer(loop, call);
+    this.runQueues = new RunQueues(executor);
   }
 
-  // === life, on the event loop ===
+  // === lifecycle, on the event loop ===
 
   void open() {
     call.start(new Listener(), new Metadata());
     call.request(MESSAGES_AHEAD);
-    outbox.add(HostFrame.newBuilder().setHello(settings.hello(credits)).build());
-    loop.later(this::abandonIfSilent, WELCOME_MS_MAX);
+    sendBuffer.add(HostFrame.newBuilder().setHello(settings.hello(credits)).build());
+    loop.later(this::abandonIfUnresponsive, WELCOME_MS_MAX);
   }
 
-  private void abandonIfSilent() {
+  private void abandonIfUnresponsive() {
     if (!welcomed) {
-      call.cancel("the node did not answer Hello within " + WELCOME_MS_MAX + " ms", null);
+      call.cancel("the node did not respond to Hello within " + WELCOME_MS_MAX + " ms", null);
     }
   }
 
-  /** Sets how many turns may come at a time. */
+  /** Sets the maximum number of concurrent turns. */
   void credits(int turns) {
     if (turns != credits && !closed) {
       credits = turns;
-      outbox.add(HostFrame.newBuilder().setCredit(Credit.newBuilder().setTurns(turns)).build());
+      sendBuffer.add(HostFrame.newBuilder().setCredit(Credit.newBuilder().setTurns(turns)).build());
     }
   }
 
-  /** Asks the node to send no more turns, and ends the session when those that came are answered. */
+  /** Asks the node to stop sending turns, and ends the session once the received turns have completed. */
   void drain() {
     if (!registered) {
       abandon();
       return;
     }
     drainAsked = true;
-    outbox.add(HostFrame.newBuilder().setDrain(Drain.newBuilder().setPermanent(false)).build());
+    sendBuffer.add(HostFrame.newBuilder().setDrain(Drain.newBuilder().setPermanent(false)).build());
   }
 
   /** Ends the session at once. */
   void abandon() {
-    call.cancel("the host gives up the session", null);
+    call.cancel("the host closed the session", null);
   }
 
   boolean isClosed() {
     return closed;
   }
 
-  private void end(CallException cause, boolean hopeless) {
+  private void end(CallException cause, boolean permanent) {
     if (closed) {
       return;
     }
     closed = true;
-    outbox.close();
+    sendBuffer.close();
     CallException lost =
         new CallException(
             ErrorCode.UNAVAILABLE,
             "SESSION_LOST",
-            "the session with the node ended while the turn ran; the node runs the turn again",
+            "the session with the node ended while the turn was running; the node will retry the turn",
             RetryAdvice.SAME_ID);
     List<RunningTurn> left = new ArrayList<>(turns.values());
     turns.clear();
     left.forEach(turn -> turn.abort(lost));
-    owner.sessionEnded(this, cause, hopeless);
+    owner.sessionEnded(this, cause, permanent);
   }
 
-  private void endWhenAnswered() {
-    if (lastTurnsCame && turns.isEmpty() && !halfClosed && !closed) {
+  private void endWhenIdle() {
+    if (noMoreTurns && turns.isEmpty() && !halfClosed && !closed) {
       halfClosed = true;
-      outbox.thenWhenEmpty(
+      sendBuffer.flushThen(
           () -> {
             call.halfClose();
             loop.later(this::abandon, HALF_CLOSED_MS_MAX);
             if (leaving && !drainAsked) {
-              // The node goes; the host need not wait for that to look for the next session.
-              end(Statuses.exception(Status.OK.withDescription("the node is leaving"), null), false);
+              // The node is shutting down. End the session now, so that reconnecting does not wait for the stream to
+              // close.
+              end(Statuses.exception(Status.OK.withDescription("the node is shutting down"), null), false);
             }
           });
     }
@@ -195,7 +197,7 @@ final class HostSession {
       case RUN -> run(frame.getRun());
       case CALL_RESULT -> callResult(frame.getCallResult());
       case PING ->
-          outbox.add(
+          sendBuffer.add(
               HostFrame.newBuilder().setPong(Pong.newBuilder().setNonce(frame.getPing().getNonce())).build());
       case CANCEL -> {
         RunningTurn turn = turns.get(frame.getCancel().getTurnId());
@@ -214,19 +216,19 @@ final class HostSession {
       case REGISTERED -> registered(frame.getRegistered());
       case DRAINED -> {
         if (drainAsked) {
-          lastTurnsCame = true;
-          endWhenAnswered();
+          noMoreTurns = true;
+          endWhenIdle();
         }
       }
       case DRAINING -> {
         leaving = true;
-        lastTurnsCame = true;
-        endWhenAnswered();
+        noMoreTurns = true;
+        endWhenIdle();
       }
       case TOPOLOGY -> owner.topology(frame.getTopology());
       default -> {
-        // Deactivated: no state is cached here. Anything else is a frame of a later minor version, which a host
-        // ignores.
+        // Deactivated needs no handling because this SDK caches no state. Other frames are from a later minor version
+        // and must be ignored.
       }
     }
   }
@@ -237,12 +239,12 @@ final class HostSession {
     }
     welcomed = true;
     if (welcome.getProtocolMajor() != Version.PROTOCOL_MAJOR) {
-      refuse("PROTOCOL_VERSION", "the node speaks protocol " + welcome.getProtocolMajor() + ", this SDK "
-          + Version.PROTOCOL_MAJOR + "; use versions that fit together");
+      refuse("PROTOCOL_VERSION", "the node uses protocol version " + welcome.getProtocolMajor() + ", but this SDK uses "
+          + Version.PROTOCOL_MAJOR + "; use compatible versions of the node and the SDK");
       return;
     }
     if (!owner.welcomed(this, welcome)) {
-      end(Statuses.exception(Status.OK.withDescription("the node is served over another session"), null), false);
+      end(Statuses.exception(Status.OK.withDescription("the host already has a session with this node"), null), false);
       abandon();
       return;
     }
@@ -253,8 +255,8 @@ final class HostSession {
       return;
     }
     limits = welcome.getLimits();
-    outbox.limit(limits.getMessageBytesMax());
-    outbox.add(HostFrame.newBuilder().setRegister(settings.registration().toBuilder().setRegisterId(REGISTER_ID)).build());
+    sendBuffer.limit(limits.getMessageBytesMax());
+    sendBuffer.add(HostFrame.newBuilder().setRegister(settings.registration().toBuilder().setRegisterId(REGISTER_ID)).build());
   }
 
   private void refuse(String reason, String message) {
@@ -264,12 +266,12 @@ final class HostSession {
     abandon();
   }
 
-  private void registered(Registered answer) {
-    if (registered || answer.getRegisterId() != REGISTER_ID) {
+  private void registered(Registered response) {
+    if (registered || response.getRegisterId() != REGISTER_ID) {
       return;
     }
-    if (answer.hasError()) {
-      CallException error = Wire.exception(answer.getError());
+    if (response.hasError()) {
+      CallException error = Wire.exception(response.getError());
       end(error, error.retry() == RetryAdvice.NEVER);
       abandon();
       return;
@@ -280,9 +282,9 @@ final class HostSession {
 
   private void run(TurnRun run) {
     if (run.hasStateToken() && run.getTurnsCount() > 0) {
-      // No state is kept here between runs, which Hello said; the node sends the run again in full.
+      // This SDK caches no state between runs, as declared in Hello. The node will resend the run with the full state.
       long first = run.getTurns(0).getTurnId();
-      outbox.add(
+      sendBuffer.add(
           HostFrame.newBuilder().setStateMissing(StateMissing.newBuilder().setTurnId(first)).build());
       return;
     }
@@ -303,53 +305,53 @@ final class HostSession {
     if (engine == null) {
       String message = self + " was not run: this host has no actor type \"" + self.type() + "\"";
       var error = Wire.refusal(ErrorCode.NOT_FOUND, "UNKNOWN_ACTION", message);
-      fresh.forEach(turn -> answer(turn, new TurnOutcome.Failed(error, null)));
+      fresh.forEach(turn -> sendResult(turn, new TurnOutcome.Failed(error, null)));
       return;
     }
     start(engine, run, fresh);
-    look(fresh.get(0).timeoutMs());
+    scheduleTimeoutCheck(fresh.get(0).timeoutMs());
   }
 
-  // === the time of turns, on the event loop ===
+  // === turn timeouts, on the event loop ===
 
-  /** Looks soon whether turns wait for too long or run for too long, and again as long as there are any. */
-  private void look(long timeoutMs) {
-    long inMs = Math.max(LOOK_MS_MIN, Math.min(LOOK_MS_MAX, timeoutMs / 4));
+  /** Schedules a check for turns that have waited or run too long. The check repeats while there are turns. */
+  private void scheduleTimeoutCheck(long timeoutMs) {
+    long inMs = Math.max(CHECK_MS_MIN, Math.min(CHECK_MS_MAX, timeoutMs / 4));
     long at = System.nanoTime() + inMs * 1_000_000;
-    if (looksAt == 0 || at - looksAt < 0) {
-      looksAt = at;
-      loop.later(() -> lookNow(at), inMs);
+    if (nextCheckAt == 0 || at - nextCheckAt < 0) {
+      nextCheckAt = at;
+      loop.later(() -> checkTimeouts(at), inMs);
     }
   }
 
-  private void lookNow(long planned) {
-    if (closed || looksAt != planned) {
+  private void checkTimeouts(long planned) {
+    if (closed || nextCheckAt != planned) {
       return;
     }
-    looksAt = 0;
+    nextCheckAt = 0;
     long shortestMs = Long.MAX_VALUE;
     TurnsAlive.Builder alive = TurnsAlive.newBuilder();
     for (RunningTurn turn : turns.values()) {
       shortestMs = Math.min(shortestMs, turn.timeoutMs());
       TurnLog.overdue(turn);
-      if (turn.waits()) {
+      if (turn.needsKeepalive()) {
         alive.addTurnIds(turn.turn().getTurnId());
       }
     }
     if (alive.getTurnIdsCount() > 0) {
-      outbox.add(HostFrame.newBuilder().setAlive(alive).build());
+      sendBuffer.add(HostFrame.newBuilder().setAlive(alive).build());
     }
     if (!turns.isEmpty()) {
-      look(shortestMs);
+      scheduleTimeoutCheck(shortestMs);
     }
   }
 
   private <S> void start(TurnEngine<?, S> engine, TurnRun run, List<RunningTurn> fresh) {
-    Runnable whenOver = () -> lanes.over(run.getActor(), run.getActivationId());
-    lanes.submit(
+    Runnable onFinished = () -> runQueues.finished(run.getActor(), run.getActivationId());
+    runQueues.submit(
         run.getActor(),
         run.getActivationId(),
-        () -> new ActorRuns<>(this, executor, engine, run, fresh, whenOver).proceed());
+        () -> new RunExecutor<>(this, executor, engine, run, fresh, onFinished).proceed());
   }
 
   private void callResult(TurnCallResult result) {
@@ -365,51 +367,57 @@ final class HostSession {
     }
   }
 
-  // === answers, on any thread ===
+  // === results, on any thread ===
 
-  /** An action begins. If it had to wait for a place, its time begins now. */
-  void begins(RunningTurn turn) {
+  /**
+   * Called when an action starts. If the turn had to wait for a thread, notifies the node so that the timeout restarts.
+   */
+  void onActionStart(RunningTurn turn) {
     if (turn.begin()) {
-      tellAlive(turn);
+      sendKeepalive(turn);
     }
   }
 
-  /** An action says that it is at work. */
-  void beats(RunningTurn turn) {
+  /** Called when an action sends a heartbeat. */
+  void onHeartbeat(RunningTurn turn) {
     if (turn.beat()) {
-      tellAlive(turn);
+      sendKeepalive(turn);
     }
   }
 
-  private void tellAlive(RunningTurn turn) {
-    outbox.add(
+  private void sendKeepalive(RunningTurn turn) {
+    sendBuffer.add(
         HostFrame.newBuilder().setAlive(TurnsAlive.newBuilder().addTurnIds(turn.turn().getTurnId())).build());
   }
 
   private void send(TurnMessage message) {
-    outbox.add(HostFrame.newBuilder().setMessage(message).build());
+    sendBuffer.add(HostFrame.newBuilder().setMessage(message).build());
   }
 
   int payloadBytesMax() {
     return limits.getPayloadBytesMax();
   }
 
-  /** Answers a turn. Gives back the outcome that was really sent: another one if the node could not take it. */
-  TurnOutcome answer(RunningTurn turn, TurnOutcome outcome) {
-    TurnOutcome fitting = ResultLimits.fitting(features.supported(outcome), limits);
-    TurnLog.ended(turn, fitting);
-    HostFrame frame = HostFrame.newBuilder().setResult(result(turn, fitting)).build();
-    // The turn counts until its result is in the outbox: a session that drains closes its side when it sees no turn.
+  /**
+   * Sends the result of a turn. Returns the outcome that was sent, which is a failure if the node would not accept the
+   * original.
+   */
+  TurnOutcome sendResult(RunningTurn turn, TurnOutcome outcome) {
+    TurnOutcome checked = ResultLimits.enforce(features.supported(outcome), limits);
+    TurnLog.ended(turn, checked);
+    HostFrame frame = HostFrame.newBuilder().setResult(result(turn, checked)).build();
+    // Keep the turn in the map until its result is buffered, because a draining session half-closes as soon as the map
+    // is empty.
     turns.computeIfPresent(
         turn.turn().getTurnId(),
         (id, answered) -> {
-          outbox.add(frame);
+          sendBuffer.add(frame);
           return null;
         });
-    if (lastTurnsCame) {
-      loop.onLoop(this::endWhenAnswered);
+    if (noMoreTurns) {
+      loop.onLoop(this::endWhenIdle);
     }
-    return fitting;
+    return checked;
   }
 
   private static TurnResult result(RunningTurn turn, TurnOutcome outcome) {
@@ -440,7 +448,7 @@ final class HostSession {
   }
 
   /** Makes a call inside a turn. */
-  CompletableFuture<Payload> call(RunningTurn turn, CallPort.TurnCallOut out) {
+  CompletableFuture<Payload> call(RunningTurn turn, TurnCallSender.TurnCallOut out) {
     CompletableFuture<Payload> reply = turn.expect(out.index());
     if (!reply.isDone()) {
       TurnCall.Builder message =
@@ -455,7 +463,7 @@ final class HostSession {
       if (!out.argument().getContentType().isEmpty()) {
         message.setPayload(out.argument());
       }
-      outbox.add(HostFrame.newBuilder().setCall(message).build());
+      sendBuffer.add(HostFrame.newBuilder().setCall(message).build());
     }
     return reply;
   }
@@ -477,7 +485,7 @@ final class HostSession {
 
     @Override
     public void onReady() {
-      loop.onLoop(outbox::flush);
+      loop.onLoop(sendBuffer::flush);
     }
 
     @Override
@@ -486,12 +494,12 @@ final class HostSession {
           () -> {
             CallException cause = Statuses.exception(status, trailers);
             LOG.log(System.Logger.Level.DEBUG, "session closed: {0}", cause);
-            end(cause, !registered && hopeless(status));
+            end(cause, !registered && permanent(status));
           });
     }
 
-    /** Refusals that would come again, as opposed to a node that cannot be reached now. */
-    private static boolean hopeless(Status status) {
+    /** Returns whether the status is a permanent rejection, as opposed to a temporary failure to reach the node. */
+    private static boolean permanent(Status status) {
       return switch (status.getCode()) {
         case FAILED_PRECONDITION, INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED -> true;
         default -> false;

@@ -20,31 +20,31 @@ import java.util.function.Consumer;
 import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
 
-/** Plain gRPC calls at the node in use, whose replies the calling thread waits for. */
+/** Makes blocking plain gRPC calls to the current node. */
 public final class ServiceCalls {
-  private final Loop loop = new Loop("callboard-services");
+  private final IoLoop loop = new IoLoop("callboard-services");
   /** Guarded by itself. */
-  private final Nodes<Link> nodes;
+  private final NodeSelector<NodeChannel> nodes;
 
   private volatile boolean closed;
 
   /**
-   * Prepares the connections.
+   * Creates the channels.
    *
-   * @param access how the nodes are reached
+   * @param access the connection settings
    */
-  public ServiceCalls(Access access) {
+  public ServiceCalls(ConnectionSettings access) {
     boolean failover = access.addresses().size() > 1;
-    nodes = new Nodes<>(access.addresses(), address -> new Link(loop, access, address, failover));
+    nodes = new NodeSelector<>(access.addresses(), address -> new NodeChannel(loop, access, address, failover));
   }
 
   /**
    * Starts a call.
    *
-   * @param method what to call
-   * @param request its one request
-   * @param headers what goes with it
-   * @param timeout null for none
+   * @param method the method
+   * @param request the request
+   * @param headers the request headers
+   * @param timeout the timeout; null for none
    * @param <Q> the request's type
    * @param <P> the reply's type
    * @return the replies; closing it cancels the call
@@ -54,7 +54,7 @@ public final class ServiceCalls {
     if (closed) {
       throw new IllegalStateException("the client is closed");
     }
-    Link link;
+    NodeChannel link;
     synchronized (nodes) {
       link = nodes.connection();
     }
@@ -69,17 +69,17 @@ public final class ServiceCalls {
     call.request(1);
     call.sendMessage(request);
     call.halfClose();
-    return StreamSupport.stream(reader, false).onClose(() -> call.cancel("nobody reads any longer", null));
+    return StreamSupport.stream(reader, false).onClose(() -> call.cancel("the stream was closed by the caller", null));
   }
 
   /** Closes the connections. */
   public void close() {
     closed = true;
-    nodes.each(Link::close);
+    nodes.each(NodeChannel::close);
     loop.close();
   }
 
-  /** Asks for a message when the one before is taken, so that a slow reader holds the server back. */
+  /** Requests each message only after the previous one was read, so that a slow reader applies backpressure. */
   private final class Reader<P> extends Spliterators.AbstractSpliterator<P> {
     private final ClientCall<?, P> call;
     /** At most one message, and an empty item for the end. */
@@ -127,7 +127,7 @@ public final class ServiceCalls {
         action.accept(next.get());
         return true;
       }
-      // For whoever asks again.
+      // Put the end marker back, so that later calls do not block.
       arrived.add(next);
       if (failure != null) {
         throw failure;
@@ -136,7 +136,10 @@ public final class ServiceCalls {
     }
   }
 
-  /** Other servers than nodes give no details, and their INTERNAL or UNKNOWN is no lost connection. */
+  /**
+   * Converts a status to an exception. Servers other than nodes send no error details, and their INTERNAL or UNKNOWN
+   * must not be reported as a lost connection.
+   */
   private static CallException explain(Status status, Metadata trailers) {
     ErrorCode code = ErrorCode.of(status.getCode().value());
     CallException explained;

@@ -13,42 +13,45 @@ import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
- * A client's call that answers a stream. Up to its first item it is a call like others, with retries; after it another attempt
- * would repeat or miss items, so every error is the reader's.
+ * A client's server-streaming call. It is retried like any other call until its first item arrives. After that, a retry
+ * would repeat or skip items, so every error is passed to the reader.
  *
  * @param <P> the type of the items
  */
 public final class StreamingCall<P> {
-  /** Most items that were asked for and not taken yet, which bounds the queue. */
+  /** The maximum number of items that are requested but not yet read, which bounds the queue. */
   private static final int ITEMS_AHEAD = 16;
 
-  /** An item or a failure; {@code ended} if the node closed the stream in order. */
-  private record Heard<P>(P item, RuntimeException failure, boolean ended) {}
+  /** An item or a failure. {@code ended} is true if the node closed the stream normally. */
+  private record Event<P>(P item, RuntimeException failure, boolean ended) {}
 
-  private final Loop loop;
-  private final Consumer<StreamingCall<?>> whenOver;
-  private final BlockingQueue<Heard<P>> heard = new LinkedBlockingQueue<>();
+  private final IoLoop loop;
+  private final Consumer<StreamingCall<?>> onFinished;
+  private final BlockingQueue<Event<P>> received = new LinkedBlockingQueue<>();
   private volatile CompletableFuture<Void> opening;
-  /** The newest attempt. On the event loop only. */
+  /** The latest attempt. Accessed only on the event loop. */
   private ClientCall<?, P> call;
 
-  StreamingCall(Loop loop, Consumer<StreamingCall<?>> whenOver) {
+  StreamingCall(IoLoop loop, Consumer<StreamingCall<?>> onFinished) {
     this.loop = loop;
-    this.whenOver = whenOver;
+    this.onFinished = onFinished;
   }
 
-  /** Follows the attempts, which complete with the first item. */
-  void opensBy(CompletableFuture<Void> attempts) {
+  /**
+   * Sets the future of the connection attempts, which completes when the first item arrives. Its failure is passed to
+   * the reader.
+   */
+  void setAttempts(CompletableFuture<Void> attempts) {
     opening = attempts;
     attempts.whenComplete(
         (none, error) -> {
           if (error instanceof RuntimeException failure) {
-            heard.add(new Heard<>(null, failure, false));
+            received.add(new Event<>(null, failure, false));
           }
         });
   }
 
-  /** Starts an attempt, on the event loop. {@code done} hears of its first item, or of an error before that. */
+  /** Starts an attempt. Runs on the event loop. {@code done} is called on the first item, or on an error before it. */
   void start(ClientCall<?, P> attempt, BiConsumer<Void, CallException> done) {
     call = attempt;
     attempt.start(
@@ -61,15 +64,15 @@ public final class StreamingCall<P> {
               begun = true;
               loop.onLoop(() -> done.accept(null, null));
             }
-            heard.add(new Heard<>(item, null, false));
+            received.add(new Event<>(item, null, false));
           }
 
           @Override
           public void onClose(Status status, Metadata trailers) {
-            // After the end of the action nobody takes it.
+            // If the stream has already delivered its end item, this entry is never read.
             CallException cause = Statuses.exception(status, trailers);
             if (begun) {
-              heard.add(new Heard<>(null, cause, status.isOk()));
+              received.add(new Event<>(null, cause, status.isOk()));
             } else {
               loop.onLoop(() -> done.accept(null, cause));
             }
@@ -79,23 +82,23 @@ public final class StreamingCall<P> {
     attempt.request(ITEMS_AHEAD);
   }
 
-  /** The next item of a stream whose last item says that it is the last. */
+  /** Waits for the next item of a stream that marks its last item explicitly. */
   P take() throws InterruptedException {
-    return item(heard.take());
+    return item(received.take());
   }
 
   /**
-   * Waits for an item, or throws what the call failed with.
+   * Waits for an item, or throws the call's error.
    *
-   * @return null at the end
+   * @return the item, or null at the end of the stream
    * @throws InterruptedException if the thread is interrupted
    */
   public P takeOrEnd() throws InterruptedException {
-    Heard<P> next = heard.take();
+    Event<P> next = received.take();
     return next.ended() ? null : item(next);
   }
 
-  private P item(Heard<P> next) {
+  private P item(Event<P> next) {
     if (next.failure() != null) {
       throw next.failure();
     }
@@ -103,16 +106,16 @@ public final class StreamingCall<P> {
     return next.item();
   }
 
-  /** Cancels the call, unless it has ended. Whoever waits gets an exception. */
+  /** Cancels the call if it is still running. A waiting reader receives an exception. */
   public void close() {
     String message = "the client was closed before the stream had ended; its action may have run";
-    heard.add(new Heard<>(null, new CallException(ErrorCode.CANCELLED, "CLIENT_CLOSED", message, RetryAdvice.SAME_ID), false));
+    received.add(new Event<>(null, new CallException(ErrorCode.CANCELLED, "CLIENT_CLOSED", message, RetryAdvice.SAME_ID), false));
     opening.cancel(true);
-    whenOver.accept(this);
+    onFinished.accept(this);
     loop.onLoop(
         () -> {
           if (call != null) {
-            call.cancel("nobody reads any longer", null);
+            call.cancel("the stream was closed by the caller", null);
           }
         });
   }

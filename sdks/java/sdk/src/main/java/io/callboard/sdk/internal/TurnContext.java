@@ -13,7 +13,7 @@ import io.callboard.sdk.Codec;
 import io.callboard.sdk.Context;
 import io.callboard.sdk.FencingToken;
 import io.callboard.sdk.Reply;
-import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import java.time.Duration;
 import java.time.Instant;
@@ -28,11 +28,11 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** The context of one turn. Ends with it: later uses fail, because their effect would be lost. */
+/** The context of one turn. Using it after the turn has ended throws, because the changes would be lost. */
 public final class TurnContext<S> implements Context<S> {
   private final TurnInput input;
-  /** Watches the action if it only reads; null for others. */
-  private final ReadWatch reads;
+  /** Detects state changes in a read-only action; null for other actions. */
+  private final ReadOnlyChangeDetector reads;
   private final AtomicInteger callIndex = new AtomicInteger();
   private final Codec<S> codec;
   private final boolean mutable;
@@ -41,14 +41,14 @@ public final class TurnContext<S> implements Context<S> {
   private boolean replaced;
   private Map<String, String> changedTags;
   private final TurnOutputs outputs;
-  /** How calls are named; null for by the turn alone. */
-  private CallNames names;
-  private Before<S> before;
-  /** What the state said before a watched action had it. */
-  private Payload shown;
+  /** Generates request ids during a saga step; null otherwise. */
+  private SagaCallIds names;
+  private Snapshot<S> before;
+  /** The encoded state from before a read-only action accessed it; null if the turn is not checked. */
+  private Payload stateBeforeRead;
   private volatile boolean ended;
 
-  TurnContext(TurnInput input, Telemetry.TurnSpan span, S state, ReadWatch reads, Codec<S> codec, TimerRules timers) {
+  TurnContext(TurnInput input, Telemetry.TurnSpan span, S state, ReadOnlyChangeDetector reads, Codec<S> codec, TimerRules timers) {
     this.input = input;
     this.state = state;
     this.reads = reads;
@@ -57,12 +57,12 @@ public final class TurnContext<S> implements Context<S> {
     this.outputs = new TurnOutputs(input, span, timers);
   }
 
-  /** Whether the action has set the state. */
+  /** Returns whether the action has set the state. */
   boolean replaced() {
     return replaced;
   }
 
-  /** Whether the action has had a state in its hands that it could change in place. */
+  /** Returns whether the action has accessed a mutable state, and so may have modified it in place. */
   boolean exposed() {
     return handedOut && mutable;
   }
@@ -71,14 +71,14 @@ public final class TurnContext<S> implements Context<S> {
     return state;
   }
 
-  /** Ends the watch on an action that only reads. */
-  void endWatch() {
-    if (shown != null) {
-      reads.after(input, codec, state, shown);
+  /** Warns if a read-only action modified the state. */
+  void checkUnchanged() {
+    if (stateBeforeRead != null) {
+      reads.after(input, codec, state, stateBeforeRead);
     }
   }
 
-  /** The tags after the turn; null if unchanged. */
+  /** Returns the tags after the turn, or null if they are unchanged. */
   Map<String, String> finalTags() {
     return changedTags == null || changedTags.equals(input.tags()) ? null : changedTags;
   }
@@ -91,27 +91,27 @@ public final class TurnContext<S> implements Context<S> {
     return outputs;
   }
 
-  // === the steps of sagas ===
+  // === saga steps ===
 
-  /** What the turn had done when a step began. */
-  private record Before<S>(
+  /** A snapshot of the turn's changes at the start of a step. */
+  private record Snapshot<S>(
       S state, Payload bytes, boolean replaced, Map<String, String> tags, Workflow.Builder outputs) {}
 
   /**
-   * Begins a step of a saga.
+   * Starts a step of a saga.
    *
-   * @param names name the calls of the turn from now on
+   * @param names generates the request ids of the step's calls
    */
-  public void beginStep(CallNames names) {
+  public void beginStep(SagaCallIds names) {
     checkWritable();
-    // A value that the step may change in place is kept as bytes.
+    // The step may modify a mutable state in place, so snapshot it as bytes.
     Payload bytes = mutable && state != null ? codec.encode(state) : null;
     Map<String, String> tags = changedTags == null ? null : new HashMap<>(changedTags);
-    before = new Before<>(state, bytes, replaced, tags, outputs.copy());
+    before = new Snapshot<>(state, bytes, replaced, tags, outputs.copy());
     this.names = names;
   }
 
-  /** Ends a step that went well. Fails if the state that it left cannot be encoded. */
+  /** Ends a successful step. Throws if the new state cannot be encoded. */
   public void endStep() {
     if (state != null) {
       codec.encode(state);
@@ -120,7 +120,7 @@ public final class TurnContext<S> implements Context<S> {
     before = null;
   }
 
-  /** Ends a step that failed: undoes what it did to state and tags, and drops what it set going. */
+  /** Ends a failed step: reverts its changes to the state and tags, and discards its side effects. */
   public void undoStep() {
     state = before.bytes() == null ? before.state() : codec.decode(before.bytes());
     replaced = before.replaced();
@@ -139,7 +139,7 @@ public final class TurnContext<S> implements Context<S> {
   private void checkWritable() {
     checkOpen();
     if (reads != null) {
-      throw new IllegalStateException(input.turn().getAction() + " only reads and cannot change the actor");
+      throw new IllegalStateException(input.turn().getAction() + " is read-only and cannot change the actor");
     }
   }
 
@@ -180,7 +180,7 @@ public final class TurnContext<S> implements Context<S> {
 
   @Override
   public String idempotencyKey() {
-    return names == null ? metadata().getOrDefault(CallNames.KEY_ENTRY, requestId()) : names.key();
+    return names == null ? metadata().getOrDefault(SagaCallIds.KEY_ENTRY, requestId()) : names.key();
   }
 
   @Override
@@ -217,7 +217,7 @@ public final class TurnContext<S> implements Context<S> {
   public S state() {
     checkOpen();
     if (!handedOut && reads != null) {
-      shown = reads.before(input, codec, state);
+      stateBeforeRead = reads.before(input, codec, state);
     }
     handedOut = true;
     return state;
@@ -334,15 +334,15 @@ public final class TurnContext<S> implements Context<S> {
     openInput().replies().attach(name, value);
   }
 
-  /** What the turn runs on, until it ends. */
+  /** Returns the turn's input. Throws if the turn has ended. */
   TurnInput openInput() {
     checkOpen();
     return input;
   }
 
-  /** A call under way, and how it was named. */
-  private record Sent(CompletableFuture<Payload> reply, CallNames names, int number) {
-    /** Remembers that the outcome is of no use to another try. */
+  /** A call in flight, with the generator and index that produced its request id. */
+  private record Sent(CompletableFuture<Payload> reply, SagaCallIds names, int number) {
+    /** Records the failure, so that a retry of the saga step uses a new request id if necessary. */
     void failed(Throwable cause) {
       if (names != null) {
         names.failed(number, cause instanceof CompletionException && cause.getCause() != null ? cause.getCause() : cause);
@@ -387,15 +387,15 @@ public final class TurnContext<S> implements Context<S> {
           "a call inside a turn gets its id from the turn; do not pass an idempotency key");
     }
     if (options.at().isPresent() || !options.delay().isZero()) {
-      throw new IllegalArgumentException("a call whose reply is waited for has no delay and no time; tell it");
+      throw new IllegalArgumentException("a call that waits for its reply cannot have a delay or a due time; use tell instead");
     }
     if (options.replyMetadataListener().isPresent()) {
-      throw new IllegalArgumentException("a call inside a turn gets no reply metadata; do not pass a listener");
+      throw new IllegalArgumentException("a call inside a turn cannot receive reply metadata; do not pass a listener");
     }
     input.token().throwIfCancelled();
     ActorId full =
         target.system().isEmpty() ? new ActorId(self().system(), target.type(), target.key()) : target;
-    Payload payload = ValueRefusal.encode(action.input(), argument, "argument");
+    Payload payload = InvalidValueException.encode(action.input(), argument, "argument");
     CallException tooLarge = ResultLimits.ofArgument(payload, input.payloadBytesMax(), full + " " + action.name());
     if (tooLarge != null) {
       return new Sent(CompletableFuture.failedFuture(tooLarge), null, 0);
@@ -405,17 +405,17 @@ public final class TurnContext<S> implements Context<S> {
     int number = names == null ? index : names.next();
     if (names != null) {
       metadata = new HashMap<>(metadata);
-      metadata.put(CallNames.KEY_ENTRY, names.key() + "/" + number);
+      metadata.put(SagaCallIds.KEY_ENTRY, names.key() + "/" + number);
     }
-    String id = names == null ? CallNames.own(input, number) : names.id(number);
-    CallPort.TurnCallOut call =
-        new CallPort.TurnCallOut(
+    String id = names == null ? SagaCallIds.nestedCallId(input, number) : names.id(number);
+    TurnCallSender.TurnCallOut call =
+        new TurnCallSender.TurnCallOut(
             index, full, action.name(), payload, options.timeout().orElse(Duration.ZERO), metadata, id);
     return new Sent(input.calls().call(call), names, number);
   }
 
   private static RuntimeException unwrapped(Throwable cause) {
-    // A fresh exception would lose the type; the trace of the waiting thread is of more use than the loop's.
+    // Wrapping would lose the exception's type, so attach the waiting thread's stack trace as a suppressed exception.
     cause.addSuppressed(new IllegalStateException("while waiting for the reply inside a turn"));
     if (cause instanceof RuntimeException unchecked) {
       return unchecked;

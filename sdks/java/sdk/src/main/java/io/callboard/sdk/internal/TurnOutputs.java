@@ -12,23 +12,23 @@ import io.callboard.sdk.Channel;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.Reply;
 import io.callboard.sdk.RetryAdvice;
-import io.callboard.sdk.internal.json.ValueRefusal;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.HashMap;
 import java.util.Map;
 
-/** What one turn sets going if it commits, in the order in which it asked for it. */
+/** Collects the side effects of one turn, in the order in which the action requested them. */
 final class TurnOutputs {
-  /** Most effects, broadcasts and timer changes of one turn. */
+  /** The maximum total number of tells, broadcasts and timer changes in one turn. */
   static final int OUTPUTS_MAX = 1_024;
 
   private final TurnInput input;
-  /** Null if the program traces nothing. */
+  /** Null if the program does not use tracing. */
   private final Telemetry.TurnSpan span;
   private final TimerRules timers;
-  /** Null until there is something: most turns set nothing going. */
+  /** Created lazily, because most turns have no side effects. */
   private Workflow.Builder workflow;
 
   TurnOutputs(TurnInput input, Telemetry.TurnSpan span, TimerRules timers) {
@@ -39,33 +39,33 @@ final class TurnOutputs {
 
   void tell(ActorCall<?, ?> call, Duration delay, Instant at) {
     Effect.Builder effect = effect(call, delay, at).setTarget(Wire.actorId(call.target(), input.self().system()));
-    some().addEffects(effect);
+    workflowBuilder().addEffects(effect);
   }
 
   void setTimer(String name, ActorCall<?, ?> call, Duration delay, Instant at) {
     timers.checkCall(name, input.self(), call);
     Effect.Builder effect = effect(call, delay, at);
-    some().addTimers(TimerChange.newBuilder().setName(name).setCall(effect));
+    workflowBuilder().addTimers(TimerChange.newBuilder().setName(name).setCall(effect));
   }
 
   void cancelTimer(String name) {
     timers.checkName(name);
-    checkRoom();
-    some().addTimers(TimerChange.newBuilder().setName(name));
+    checkCapacity();
+    workflowBuilder().addTimers(TimerChange.newBuilder().setName(name));
   }
 
   private <I> Effect.Builder effect(ActorCall<I, ?> call, Duration delay, Instant at) {
     if (delay.isNegative()) {
-      throw new IllegalArgumentException("a delay is not negative: " + delay);
+      throw new IllegalArgumentException("a delay must not be negative, got " + delay);
     }
-    checkRoom();
+    checkCapacity();
     Effect.Builder effect =
         Effect.newBuilder()
             .setAction(call.action().name())
             .setDelayMs(delay.toMillis())
             .setDueAtMs(at == null ? 0 : at.toEpochMilli())
             .putAllMetadata(traced(call.metadata()));
-    Payload payload = ValueRefusal.encode(call.action().input(), call.argument(), "argument");
+    Payload payload = InvalidValueException.encode(call.action().input(), call.argument(), "argument");
     if (!payload.getContentType().isEmpty()) {
       effect.setPayload(payload);
     }
@@ -73,27 +73,27 @@ final class TurnOutputs {
   }
 
   <T> void broadcast(Channel<T> channel, T message, Map<String, String> metadata) {
-    checkRoom();
-    some().addBroadcasts(
+    checkCapacity();
+    workflowBuilder().addBroadcasts(
         Broadcast.newBuilder()
             .setChannel(channel.name())
-            .setPayload(ValueRefusal.encode(channel.codec(), message, "message"))
+            .setPayload(InvalidValueException.encode(channel.codec(), message, "message"))
             .putAllMetadata(traced(metadata)));
   }
 
   void checkpoint() {
-    some().setCheckpoint(true);
+    workflowBuilder().setCheckpoint(true);
   }
 
   void deactivate() {
-    some().setDeactivate(true);
+    workflowBuilder().setDeactivate(true);
   }
 
   void delete() {
-    some().setDelete(true);
+    workflowBuilder().setDelete(true);
   }
 
-  /** Says who answers in the actor's place, and gives back what it gets: nothing of its own with a forward. */
+  /** Records a pipe or forward. Returns the next actor's argument for a pipe, and an empty payload for a forward. */
   Payload next(Reply.Next<?> next, Action<?, ?> running) {
     NextCall.Builder call =
         NextCall.newBuilder()
@@ -101,22 +101,22 @@ final class TurnOutputs {
             .setAction(next.call().action().name());
     if (next.forwards()) {
       checkSameInput(next.call().action(), running);
-      some().setForward(call);
+      workflowBuilder().setForward(call);
       return Payload.getDefaultInstance();
     }
-    some().setPipe(call);
+    workflowBuilder().setPipe(call);
     return encoded(next.call());
   }
 
   private static <I> Payload encoded(ActorCall<I, ?> call) {
-    return ValueRefusal.encode(call.action().input(), call.argument(), "argument");
+    return InvalidValueException.encode(call.action().input(), call.argument(), "argument");
   }
 
   private static void checkSameInput(Action<?, ?> next, Action<?, ?> running) {
     if (!next.input().typeName().equals(running.input().typeName())) {
       throw new IllegalArgumentException(
-          running.name() + " cannot forward to " + next.name() + ", which takes another argument ("
-              + named(running) + " and " + named(next) + "); pipe what it takes");
+          running.name() + " cannot forward to " + next.name() + ", which takes a different argument type ("
+              + named(running) + " and " + named(next) + "); use pipe with an argument of the right type");
     }
   }
 
@@ -124,41 +124,41 @@ final class TurnOutputs {
     return action.input().typeName().isEmpty() ? "JSON" : action.input().typeName();
   }
 
-  /** What there is so far, to go back to. */
+  /** Returns a snapshot of the side effects for {@link #reset}. */
   Workflow.Builder copy() {
     return workflow == null ? null : workflow.clone();
   }
 
-  /** Forgets what came after a copy. */
+  /** Restores a snapshot, discarding the side effects that were added after it. */
   void reset(Workflow.Builder copy) {
     workflow = copy;
   }
 
-  /** The whole; null if nothing was set going. */
+  /** Returns the side effects, or null if there are none. */
   Workflow build() {
     return workflow == null ? null : workflow.build();
   }
 
-  private Workflow.Builder some() {
+  private Workflow.Builder workflowBuilder() {
     if (workflow == null) {
       workflow = Workflow.newBuilder();
     }
     return workflow;
   }
 
-  private void checkRoom() {
+  private void checkCapacity() {
     if (workflow != null
         && workflow.getEffectsCount() + workflow.getBroadcastsCount() + workflow.getTimersCount() >= OUTPUTS_MAX) {
       throw new CallException(
           ErrorCode.INVALID_ARGUMENT,
           "INVALID_ARGUMENT",
-          "a turn has at most " + OUTPUTS_MAX + " effects and broadcasts, including timer changes; a retry fails the same"
-              + " way, split the work",
+          "a turn may have at most " + OUTPUTS_MAX + " effects and broadcasts, including timer changes; a retry fails the same"
+              + " way, so split the work",
           RetryAdvice.NEVER);
     }
   }
 
-  /** Metadata with the turn's trace context, so that one trace follows a call from actor to actor. */
+  /** Adds the turn's trace context to the metadata, so that a trace follows a call from actor to actor. */
   Map<String, String> traced(Map<String, String> own) {
     Map<String, String> current = span == null ? Map.of() : span.entries();
     Map<String, String> turn = current.isEmpty() ? input.turn().getMetadataMap() : current;

@@ -16,8 +16,8 @@ import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.TurnEngine;
 import io.callboard.sdk.internal.TypedStream;
 import io.callboard.sdk.internal.Wire;
+import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.sdk.internal.json.MediaType;
-import io.callboard.sdk.internal.json.ValueRefusal;
 import io.callboard.type.v1.Payload;
 import java.nio.file.Path;
 import java.util.List;
@@ -29,44 +29,44 @@ import java.util.function.Function;
 import java.util.function.Supplier;
 
 /**
- * Runs one actor in a unit test, by the rules of a node: a turn that throws leaves nothing behind, a repeated request id
- * answers the stored outcome, state goes through its bytes, {@code init} begins each life. What turns set going is
- * recorded, and delivered by {@link #deliver} and {@link Clock#advance}.
+ * Runs an actor in a unit test with the semantics of a node. A turn that throws is discarded, a repeated request id
+ * returns the stored outcome, the state is encoded and decoded between turns, and {@code init} runs on each activation.
+ * Side effects are recorded, and delivered by {@link #deliver} and {@link Clock#advance}.
  *
- * <p>The kit is a {@link Caller}, so generated clients call the actor through it:
- * {@code CounterClient.of(kit).ref("u1").add(...)}. One thread at a time.
+ * <p>The kit is a {@link Caller}, so generated clients can call the actor through it:
+ * {@code CounterClient.of(kit).ref("u1").add(...)}. The kit is not thread-safe.
  *
  * @param <S> the type of the actor's state
  */
 public final class TestKit<S> implements Caller {
-  private final World world;
-  private final Life<S> life;
+  private final TestEnvironment environment;
+  private final SimulatedActor<S> actor;
 
-  TestKit(World world, Life<S> life) {
-    this.world = world;
-    this.life = life;
+  TestKit(TestEnvironment environment, SimulatedActor<S> actor) {
+    this.environment = environment;
+    this.actor = actor;
   }
 
-  private static <S> TestKit<S> in(World world, TurnEngine<?, S> engine, String key) {
+  private static <S> TestKit<S> in(TestEnvironment environment, TurnEngine<?, S> engine, String key) {
     NodeLimits.checkType(engine);
     ActorId self = new ActorId(Wire.DEFAULT_SYSTEM, engine.definition().name(), key);
-    return new TestKit<>(world, world.put(new Life<>(world, engine, self)));
+    return new TestKit<>(environment, environment.put(new SimulatedActor<>(environment, engine, self)));
   }
 
   /**
-   * A kit for an actor that has never been called.
+   * Creates a kit for a new actor.
    *
-   * @param actors makes the actor, for example {@code Counter::new}
+   * @param actors creates the actor object, for example {@code Counter::new}
    * @param key the actor's key
    * @param <S> the type of the state
    * @return the kit
    */
   public static <S> TestKit<S> of(Supplier<? extends Actor<S>> actors, String key) {
-    return in(new World(), TurnEngine.of(actors), key);
+    return in(new TestEnvironment(), TurnEngine.of(actors), key);
   }
 
   /**
-   * A kit for an actor without protos.
+   * Creates a kit for a new actor of a type that is defined without protos.
    *
    * @param actor the actor type
    * @param key the actor's key
@@ -78,29 +78,29 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Adds a type whose actors are real ones beside the actor under test, in the same time: they are called, and get what
-   * is told and said.
+   * Adds another actor type to the test. Its actors run their real code, share the kit's clock, and receive calls,
+   * tells and channel messages.
    *
-   * @param actors makes the actor
-   * @param key which of them to look at
-   * @param <T> the type of its state
-   * @return a kit for that one
+   * @param actors creates the actor object
+   * @param key the key of the actor that the returned kit refers to
+   * @param <T> the type of the added actor's state
+   * @return a kit for that actor
    */
-  @SuppressWarnings("unchecked") // The world keeps one life for each id, of the type that it was made with.
+  @SuppressWarnings("unchecked") // The environment has one actor per id, created with this type's engine.
   public <T> TestKit<T> add(Supplier<? extends Actor<T>> actors, String key) {
     TurnEngine<?, T> other = TurnEngine.of(actors);
-    world.add(other);
-    Life<T> found = (Life<T>) world.life(new ActorId(Wire.DEFAULT_SYSTEM, other.definition().name(), key));
-    return new TestKit<>(world, found);
+    environment.add(other);
+    SimulatedActor<T> found = (SimulatedActor<T>) environment.actor(new ActorId(Wire.DEFAULT_SYSTEM, other.definition().name(), key));
+    return new TestKit<>(environment, found);
   }
 
   /**
-   * Adds a type without protos; see {@link #add(Supplier, String)}.
+   * Adds an actor type that is defined without protos; see {@link #add(Supplier, String)}.
    *
    * @param actor the actor type
-   * @param key which of its actors to look at
-   * @param <T> the type of its state
-   * @return a kit for that one
+   * @param key the key of the actor that the returned kit refers to
+   * @param <T> the type of the added actor's state
+   * @return a kit for that actor
    */
   public <T> TestKit<T> add(JsonActor<T> actor, String key) {
     return add(() -> actor, key);
@@ -109,10 +109,10 @@ public final class TestKit<S> implements Caller {
   // === calling ===
 
   /**
-   * Runs an action in a plain call.
+   * Calls an action with default options.
    *
    * @param action the action
-   * @param argument its argument
+   * @param argument the argument of the action
    * @param <I> the type of the argument
    * @param <O> the type of the reply
    * @return the reply
@@ -123,29 +123,29 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Runs an action.
+   * Calls an action.
    *
    * @param action the action
-   * @param argument its argument
-   * @param how request id, attempt, caller, fault
+   * @param argument the argument of the action
+   * @param how the call options, such as the request id, caller and injected failure
    * @param <I> the type of the argument
    * @param <O> the type of the reply
    * @return the reply
-   * @throws CallException if the action fails; an unexpected exception of the action is its cause
+   * @throws CallException if the action fails; if the action threw an unexpected exception, that is the cause
    */
   public <I, O> O call(Action<I, O> action, I argument, TestCall how) {
-    return Replies.decode(life.self(), action, answer(action, argument, how, Recipient.NONE, CallOptions.DEFAULT));
+    return Replies.decode(actor.self(), action, answer(action, argument, how, Recipient.NONE, CallOptions.DEFAULT));
   }
 
   /**
-   * Runs a streaming action, which goes on only while the test waits for its next message.
+   * Calls a streaming action. The action runs only while the test is waiting for its next message.
    *
    * @param action the action
-   * @param argument its argument
-   * @param how request id, attempt, caller, fault
+   * @param argument the argument of the action
+   * @param how the call options, such as the request id, caller and injected failure
    * @param <I> the type of the argument
    * @param <O> the type of the messages
-   * @return its messages, to be closed before the next call
+   * @return the stream of messages, which must be closed before the next call
    */
   public <I, O> ActionStream<O> stream(Action<I, O> action, I argument, TestCall how) {
     return read(action, argument, how, CallOptions.DEFAULT);
@@ -157,33 +157,33 @@ public final class TestKit<S> implements Caller {
   }
 
   private <I, O> ActionStream<O> read(Action<I, O> action, I argument, TestCall how, CallOptions options) {
-    return new TypedStream<>(new KitStream(reader -> answer(action, argument, how, reader, options)), life.self(), action, options);
+    return new TypedStream<>(new KitStream(reader -> answer(action, argument, how, reader, options)), actor.self(), action, options);
   }
 
   private <I> Payload answer(Action<I, ?> action, I argument, TestCall how, Recipient recipient, CallOptions options) {
     if (how.caller() == null) {
-      NodeLimits.checkPublic(life.engine(), action.name());
+      NodeLimits.checkPublic(actor.engine(), action.name());
     }
     if (recipient.windowBytes() == 0) {
-      life.refuseStream(action.name());
+      actor.rejectIfStreaming(action.name());
     }
-    Payload argumentBytes = ValueRefusal.encode(action.input(), argument, "argument");
-    String requestId = how.requestId() == null ? RequestIds.next(world.clock.millis()) : how.requestId();
-    NodeLimits.checkCall(life.self(), argumentBytes, how.metadata(), requestId);
-    Payload reply = life.answer(action.name(), argumentBytes, requestId, how, true, recipient, options.timeout().orElse(TurnRunner.DEFAULT));
-    world.stubs.throwMissing();
+    Payload argumentBytes = InvalidValueException.encode(action.input(), argument, "argument");
+    String requestId = how.requestId() == null ? RequestIds.next(environment.clock.millis()) : how.requestId();
+    NodeLimits.checkCall(actor.self(), argumentBytes, how.metadata(), requestId);
+    Payload reply = actor.answer(action.name(), argumentBytes, requestId, how, true, recipient, options.timeout().orElse(TurnRunner.DEFAULT));
+    environment.stubs.throwMissing();
     return reply;
   }
 
   @Override
   public <I, O> O call(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    Payload reply = answer(action, argument, how(target, options), entries -> Replies.tell(options, entries), options);
-    return Replies.decode(life.self(), action, reply);
+    Payload reply = answer(action, argument, how(target, options), entries -> Replies.notifyListener(options, entries), options);
+    return Replies.decode(actor.self(), action, reply);
   }
 
   private TestCall how(ActorId target, CallOptions options) {
-    if (!target.type().equals(life.self().type()) || !target.key().equals(life.self().key())) {
-      throw new IllegalArgumentException("this kit runs " + life.self() + ", not " + target);
+    if (!target.type().equals(actor.self().type()) || !target.key().equals(actor.self().key())) {
+      throw new IllegalArgumentException("this kit runs " + actor.self() + ", not " + target);
     }
     TestCall how = TestCall.plain().withMetadata(options.metadata());
     return options.idempotencyKey().map(how::withRequestId).orElse(how);
@@ -200,104 +200,104 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Runs each turn that {@code callboard trace --record} wrote by itself, on its recorded state. Stubs and added actors answer
-   * its calls; the kit's own actor stays as it is.
+   * Replays the turns that {@code callboard trace --record} recorded, each in isolation on its recorded state. Stubs
+   * and added actors handle their calls. The kit's own actor is not changed.
    *
    * @param file the recording
-   * @return where replies, errors or states differ
-   * @throws IllegalArgumentException if the file is no recording, or has no turn of the kit's type
+   * @return the differences in replies, errors and states
+   * @throws IllegalArgumentException if the file is not a recording, or has no turn of the kit's actor type
    */
   public Played play(Path file) {
-    return new Player(world, life.engine()).play(file);
+    return new Replayer(environment, actor.engine()).play(file);
   }
 
-  // === life ===
+  // === lifecycle ===
 
-  /** Ends the life of the actor as an idle timeout does: the next call begins a new one from the committed bytes. */
+  /** Deactivates the actor, as an idle timeout does. The next call activates it from the committed state. */
   public void deactivate() {
-    life.deactivate();
+    actor.deactivate();
   }
 
-  /** Ends the life of the actor as a crash does, and begins a new one from the committed bytes. */
+  /** Simulates a crash: deactivates the actor and activates it again from the committed state. */
   public void restart() {
-    life.restart();
+    actor.restart();
   }
 
-  // === what is set going ===
+  // === side effects ===
 
   /**
-   * Delivers what is due of that which committed turns told and said: to the actor itself, to types that were added, and
-   * to stubs. {@link Clock#advance} does so too.
+   * Delivers the tells and channel messages that are due, to the actor itself, added actor types and stubs.
+   * {@link Clock#advance} also does this.
    */
   public void deliver() {
-    world.deliver();
-    world.stubs.throwMissing();
+    environment.deliver();
+    environment.stubs.throwMissing();
   }
 
   /**
-   * Says something on a channel, as somebody outside does, and delivers it.
+   * Publishes a message to a channel as a client would, and delivers it.
    *
    * @param channel the channel
-   * @param message what is said
+   * @param message the message
    * @param <T> the type of the message
    */
   public <T> void publish(Channel<T> channel, T message) {
-    Payload payload = ValueRefusal.encode(channel.codec(), message, "message");
+    Payload payload = InvalidValueException.encode(channel.codec(), message, "message");
     NodeLimits.checkMessage(channel.name(), payload, Map.of());
-    world.say(null, channel.name(), payload, Map.of());
+    environment.publish(null, channel.name(), payload, Map.of());
     deliver();
   }
 
   /**
-   * Makes things go wrong with calls that actors make, and with effects when they are delivered.
+   * Injects failures into calls between actors and into the delivery of one-way calls.
    *
-   * @param faults asked before each attempt
-   * @return this
+   * @param faults called before each attempt; returns the failure to inject
+   * @return this kit
    */
   public TestKit<S> inject(Function<Effect, Fault> faults) {
-    world.faults = Objects.requireNonNull(faults, "faults");
+    environment.faults = Objects.requireNonNull(faults, "faults");
     return this;
   }
 
-  // === looking ===
+  // === inspection ===
 
   /**
-   * The committed state, decoded from its bytes.
+   * Returns the committed state, decoded from its bytes.
    *
-   * @return what {@code initial()} gives if there is none yet
+   * @return the state, or the initial state if none is committed
    */
   public S state() {
-    return life.engine().read(life.engine().cell(life.state()));
+    return actor.engine().read(actor.engine().cell(actor.state()));
   }
 
   /**
-   * Whether the actor has a committed state.
+   * Returns whether the actor has a committed state.
    *
    * @return false for an actor that no turn has changed
    */
   public boolean hasState() {
-    return !life.state().getContentType().isEmpty();
+    return !actor.state().getContentType().isEmpty();
   }
 
   /**
-   * Begins with this state, as if an earlier turn had committed it.
+   * Sets the actor's state, as if an earlier turn had committed it.
    *
    * @param state the state
-   * @return this
+   * @return this kit
    */
   public TestKit<S> withState(S state) {
     Payload written = definition().state().encode(Objects.requireNonNull(state, "state"));
-    int version = life.engine().settings().version().number();
+    int version = actor.engine().settings().version().number();
     return withStored(
         written.toBuilder().setContentType(MediaType.versioned(written.getContentType(), version)).build());
   }
 
   /**
-   * Begins with a state as an earlier or later version of the code stored it.
+   * Sets the actor's state to JSON that another version of the code stored.
    *
-   * @param json the state
-   * @param version the version that it was stored with; 0 for none
-   * @return this
+   * @param json the state as JSON text
+   * @param version the schema version of that state; 0 for none
+   * @return this kit
    */
   public TestKit<S> withStored(String json, int version) {
     return withStored(
@@ -308,154 +308,154 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Begins with a state as it is stored.
+   * Sets the actor's state from its stored form.
    *
-   * @param state bytes and content type
-   * @return this
+   * @param state the bytes and their content type
+   * @return this kit
    */
   public TestKit<S> withStored(Payload state) {
-    life.state(state);
+    actor.state(state);
     return this;
   }
 
   /**
-   * The committed state as it is stored.
+   * Returns the committed state in its stored form.
    *
-   * @return bytes and content type, which is empty if there is none yet
+   * @return the bytes and their content type; the content type is empty if there is no state
    */
   public Payload stored() {
-    return life.state();
+    return actor.state();
   }
 
   /**
-   * The committed tags.
+   * Returns the committed tags.
    *
-   * @return not modifiable
+   * @return an unmodifiable map
    */
   public Map<String, String> tags() {
-    return life.tags();
+    return actor.tags();
   }
 
   /**
-   * How many lives the actor has begun.
+   * Returns how many times the actor has been activated.
    *
    * @return 0 before the first call
    */
   public int activations() {
-    return life.activations();
+    return actor.activations();
   }
 
   /**
-   * Whether the actor is alive.
+   * Returns whether the actor is active.
    *
    * @return false before the first call and after a deactivation
    */
   public boolean isActive() {
-    return life.isActive();
+    return actor.isActive();
   }
 
   /**
-   * The calls that actors have made in their turns and waited for, since the last {@link #clearRecorded}, in order. Calls
-   * of failed turns count: they went out.
+   * Returns the calls that actors made and awaited since the last {@link #clearRecorded}, in order. Calls from failed
+   * turns are included, because they were sent.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Effect> calls() {
-    return List.copyOf(world.calls);
+    return List.copyOf(environment.calls);
   }
 
   /**
-   * The calls that committed turns told since the last {@link #clearRecorded}, in order.
+   * Returns the one-way calls of committed turns since the last {@link #clearRecorded}, in order.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Effect> effects() {
-    return List.copyOf(world.effects);
+    return List.copyOf(environment.effects);
   }
 
   /**
-   * The named timers of this actor that are set, by due time. {@link Clock#advance} runs them.
+   * Returns this actor's pending named timers, sorted by due time. {@link Clock#advance} fires them.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<PendingTimer> pendingTimers() {
-    return life.namedTimers.pending();
+    return actor.namedTimers.pending();
   }
 
   /**
-   * What committed turns said on channels since the last {@link #clearRecorded}, in order.
+   * Returns the messages that committed turns published since the last {@link #clearRecorded}, in order.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Said> broadcasts() {
-    return List.copyOf(world.broadcasts);
+    return List.copyOf(environment.broadcasts);
   }
 
   /**
-   * Deliveries and timers whose turns failed since the last {@link #clearRecorded}, in order.
+   * Returns the deliveries and timers whose turns failed since the last {@link #clearRecorded}, in order.
    *
-   * @return a copy
+   * @return a copy of the list
    */
   public List<Undelivered> undelivered() {
-    return List.copyOf(world.undelivered);
+    return List.copyOf(environment.undelivered);
   }
 
-  /** Forgets what was recorded so far. What is still to be delivered is. */
+  /** Clears the recorded calls, effects, broadcasts and failures. Pending deliveries are not affected. */
   public void clearRecorded() {
-    world.calls.clear();
-    world.effects.clear();
-    world.broadcasts.clear();
-    world.undelivered.clear();
+    environment.calls.clear();
+    environment.effects.clear();
+    environment.broadcasts.clear();
+    environment.undelivered.clear();
   }
 
   /**
-   * Where the newest turn of this actor left its answer to.
+   * Returns the call to which this actor's latest turn piped or forwarded its reply.
    *
-   * @return empty if it answered itself
+   * @return the call, or empty if the turn replied itself
    */
   public Optional<NextCall> next() {
-    return Optional.ofNullable(life.next());
+    return Optional.ofNullable(actor.next());
   }
 
   /**
-   * How often turns of this actor asked for a checkpoint.
+   * Returns how many turns of this actor requested a checkpoint.
    *
    * @return the number
    */
   public int checkpoints() {
-    return life.checkpoints();
+    return actor.checkpoints();
   }
 
   /**
-   * The time.
+   * Returns the simulated clock.
    *
    * @return the kit's clock
    */
   public Clock clock() {
-    return world.clock;
+    return environment.clock;
   }
 
   /**
-   * Answers the calls of the actor to another actor type.
+   * Registers a stub that handles calls to an action of another actor type.
    *
-   * @param type the type's name
+   * @param type the name of the actor type
    * @param action the action
-   * @param stub what it answers; what it throws reaches the actor as the error of the call
+   * @param stub handles the calls; an exception that it throws becomes the error of the call
    * @param <I> the type of the argument
    * @param <O> the type of the reply
-   * @return this
+   * @return this kit
    */
   public <I, O> TestKit<S> stub(String type, Action<I, O> action, Stub<I, O> stub) {
-    world.stubs.put(type, action, stub);
+    environment.stubs.put(type, action, stub);
     return this;
   }
 
   /**
-   * The definition of the actor under test.
+   * Returns the definition of the actor under test.
    *
-   * @return its definition
+   * @return the definition
    */
   public ActorDefinition<?, S> definition() {
-    return life.engine().definition();
+    return actor.engine().definition();
   }
 }

@@ -31,12 +31,12 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
-/** A node that does what a test tells it: hands out host sessions and gateway calls as they come. */
+/** A node that a test controls. It passes host sessions and gateway calls to the test as they arrive. */
 public final class FakeNode implements AutoCloseable {
   /** How long a test waits for anything before it fails. */
-  public static final long PATIENCE_S = 120;
+  public static final long TIMEOUT_S = 120;
 
-  public static final Duration PATIENCE = Duration.ofSeconds(PATIENCE_S);
+  public static final Duration TIMEOUT = Duration.ofSeconds(TIMEOUT_S);
 
   private final BlockingQueue<FakeSession> sessions = new LinkedBlockingQueue<>();
   private final BlockingQueue<FakeCall> calls = new LinkedBlockingQueue<>();
@@ -49,11 +49,11 @@ public final class FakeNode implements AutoCloseable {
 
   /** Starts on this port. */
   public FakeNode(int port) {
-    this(port, InsecureServerCredentials.create(), new Doorkeeper());
+    this(port, InsecureServerCredentials.create(), new FakeAuthenticator());
   }
 
-  /** Starts on this port, with TLS say, and lets in whom the doorkeeper lets in. */
-  public FakeNode(int port, ServerCredentials credentials, Doorkeeper doorkeeper) {
+  /** Starts on this port with the given transport credentials and authenticator. */
+  public FakeNode(int port, ServerCredentials credentials, FakeAuthenticator authenticator) {
     ServerServiceDefinition hosts =
         ServerServiceDefinition.builder("callboard.host.v1.HostService")
             .addMethod(HostServiceMethods.CONNECT, this::connect)
@@ -69,7 +69,7 @@ public final class FakeNode implements AutoCloseable {
     try {
       server =
           NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", port), credentials)
-              .intercept(doorkeeper)
+              .intercept(authenticator)
               .permitKeepAliveTime(1, TimeUnit.SECONDS)
               .permitKeepAliveWithoutCalls(true)
               .executor(Executors.newSingleThreadExecutor(FakeNode::daemon))
@@ -88,54 +88,56 @@ public final class FakeNode implements AutoCloseable {
     return thread;
   }
 
-  /** Where hosts and clients connect. */
+  /** Returns the address that hosts and clients connect to. */
   public String address() {
     return "127.0.0.1:" + port();
   }
 
-  /** The port. */
+  /** Returns the port. */
   public int port() {
     return server.getPort();
   }
 
-  /** A client whose calls wait as long as tests do. */
-  public static Client.Builder patientClient() {
-    return Client.builder().timeout(PATIENCE);
+  /** Returns a client builder whose call timeout is the test timeout. */
+  public static Client.Builder clientBuilder() {
+    return Client.builder().timeout(TIMEOUT);
   }
 
-  /** The next session that a host opens, played until turns may come. */
+  /** Accepts the next host session and its registration. */
   public FakeSession session() throws InterruptedException {
     return welcome(Welcome.newBuilder().setProtocolMajor(1).setSessionId(1)).accept();
   }
 
-  /** Answers the Hello of the next session. False if the host then gives the session up without registering. */
+  /**
+   * Responds to the Hello of the next session. Returns false if the host then closes the session without registering.
+   */
   public boolean registersAfter(Welcome.Builder welcome) throws InterruptedException {
-    return patiently(sessions, "a host session").greet(welcome);
+    return takeOrFail(sessions, "a host session").greet(welcome);
   }
 
-  /** The next session that a host opens, played until its Register. A host that waits long for Welcome opens another. */
+  /** Welcomes the next host session and waits for its Register. If Welcome is late, the host opens another session. */
   public FakeSession welcome(Welcome.Builder welcome) throws InterruptedException {
     while (true) {
-      FakeSession session = patiently(sessions, "a host session");
+      FakeSession session = takeOrFail(sessions, "a host session");
       if (session.greet(welcome)) {
         return session;
       }
     }
   }
 
-  /** The next call that a client makes. */
+  /** Waits for the next call from a client. */
   public FakeCall call() throws InterruptedException {
-    return patiently(calls, "a call");
+    return takeOrFail(calls, "a call");
   }
 
-  /** The next call if it comes soon, else null. */
+  /** Returns the next call, or null if none arrives in time. */
   public FakeCall callWithin(long milliseconds) throws InterruptedException {
     return calls.poll(milliseconds, TimeUnit.MILLISECONDS);
   }
 
-  /** Takes the next thing, or fails the test. */
-  static <T> T patiently(BlockingQueue<T> queue, String what) throws InterruptedException {
-    T thing = queue.poll(PATIENCE_S, TimeUnit.SECONDS);
+  /** Takes the next item from a queue, or fails the test on a timeout. */
+  static <T> T takeOrFail(BlockingQueue<T> queue, String what) throws InterruptedException {
+    T thing = queue.poll(TIMEOUT_S, TimeUnit.SECONDS);
     if (thing == null) {
       throw new AssertionError("waited in vain for " + what);
     }
@@ -146,7 +148,7 @@ public final class FakeNode implements AutoCloseable {
   public void close() {
     server.shutdownNow();
     try {
-      server.awaitTermination(PATIENCE_S, TimeUnit.SECONDS);
+      server.awaitTermination(TIMEOUT_S, TimeUnit.SECONDS);
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
@@ -202,7 +204,7 @@ public final class FakeNode implements AutoCloseable {
   private ServerCall.Listener<SubscribeRequest> subscribe(
       ServerCall<SubscribeRequest, SubscribeResponse> call, Metadata headers) {
     call.sendHeaders(new Metadata());
-    calls.add(new Listening(call));
+    calls.add(new SubscribeCall(call));
     return new ServerCall.Listener<>() {};
   }
 
@@ -213,9 +215,9 @@ public final class FakeNode implements AutoCloseable {
     };
   }
 
-  /** Something that a client sent. */
+  /** A request from a client. */
   public sealed interface FakeCall {
-    /** The call. */
+    /** Returns the invoke request. */
     default InvokeRequest request() {
       throw new AssertionError("not a call: " + this);
     }
@@ -230,18 +232,18 @@ public final class FakeNode implements AutoCloseable {
       return call.getCall();
     }
 
-    /** Answers it. */
+    /** Sends the reply. */
     public void answer(StreamReply.Builder reply) {
       stream.sendMessage(
           InvokeStreamResponse.newBuilder().addReplies(reply.setStreamId(call.getStreamId())).build());
     }
 
-    /** Breaks the stream that it came on. */
+    /** Breaks the call's stream. */
     public void breakStream() {
       breakStream(Status.UNAVAILABLE.withDescription("broken by the test"));
     }
 
-    /** Ends the stream that it came on. */
+    /** Closes the call's stream with a status. */
     public void breakStream(Status status) {
       stream.close(status, new Metadata());
     }
@@ -250,26 +252,26 @@ public final class FakeNode implements AutoCloseable {
   /** A unary call. */
   public record UnaryCall(ServerCall<InvokeRequest, InvokeResponse> call, InvokeRequest request)
       implements FakeCall {
-    /** Answers it. */
+    /** Sends the reply. */
     public void answer(InvokeResponse response) {
       call.sendMessage(response);
       call.close(Status.OK, new Metadata());
     }
 
-    /** Refuses it. */
+    /** Fails the call with a status. */
     public void refuse(Status status, Metadata trailers) {
       call.close(status, trailers);
     }
   }
 
   /** A subscription. */
-  public record Listening(ServerCall<SubscribeRequest, SubscribeResponse> stream) implements FakeCall {
-    /** Ends it. */
+  public record SubscribeCall(ServerCall<SubscribeRequest, SubscribeResponse> stream) implements FakeCall {
+    /** Closes the subscription with a status. */
     public void end(Status status) {
       stream.close(status, new Metadata());
     }
   }
 
-  /** The end of a call that its caller no longer wants. */
+  /** A client's cancellation of a call. */
   public record Cancellation(long streamId) implements FakeCall {}
 }

@@ -19,19 +19,20 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.PriorityBlockingQueue;
 
 /**
- * Finds collections of a state that lose a property in JSON. {@code equals} ignores comparators, capacities and eviction.
+ * Detects collections in a state that would lose their comparator, capacity or eviction policy in JSON. {@code equals}
+ * ignores these properties.
  */
 final class ContainerProperties {
-  private static final String CURE = "; restore it in the constructor of the type that holds it, or use a plain collection";
+  private static final String REMEDY = "; restore it in the constructor of the type that holds it, or use a plain collection";
 
   private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
 
   private ContainerProperties() {}
 
   /**
-   * Compares a value with what was read back from its bytes.
+   * Compares a value with the result of encoding and decoding it.
    *
-   * @throws ValueRefusal if a collection in it would behave differently
+   * @throws InvalidValueException if a collection in it would behave differently
    */
   static void check(Object was, Object is) {
     new ContainerProperties().compare(was, is, "");
@@ -43,7 +44,7 @@ final class ContainerProperties {
     }
     String lost = lost(was, is);
     if (lost != null) {
-      throw new ValueRefusal(path, "the collection would come back without its " + lost + CURE, null);
+      throw new InvalidValueException(path, "the collection would be decoded without its " + lost + REMEDY, null);
     }
     if (was instanceof Map<?, ?> map && is instanceof Map<?, ?> other) {
       map.forEach(
@@ -77,7 +78,7 @@ final class ContainerProperties {
   }
 
   private void compareFields(Object was, Object is, String path) {
-    for (Field field : Sameness.FIELDS.get(was.getClass())) {
+    for (Field field : RoundTripCheck.FIELDS.get(was.getClass())) {
       try {
         Object value = field.getType().isPrimitive() ? null : field.get(was);
         if (!isScalar(value)) {
@@ -93,7 +94,7 @@ final class ContainerProperties {
     return value == null || value instanceof String || value instanceof Number || value instanceof Boolean || value instanceof Enum<?>;
   }
 
-  /** The property that is lost; null if none is. */
+  /** Returns the name of the lost property, or null if none is lost. */
   private static String lost(Object was, Object is) {
     Comparator<?> order = comparator(was);
     if (order != null && order != Comparator.naturalOrder() && comparator(is) == null) {

@@ -1,0 +1,72 @@
+"""Generates request ids for calls that several turns may repeat.
+
+When a turn is rerun, the node gives its calls the same ids as before. Each attempt of a saga step
+is a separate turn, so the ids of its calls are derived from the step instead.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+
+from .errors import ActorError, CallError, Retry
+from .ids import ActorId
+
+#: The metadata entry for a call's idempotency key, which stays the same when the call gets a new
+#: request id.
+KEY_ENTRY = "callboard-key"
+
+_CRASHES = frozenset({"ACTION_ERROR", "TURN_CRASHED_HOST"})
+
+
+def is_crash(error: CallError) -> bool:
+    """Returns whether the action or its host crashed. Older hosts report a crash only through the
+    reason.
+    """
+    return error.crashed or error.reason in _CRASHES
+
+
+class CallIds:
+    """The request ids for one attempt of a saga step: `KEY/I` for its I-th call.
+
+    A crash is stored as the call's outcome, so a retry with the same id would return the same
+    error. After R such failures, the call uses the id `KEY/I/R`.
+    """
+
+    def __init__(self, key: str, again: Mapping[str, int], compensates: bool) -> None:
+        self.key = key
+        self._again = again
+        self._compensates = compensates
+        self._spent: set[int] = set()
+        self._next = 0
+
+    def next(self) -> int:
+        """Allocates the number of the next call."""
+        self._next += 1
+        return self._next - 1
+
+    def id(self, number: int) -> str:
+        """Returns the request id of a call in this attempt."""
+        times = self._again.get(str(number), 0)
+        return f"{self.key}/{number}" + (f"/{times}" if times else "")
+
+    def failed(self, number: int, error: CallError) -> None:
+        """Records a failed call, and whether its next attempt needs a new id."""
+        refused = isinstance(error, ActorError) and error.retry in (Retry.NEVER, Retry.UNSPECIFIED)
+        if is_crash(error) or (self._compensates and refused):
+            self._spent.add(number)
+
+    def again(self) -> dict[str, int]:
+        """Returns, per call number, how many ids have been used up after this attempt."""
+        more = dict(self._again)
+        for number in self._spent:
+            more[str(number)] = more.get(str(number), 0) + 1
+        return more
+
+
+def derived_id(key: str, caller: ActorId, number: int) -> str:
+    """Returns the id for a call made by a turn whose own request id may change between attempts.
+    `key` is the idempotency key that those attempts share.
+    """
+    text = f"{caller.system}/{caller.type}/{caller.key}"
+    return f"{key}/{number}-{hashlib.sha256(text.encode()).hexdigest()[:8]}"

@@ -1,0 +1,268 @@
+"""The decorators `@action` and `@timer`, and the action definitions derived from them."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import types
+import typing
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, TypeVar, overload
+
+from .codec import JsonCodec, ReplyCodec
+from .definition import INIT_ACTIONS, ActionDef, ActorDef, Channel, RetryPolicy, Timer
+from .protocol.callboard.options.v1 import options_pb2
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_MARK = "__callboard_action__"
+_TIMER = "__callboard_timer__"
+
+
+def timer(*, every: timedelta | float) -> Callable[[F], F]:
+    """Runs a method at a fixed interval while the actor is in memory.
+
+    `every` is a timedelta or seconds. If the method is not an action yet, it becomes an action
+    without an argument.
+    """
+    interval = every if isinstance(every, timedelta) else timedelta(seconds=every)
+
+    def mark(function: F) -> F:
+        setattr(function, _TIMER, interval)
+        return function
+
+    return mark
+
+
+@dataclass(frozen=True)
+class _Mark:
+    """The options that `@action` attaches to a method."""
+
+    name: str
+    read_only: bool
+    speculation_off: bool
+    retry: RetryPolicy | None
+    turn_timeout: timedelta | None
+    internal: bool
+
+
+@overload
+def action(name: F) -> F: ...
+
+
+@overload
+def action(
+    name: str | None = None,
+    *,
+    read_only: bool = False,
+    internal: bool = False,
+    speculation_off: bool = False,
+    retry: RetryPolicy | None = None,
+    turn_timeout: timedelta | float | None = None,
+) -> Callable[[F], F]: ...
+
+
+def action(
+    name: Any = None,
+    *,
+    read_only: bool = False,
+    internal: bool = False,
+    speculation_off: bool = False,
+    retry: RetryPolicy | None = None,
+    turn_timeout: timedelta | float | None = None,
+) -> Any:
+    """Declares a method of a `JsonActor` as an action. An async generator is a streaming action.
+
+    - `name`: the action's name. Default: the method's name.
+    - `read_only`: the action only reads the state; any change is discarded.
+    - `internal`: only actors, timers, schedules and channel subscriptions may call the action.
+    - `speculation_off`: the action does not run on state that is not committed yet.
+    - `retry`: the retry policy for one-way calls.
+    - `turn_timeout`: overrides the type's turn timeout; a timedelta or seconds.
+
+    On a method of a generated actor, only `internal`, `retry` and `turn_timeout` apply. The proto
+    defines the rest.
+    """
+    limit = timedelta(0, turn_timeout) if isinstance(turn_timeout, (int, float)) else turn_timeout
+    if limit is not None and limit <= timedelta(0):
+        raise ValueError(f"a turn timeout must be positive, not {turn_timeout}")
+
+    def mark(function: F) -> F:
+        own = name if isinstance(name, str) and name else function.__name__
+        setattr(function, _MARK, _Mark(own, read_only, speculation_off, retry, limit, internal))
+        return function
+
+    return mark(name) if callable(name) else mark
+
+
+def with_options(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
+    """Applies the `@action` options of a class to actions that are defined by a proto."""
+    declared = _internal_methods(base)
+    actions = [
+        dataclasses.replace(one, internal=True) if one.name in declared else one
+        for one in base.actions
+    ]
+    for at, one in enumerate(actions):
+        mark = getattr(inspect.getattr_static(cls, one.method, None), _MARK, None)
+        if mark is not None:
+            actions[at] = dataclasses.replace(
+                one,
+                retry=mark.retry or one.retry,
+                turn_timeout=mark.turn_timeout or one.turn_timeout,
+                internal=mark.internal or one.internal,
+            )
+    return dataclasses.replace(base, actions=tuple(actions))
+
+
+def _internal_methods(definition: ActorDef[Any]) -> set[str]:
+    """Returns the RPCs of a type's service that have the option `internal`."""
+    services = {} if definition.file is None else definition.file.services_by_name
+    name = definition.service.rpartition(".")[2]
+    option = options_pb2.DESCRIPTOR.extensions_by_name["action"]
+    return {
+        method.name
+        for method in (services[name].methods if name in services else ())
+        if method.GetOptions().Extensions[option].internal
+    }
+
+
+def by_wire_name(definition: ActorDef[Any], channel: Channel) -> Channel:
+    """Resolves a channel's action from its method name to its wire name, if necessary."""
+    if any(one.name == channel.action for one in definition.actions):
+        return channel
+    names = {one.method: one.name for one in definition.actions}
+    return dataclasses.replace(channel, action=names.get(channel.action, channel.action))
+
+
+def with_timers(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
+    """Adds the `@timer` methods of a class to a definition."""
+    actions = list(base.actions)
+    timers = {one.action: one for one in base.settings.timers}
+    names = {one.method: one.name for one in actions}
+    for attribute in dir(cls):
+        every = getattr(inspect.getattr_static(cls, attribute), _TIMER, None)
+        if every is None:
+            continue
+        if attribute not in names:
+            actions.append(_timer_action(cls, attribute))
+            names[attribute] = attribute
+        timers[names[attribute]] = Timer(names[attribute], every)
+    settings = dataclasses.replace(base.settings, timers=tuple(timers.values()))
+    return dataclasses.replace(base, actions=tuple(actions), settings=settings)
+
+
+def _timer_action(cls: type[Any], attribute: str) -> ActionDef[Any, Any]:
+    if len(inspect.signature(getattr(cls, attribute)).parameters) != 2:
+        raise TypeError(f"timer {cls.__name__}.{attribute} must take a context and nothing else")
+    # On a generated class, `@action` does not make an action, but its `internal` must still hold.
+    mark = getattr(inspect.getattr_static(cls, attribute), _MARK, None)
+    internal = mark is not None and mark.internal
+    return ActionDef(
+        attribute, attribute, JsonCodec(), JsonCodec(), takes_argument=False, internal=internal
+    )
+
+
+def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
+    """Returns the definitions of a class's `@action` methods. Raises TypeError for a method that
+    could never run.
+    """
+    found: list[ActionDef[Any, Any]] = []
+    for attribute in dir(cls):
+        static = inspect.getattr_static(cls, attribute)
+        function = getattr(static, "__func__", static)  # unwraps static and class methods
+        mark = getattr(static, _MARK, None) or getattr(function, _MARK, None)
+        if mark is None:
+            continue
+        argument = _argument(f"action {cls.__name__}.{attribute}", static, function)
+        annotated = _annotation(cls, function, argument) if argument else None
+        if (
+            argument
+            and mark.name in INIT_ACTIONS
+            and not _is_optional(function, argument, annotated)
+        ):
+            raise TypeError(
+                f"action {cls.__name__}.{attribute} runs automatically each time an actor is "
+                f"activated, without {argument}; rename the action (to open, for example) if you "
+                f"call it yourself, or give {argument} a default"
+            )
+        found.append(
+            ActionDef(
+                mark.name,
+                attribute,
+                JsonCodec(annotated),
+                ReplyCodec(_reply_type(function)),
+                mark.read_only,
+                mark.speculation_off,
+                takes_argument=bool(argument),
+                retry=mark.retry,
+                turn_timeout=mark.turn_timeout,
+                streaming=_streams(function),
+                internal=mark.internal,
+            )
+        )
+    return tuple(found)
+
+
+def _argument(name: str, static: Any, function: Any) -> str:
+    """Validates an action's signature. Returns the name of its argument, or "" if it has none."""
+    if inspect.isgeneratorfunction(function):
+        raise TypeError(f"{name} is a synchronous generator; a streaming action must use async def")
+    parameters = list(inspect.signature(function).parameters.values())
+    own = parameters if isinstance(static, staticmethod) else parameters[1:]
+    if not own and not any(one.kind is one.VAR_POSITIONAL for one in parameters):
+        raise TypeError(f"{name} must take a context: def {function.__name__}(self, ctx)")
+    if len(own) > 2:
+        names = ", ".join(one.name for one in own[1:])
+        raise TypeError(
+            f"{name} takes more than a context and one argument; make {names} the fields of one "
+            "dataclass, model or dict"
+        )
+    if any(one.kind is one.KEYWORD_ONLY for one in own):
+        raise TypeError(f"{name} has a keyword-only parameter; remove the *")
+    return own[1].name if len(own) == 2 else ""
+
+
+def _is_optional(function: Any, argument: str, annotated: Any) -> bool:
+    """Returns whether the argument has a default or accepts None."""
+    has_default = inspect.signature(function).parameters[argument].default is not inspect._empty
+    return has_default or type(None) in typing.get_args(annotated)
+
+
+def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:
+    try:
+        return _hint(function, parameter)
+    except NameError as error:
+        raise TypeError(
+            f"action {cls.__name__}.{function.__name__}: {error}; "
+            f"annotate {parameter} with a type that is defined at module level"
+        ) from error
+
+
+def _reply_type(function: Any) -> Any:
+    """Returns the annotated reply or stream item type, or None if it is missing or unresolvable."""
+    try:
+        hint = _hint(function, "return")
+    except (NameError, TypeError, AttributeError):
+        return None
+    return next(iter(typing.get_args(hint)), None) if _streams(function) else hint
+
+
+def _streams(function: Any) -> bool:
+    """Returns whether the function is an async generator, possibly behind a non-async decorator."""
+    if inspect.iscoroutinefunction(function):
+        return False
+    return any(map(inspect.isasyncgenfunction, (function, inspect.unwrap(function))))
+
+
+def _hint(function: Any, name: str) -> Any:
+    """Resolves one annotation of a function. The others are ignored, because they may be
+    unresolvable.
+    """
+    own = getattr(function, "__annotations__", {})
+    if name not in own:
+        return None
+    alone = types.SimpleNamespace(__annotations__={name: own[name]})
+    hints = typing.get_type_hints(alone, inspect.unwrap(function).__globals__, include_extras=True)
+    return hints[name]

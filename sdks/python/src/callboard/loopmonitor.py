@@ -1,0 +1,73 @@
+"""Detects a blocked event loop in a host and logs the code that blocks it.
+
+A node disconnects an unresponsive host and reruns its turns on another host, which the same code
+then blocks too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import threading
+import time
+from types import FrameType
+
+from . import logs
+
+LOG = logs.logger("callboard.host")
+
+#: How long the event loop may be blocked before a warning is logged. This is shorter than the
+#: node's timeout for an unresponsive host.
+BLOCKED_SECONDS = 5.0
+
+_HERE = os.path.dirname(__file__) + os.sep
+
+
+class LoopMonitor:
+    """Monitors the running event loop from a separate thread. Create it on that loop."""
+
+    def __init__(self, limit: float = BLOCKED_SECONDS) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._on_watchdog = threading.get_ident()
+        self._limit = limit
+        self._stopped = threading.Event()
+        threading.Thread(target=self._run, name="callboard-watch", daemon=True).start()
+
+    def stop(self) -> None:
+        """Signals the thread to stop, without waiting for it."""
+        self._stopped.set()
+
+    def _run(self) -> None:
+        while not self._stopped.wait(self._limit / 5):
+            responded = threading.Event()
+            began = time.monotonic()
+            try:
+                self._loop.call_soon_threadsafe(responded.set)
+            except RuntimeError:
+                return  # the loop was closed
+            # The loop may have stopped because the host shut down. Do not report that as blocking.
+            if responded.wait(self._limit) or self._stopped.is_set():
+                continue
+            LOG.warning(
+                "the event loop is blocked at %s; no actor on this host can make progress, and "
+                "the node will rerun their turns on another host. Make the action a plain def, "
+                "or await loop.run_in_executor(...)",
+                _place(sys._current_frames().get(self._on_watchdog)),
+            )
+            while not responded.wait(self._limit):
+                if self._stopped.is_set() or self._loop.is_closed():
+                    return
+            LOG.warning("the event loop was blocked for %.1f s", time.monotonic() - began)
+
+
+def _place(frame: FrameType | None) -> str:
+    """Returns the location of the innermost frame outside the SDK and the standard library."""
+    library = os.path.dirname(os.__file__) + os.sep
+    found = innermost = frame
+    while found is not None and found.f_code.co_filename.startswith((_HERE, library, "<frozen")):
+        found = found.f_back
+    found = found or innermost
+    if found is None:
+        return "an unknown place"
+    return f"{found.f_code.co_filename}:{found.f_lineno} in {found.f_code.co_name}"

@@ -1,0 +1,155 @@
+"""Matches the objects in a new state with those in the old state, after a turn has replaced them
+with new instances.
+
+Only unambiguous matches count. Attaching unknown fields to the wrong object would be worse than
+losing them.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+from . import jsontext
+
+#: The path from an object to a nested object. None represents any list index.
+Place = tuple[Any, ...]
+
+#: Fields that identify an object in a list, if all objects have the field and its values are
+#: unique.
+_NAMES = ("id", "_id", "uuid", "key", "sku", "name")
+
+
+@dataclass(eq=False)
+class Record:
+    """An object in a state."""
+
+    #: The object itself, or None for an item of a set. The reference prevents reuse of its `id()`.
+    owner: Any
+    #: The enclosing object, ignoring any lists and maps in between.
+    parent: Record | None
+    place: Place
+    #: The object as this version of the code encodes it.
+    known: dict[str, Any]
+    #: The stored fields that this version of the code does not declare.
+    unknown: dict[str, Any] = field(default_factory=dict)
+    #: True if the object has unknown fields at any depth.
+    carries: bool = False
+
+
+#: An object before and after a turn.
+_Pair = tuple[Record, Record]
+
+
+def match_records(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
+    """Returns the unambiguous pairs of old and new objects.
+
+    All objects have the same path. `kept` holds the ids of records that were already matched by
+    object identity.
+    """
+    if None not in after[0].place:
+        same = id(after[0]) not in kept and _is_changed(before[0], after[0])
+        return [(before[0], after[0])] if same else []
+    gone = [one for one in before if id(one) not in kept]
+    new = [one for one in after if id(one) not in kept]
+    for name in _NAMES:
+        if _are_named(before, name) and _are_named(after, name):
+            named = {one.known[name]: one for one in gone}
+            pairs = ((named.get(one.known[name]), one) for one in new)
+            return [(was, now) for was, now in pairs if was is not None]
+    pairs_equal = _equal(gone, new)
+    found = {id(one) for pair in pairs_equal for one in pair}
+    return pairs_equal + _alike(before, after, kept | found)
+
+
+def _are_named(records: list[Record], name: str) -> bool:
+    names = [one.known.get(name) for one in records]
+    return all(type(one) in (str, int) for one in names) and len(set(names)) == len(names)
+
+
+def _equal(gone: list[Record], new: list[Record]) -> list[_Pair]:
+    """Pairs objects with equal content. Skips a group of equal objects whose size has changed,
+    because it is unknown which one was removed.
+    """
+    groups: dict[bytes, tuple[list[Record], list[Record]]] = {}
+    for side, records in enumerate((gone, new)):
+        for one in records:
+            groups.setdefault(jsontext.text(one.known), ([], []))[side].append(one)
+    alike = (pair for pair in groups.values() if len(pair[0]) == len(pair[1]))
+    return [pair for was, now in alike for pair in zip(was, now, strict=True)]
+
+
+def _alike(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
+    """Pairs objects that kept most of their values, including one that no other object has."""
+    was, now = (Counter(mark for one in some for mark in _marks(one)) for some in (before, after))
+    owners = {mark: one for one in before for mark in _marks(one) if was[mark] == 1}
+    found = []
+    for index, one in enumerate(after):
+        if id(one) in kept:
+            continue
+        usual = _defaults(one.owner)
+        own = [mark for mark in _marks(one) if mark in owners and now[mark] == 1]
+        own = [mark for mark in own if mark[0] not in usual]
+        origins = {id(owners[mark]): owners[mark] for mark in own}
+        words = {id(owners[mark]) for mark in own if isinstance(one.known[mark[0]], str)}
+        if len(before) == len(after) and words == {id(before[index])}:
+            # Its strings match the object at the same index, so ignore a number that happens to
+            # equal the old value of another object.
+            origins = {id(before[index]): before[index]}
+        if len(origins) == 1:
+            (origin,) = origins.values()
+            if id(origin) not in kept and _kept_most(origin.known, one.known):
+                found.append((origin, one))
+    return found
+
+
+def _marks(record: Record) -> list[tuple[str, Any]]:
+    return [
+        (name, item if isinstance(item, (str, int, float)) else jsontext.text(item))
+        for name, item in record.known.items()
+        if _is_distinctive(item)
+    ]
+
+
+def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
+    """Returns whether more than half of the fields are unchanged. Exactly half is enough if it
+    includes the first field, which usually identifies the object.
+    """
+    distinctive = [name for name, item in before.items() if _is_distinctive(item)]
+    kept = [name for name in distinctive if now.get(name) == before[name]]
+    return 2 * len(kept) + (kept[:1] == list(before)[:1]) > len(distinctive)
+
+
+def _is_changed(before: Record, now: Record) -> bool:
+    """Returns whether `now` is a modified version of `before`, which had the same path.
+
+    This is always true for the root. A nested object must keep its id, if it has one, and at least
+    one distinctive value.
+    """
+    was, known = before.known, now.known
+    if not now.place or was == known:
+        return True
+    if was.get("id") and known.get("id") and was["id"] != known["id"]:
+        return False
+    usual = _defaults(now.owner)
+    return any(
+        _is_distinctive(item) and name not in usual and known.get(name) == item
+        for name, item in was.items()
+    )
+
+
+def _is_distinctive(item: Any) -> bool:
+    return bool(item) and item is not True
+
+
+def _defaults(owner: Any) -> set[str]:
+    """Returns the fields that have their default value."""
+    if dataclasses.is_dataclass(owner):
+        usual = {one.name: one.default for one in dataclasses.fields(owner)}
+    else:
+        fields = getattr(type(owner), "model_fields", None)
+        usual = {name: one.default for name, one in dict(fields or {}).items()}
+    plain = {name: one for name, one in usual.items() if isinstance(one, (str, int, float))}
+    return {name for name, value in plain.items() if getattr(owner, name, None) == value}

@@ -1,0 +1,175 @@
+"""The side effects of a turn: tells, broadcasts, timers, pipes and forwards."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from .codec import fill_payload, message_payload
+from .errors import CallError, Code
+from .ids import ActorId
+from .protocol.callboard.host.v1.host_pb2 import Effect, Workflow
+from .telemetry import TurnSpan, trace_of
+from .times import millis, to_millis
+
+if TYPE_CHECKING:
+    from .ref import Call
+
+Req_contra = TypeVar("Req_contra", contravariant=True)
+Rep_co = TypeVar("Rep_co", covariant=True)
+
+#: The maximum total of effects, broadcasts and timer changes per turn.
+TURN_OUTPUTS_MAX = 1024
+
+
+class Next(Generic[Rep_co]):
+    """A return value with which an action delegates its reply to another actor."""
+
+    __slots__ = ("call",)
+
+    def __init__(self, call: Call[Rep_co]) -> None:
+        #: The call to make. A forward ignores its argument.
+        self.call = call.describe()
+
+
+class Forward(Next[Rep_co], Generic[Req_contra, Rep_co]):
+    """The result of `ctx.forward`: another actor gets this turn's argument and replies to the
+    caller.
+    """
+
+    __slots__ = ()
+
+
+class Pipe(Next[Rep_co]):
+    """The result of `ctx.pipe`: another actor gets a new argument and replies to the caller."""
+
+    __slots__ = ()
+
+
+class SideEffects:
+    """Collects the side effects of one turn, in order."""
+
+    __slots__ = ("_metadata", "_payload_bytes_max", "_span", "workflow")
+
+    def __init__(
+        self, payload_bytes_max: int, metadata: Mapping[str, str], span: TurnSpan | None
+    ) -> None:
+        self._payload_bytes_max = payload_bytes_max
+        self._metadata = metadata
+        self._span = span
+        self.workflow = Workflow()
+
+    def tell(self, call: Call[Any], delay: timedelta | float | None, at: datetime | None) -> None:
+        """Adds a call that is made once the turn is committed."""
+        effect = self._effect(call, delay, at)
+        fill_target(effect.target, call.target)
+        self.workflow.effects.append(effect)
+
+    def set_timer(
+        self, name: str, call: Call[Any], delay: timedelta | float | None, at: datetime | None
+    ) -> None:
+        """Sets or replaces a named timer."""
+        self.workflow.timers.add(name=name, call=self._effect(call, delay, at))
+
+    def cancel_timer(self, name: str) -> None:
+        """Cancels a named timer."""
+        self._check("timer", 0)
+        self.workflow.timers.add(name=name)
+
+    def _effect(
+        self, call: Call[Any], delay: timedelta | float | None, at: datetime | None
+    ) -> Effect:
+        given = call.describe().options
+        for name in ("timeout", "idempotency_key", "on_reply_metadata"):
+            if name in given:
+                raise ValueError(
+                    f"a one-way call cannot have the option {name}, because it has no reply"
+                )
+        delay_ms, due_at_ms = later(delay, at)
+        effect = Effect(
+            action=call.action.name,
+            delay_ms=delay_ms,
+            due_at_ms=due_at_ms,
+            metadata={**self._trace(), **(given.get("metadata") or {})},
+        )
+        if call.argument is not None:
+            fill_payload(effect.payload, call.action.argument, call.argument)
+        self._check("argument", len(effect.payload.data))
+        return effect
+
+    def broadcast(self, channel: str, message: object, metadata: Mapping[str, str] | None) -> None:
+        """Adds a message to publish to a channel."""
+        payload = message_payload(message)
+        self._check("message", len(payload.data))
+        self.workflow.broadcasts.add(
+            channel=channel, payload=payload, metadata={**self._trace(), **(metadata or {})}
+        )
+
+    def filled(self, following: Next[Any] | None) -> Workflow:
+        """Returns the side effects as protobuf, with the pipe or forward if there is one."""
+        if following is not None:
+            kind = self.workflow.pipe if isinstance(following, Pipe) else self.workflow.forward
+            fill_target(kind.target, following.call.target)
+            kind.action = following.call.action.name
+        return self.workflow
+
+    def _trace(self) -> dict[str, str]:
+        """Returns the trace context that the turn's side effects inherit."""
+        return (self._span and self._span.entries()) or trace_of(self._metadata)
+
+    def _check(self, what: str, size: int) -> None:
+        limit = self._payload_bytes_max
+        if limit and size > limit:
+            raise too_large("PAYLOAD_TOO_LARGE", what, size, limit)
+        flow = self.workflow
+        if len(flow.effects) + len(flow.broadcasts) + len(flow.timers) == TURN_OUTPUTS_MAX:
+            raise CallError(
+                Code.INVALID_ARGUMENT,
+                "INVALID_ARGUMENT",
+                f"a turn has at most {TURN_OUTPUTS_MAX} effects and broadcasts, changes of timers "
+                "included; a retry cannot help, split the work",
+                metadata={"limit": str(TURN_OUTPUTS_MAX)},
+            )
+
+
+def later(delay: timedelta | float | None, at: datetime | None) -> tuple[int, int]:
+    """Converts a delay and a due time to milliseconds. Zero means unset."""
+    if delay is not None and at is not None:
+        raise ValueError("give either delay or at, not both")
+    return (0 if delay is None else millis(delay)), to_millis(at)
+
+
+def fill_target(message: Any, target: ActorId) -> None:
+    """Writes an actor's id into a protobuf message."""
+    message.system, message.type, message.key = target.system, target.type, target.key
+
+
+#: The advice for each size error, by reason.
+REMEDIES = {
+    "STATE_TOO_LARGE": "remove old data, split it over several actors, or store it elsewhere",
+    "PAYLOAD_TOO_LARGE": "send it in parts, or store it elsewhere and send a reference",
+    "METADATA_TOO_LARGE": "put large values into the reply",
+}
+
+#: The largest argument or message that fits, with its headers, into a 4 MiB gRPC message.
+PAYLOAD_BYTES_MAX = 4 * 1024 * 1024 - 64 * 1024
+
+
+def check_size(what: str, size: int) -> None:
+    """Rejects a payload that no node accepts. Sending it would close the connection and disturb
+    other calls.
+    """
+    if size > PAYLOAD_BYTES_MAX:
+        raise too_large("PAYLOAD_TOO_LARGE", what, size, PAYLOAD_BYTES_MAX)
+
+
+def too_large(reason: str, what: str, size: int, limit: int) -> CallError:
+    """Returns the error for a value that exceeds a limit of the node."""
+    return CallError(
+        Code.FAILED_PRECONDITION if reason == "STATE_TOO_LARGE" else Code.INVALID_ARGUMENT,
+        reason,
+        f"the {what} has {size} bytes, the limit is {limit}; a retry cannot help: "
+        + REMEDIES[reason],
+        metadata={"limit": str(limit), "size": str(size)},
+    )

@@ -1,0 +1,240 @@
+"""Encodes and decodes stored states, with versioning, migrations and round-trip checks."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar
+
+from google.protobuf.message import Message
+
+from . import containerchecks, jsonrecords, jsontext, readonlychecks, typeddicts, untypedfields
+from .codec import JSON, PROTOBUF, Codec, any_payload, media_type
+from .errors import PayloadError, UnfitError
+from .protocol.callboard.type.v1.type_pb2 import Payload
+from .protocompat import SchemaCheck
+from .unknownfields import UnknownFields
+
+S = TypeVar("S")
+
+#: Converts a state from an earlier version to the current one.
+Migrate = Callable[[Any, int], Any]
+#: Like `Migrate`, but takes the raw stored bytes.
+MigrateBytes = Callable[[bytes, int], Any]
+
+_VERSION = re.compile(r";\s*version=(\d+)")
+
+
+def state_version(stored: Payload) -> int:
+    """Returns the version in a stored state's content type, or 0 if it has none."""
+    found = _VERSION.search(stored.content_type)
+    return int(found[1]) if found else 0
+
+
+class StateError(PayloadError):
+    """A stored state cannot be read by this version of its actor type."""
+
+
+class StateCodec(Generic[S]):
+    """Wraps a type's state codec with versioning, migration and round-trip checks."""
+
+    def __init__(
+        self,
+        codec: Codec[S],
+        version: int,
+        migrate: Migrate | None,
+        migrate_bytes: MigrateBytes | None = None,
+    ) -> None:
+        self.codec = codec
+        self._version = version
+        self._migrate = migrate
+        self._migrate_bytes = migrate_bytes
+        #: The content type of stored states, including the version.
+        self.content_type = codec.content_type + (f"; version={version}" if version else "")
+        self._encode: Callable[[S], bytes] = getattr(codec, "encode_exactly", codec.encode)
+        #: Untyped JSON and protobuf always survive a round trip. Other states must be verified.
+        kind = getattr(codec, "value_type", codec)
+        self._needs_round_trip = kind not in (None, Any, dict) and codec.content_type != PROTOBUF
+        #: Whether the state type has untyped Pydantic fields. Computed lazily.
+        self._untyped: bool | None = None
+
+    def current(self, payload: Payload) -> Payload:
+        """Migrates a stored state to the current version. Raises `StateError`."""
+        version = state_version(payload)
+        if version > self._version:
+            raise StateError(
+                f"the state has version {version}, this host knows {self._version or 'none'}; "
+                "run a host of the newer version"
+            )
+        content = media_type(payload.content_type)
+        if version < self._version:
+            # If both exist, JSON goes to `migrate`: the type changed from JSON to protobuf.
+            if self._migrate_bytes is not None and (content != JSON or self._migrate is None):
+                return self._from_bytes(self._migrate_bytes, payload, version)
+            self._require_fit(payload, f"it has version {version}")
+            if self._migrate is not None:
+                return self._migrated(self._migrate, content, payload, version)
+        now = payload
+        if content != payload.content_type:
+            now = Payload(content_type=content, type_url=payload.type_url, data=payload.data)
+        if version < self._version and content == JSON:
+            self._require_no_unknown_fields(now, version)
+        return now
+
+    def _require_no_unknown_fields(self, payload: Payload, version: int) -> None:
+        """Rejects an old state with removed or renamed fields. Otherwise the next turn would store
+        it with the current version, and a `migrate` added later would never see it.
+        """
+        value = self.read(payload)
+        try:
+            unknown = UnknownFields.of(value, payload.data, self.encode(value))
+        except UnfitError:
+            return
+        if unknown is not None:
+            old = f"version {version}" if version else "no version"
+            names = ", ".join(unknown.names())
+            raise StateError(
+                f"it has {old} and {names}, which version {self._version} does not know; "
+                "write migrate(state, from_version)"
+            )
+
+    def _migrated(self, migrate: Migrate, content: str, payload: Payload, version: int) -> Payload:
+        def run() -> Any:
+            old: Any = payload.data
+            if content == JSON:
+                old = jsontext.loads(payload.data)
+            elif self.codec.content_type == PROTOBUF and payload.type_url == self.codec.type_url:
+                old = self.codec.decode(Payload(content_type=content, data=payload.data))
+            return migrate(old, version)
+
+        return self._result_of(run, f"migrate failed at version {version}")
+
+    def _from_bytes(self, migrate: MigrateBytes, payload: Payload, version: int) -> Payload:
+        failure = f"migrate_bytes failed at version {version}"
+        new = self._result_of(lambda: migrate(payload.data, version), failure)
+        self._require_fit(new, f"migrate_bytes returned a state of version {version} unconverted")
+        return new
+
+    def _result_of(self, migration: Callable[[], Any], failure: str) -> Payload:
+        codec = self.codec
+        try:
+            new = migration()
+            if isinstance(new, bytes):
+                return Payload(content_type=codec.content_type, type_url=codec.type_url, data=new)
+            if isinstance(new, Message) or new is not None:
+                return any_payload(new)
+            raise TypeError("it returned None; return the new state")
+        except Exception as error:
+            raise StateError(f"{failure}: {type(error).__name__}: {error}") from error
+
+    def _fit(self, payload: Payload) -> SchemaCheck | None:
+        """Compares a payload with the state's protobuf schema. Returns None for other payloads."""
+        message_type = getattr(self.codec, "message_type", None)
+        if message_type is None or media_type(payload.content_type) != PROTOBUF:
+            return None
+        parsed = payload.type_url in ("", self.codec.type_url)
+        return SchemaCheck(message_type.DESCRIPTOR, payload.data) if parsed else None
+
+    def _require_fit(self, payload: Payload, what: str) -> None:
+        fit = self._fit(payload)
+        if fit is not None and fit.problem is not None:
+            raise StateError(
+                f"{what}, and the current {self.codec.type_url} would misread it: {fit.problem}; "
+                "use a higher state_version with migrate_bytes(data, from_version), parse the "
+                "bytes with the old message there, and return the new message"
+            )
+
+    def check(self, current: Payload) -> None:
+        """Raises `StateError` if a migrated state has data that this version would misread or
+        ignore. Turns are more lenient: they keep unknown fields, which a newer host may have added.
+        """
+        self._require_fit(current, "it was written with another schema")
+        fit = self._fit(current)
+        names = set(fit.unknown if fit is not None else self._unknown_in_json(current))
+        if names:
+            cure = "drop it in the migration" if fit is None else "reserve its number"
+            raise StateError(
+                f"it has fields that this code does not read: {', '.join(sorted(names))}; for a "
+                f"renamed field raise state_version and write a migration, for a removed one {cure}"
+            )
+
+    def _unknown_in_json(self, current: Payload) -> list[str]:
+        if current.content_type != JSON or self.codec.content_type != JSON:
+            return []
+        kind = getattr(self.codec, "value_type", None)
+        names = list(typeddicts.undeclared(kind, jsontext.loads(current.data)))
+        value = self.read(current)
+        try:
+            unknown = UnknownFields.of(value, current.data, self.encode(value))
+        except UnfitError:
+            return names
+        return names if unknown is None else [*names, *unknown.names()]
+
+    def read(self, payload: Payload) -> S:
+        """Decodes a state that is already migrated. Raises `StateError`."""
+        try:
+            return self.codec.decode(payload)
+        except Exception as error:
+            raise StateError(str(error) or type(error).__name__) from error
+
+    def decode(self, payload: Payload) -> S:
+        """Migrates and decodes a stored state. Raises `StateError`."""
+        return self.read(self.current(payload))
+
+    def encode(self, value: S) -> bytes:
+        """Encodes a state. Raises `UnfitError` or the codec's own error."""
+        try:
+            return self._encode(value)
+        except UnfitError as error:
+            error.within("state")
+            raise
+        except RecursionError as error:
+            raise jsontext.recursion_error().within("state") from error
+
+    def round_trip(self, value: S, data: bytes) -> S | None:
+        """Decodes `data` and raises `UnfitError` unless it equals `value`. Returns the decoded
+        copy, or None if this type needs no check.
+        """
+        if not self._needs_round_trip:
+            return None
+        codec = self.codec
+        payload = Payload(content_type=codec.content_type, type_url=codec.type_url, data=data)
+        try:
+            back = codec.decode(payload)
+        except Exception as error:
+            path = getattr(error, "path", "")
+            text = str(error.args[0] if path else error)
+            refused = UnfitError(f"{text}; it could not be read again").within(path)
+            raise refused.within("state") from error
+        found = jsonrecords.difference(value, back)
+        if found is None:
+            if self._untyped is None:  # forward references are resolvable only at this point
+                self._untyped = untypedfields.holds(getattr(codec, "value_type", None))
+            try:
+                if self._untyped:
+                    untypedfields.check(value, back)
+                containerchecks.check(value, back)
+            except UnfitError as error:
+                error.within("state")
+                raise
+            return back
+        path, _, how = found.partition(": ")
+        raise UnfitError(how).within(f"state{path}")
+
+    def written(self, value: S, stored: Payload) -> str | None:
+        """Returns the path of the first difference between a value and the stored
+        state, or None.
+        """
+        try:
+            new = self.encode(value)
+            if new == stored.data:
+                return None
+            before = self.read(stored)
+            old = self.encode(before)
+        except Exception:
+            return None  # not encodable; an older SDK version may have stored it
+        return readonlychecks.written(before, value, old, new, self.codec.content_type == JSON)
+
+    def payload(self, data: bytes) -> Payload:
+        """Wraps an encoded state in a payload with the current version."""
+        return Payload(content_type=self.content_type, type_url=self.codec.type_url, data=data)

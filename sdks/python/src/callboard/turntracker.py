@@ -1,0 +1,124 @@
+"""Tracks the queued, running and recently completed turns of one session."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+
+from .protocol.callboard.host.v1.host_pb2 import Turn, TurnCallResult
+from .runningturn import HEARTBEAT_SECONDS, RunningTurn, log_timeout
+from .turnprotocols import Link
+
+#: The number of completed turn ids that are remembered, to ignore duplicate frames.
+ANSWERED_MAX = 4096
+
+
+class TurnTracker:
+    """The queued, running and recently completed turns that arrived over one link."""
+
+    def __init__(self, link: Link) -> None:
+        self.link = link
+        self.running: dict[int, RunningTurn] = {}
+        self._waiting: set[int] = set()
+        #: For each turn that has not started: its timeout, arrival time and last heartbeat time.
+        self._queued: dict[int, tuple[float, float, float]] = {}
+        self._cancelled: set[int] = set()
+        self._answered: set[int] = set()
+        self._answered_order: deque[int] = deque()
+        self._idle: asyncio.Future[None] | None = None
+        #: True once the link cannot deliver results.
+        self.broken = False
+
+    def admit(self, turn: Turn, now: float) -> bool:
+        """Queues a turn. Returns False for a duplicate of a queued, running or completed turn."""
+        turn_id = turn.turn_id
+        if turn_id in self._waiting or turn_id in self._answered:
+            return False
+        self._waiting.add(turn_id)
+        if turn.timeout_ms:
+            self._queued[turn_id] = (turn.timeout_ms / 1000, now, now)
+        return True
+
+    def begins(self, turn_id: int, now: float) -> None:
+        """Records the start of a turn. If the turn had to wait, sends a heartbeat so that its
+        timeout starts at this point.
+        """
+        _, since, _ = self._queued.pop(turn_id, (0.0, now, now))
+        if now - since > HEARTBEAT_SECONDS:
+            self.alive([turn_id])
+
+    def heartbeat_queued(self, now: float) -> float:
+        """Sends a heartbeat for each queued turn after every third of its timeout. Returns the time
+        when the next heartbeat is due.
+        """
+        late = []
+        following = math.inf
+        for turn_id, (timeout, since, told) in self._queued.items():
+            if now - told >= timeout / 3:
+                late.append(turn_id)
+                self._queued[turn_id] = (timeout, since, now)
+                told = now
+            following = min(following, told + timeout / 3)
+        if late:
+            self.alive(late)
+        return following
+
+    def alive(self, turn_ids: list[int]) -> None:
+        """Sends a heartbeat, which makes the node restart the timeouts of these turns."""
+        frame = None if self.broken else self.link.frame(10 * len(turn_ids))
+        if frame is not None:
+            frame.alive.turn_ids.extend(turn_ids)
+
+    def refused(self, turn_id: int) -> bool:
+        """Returns whether a queued turn must be skipped, because it was cancelled or the link is
+        broken.
+        """
+        return self.broken or turn_id in self._cancelled
+
+    def ended(self, turn_id: int) -> None:
+        """Records that a turn has completed or was skipped."""
+        self.running.pop(turn_id, None)
+        self._queued.pop(turn_id, None)
+        self._cancelled.discard(turn_id)
+        self._waiting.discard(turn_id)
+        self._answered.add(turn_id)
+        self._answered_order.append(turn_id)
+        if len(self._answered_order) > ANSWERED_MAX:
+            self._answered.discard(self._answered_order.popleft())
+        if self._idle is not None and not self._waiting and not self._idle.done():
+            self._idle.set_result(None)
+
+    def cancel(self, turn_id: int) -> None:
+        """Cancels a running turn, or prevents a queued one from starting."""
+        running = self.running.get(turn_id)
+        if running is not None:
+            if running.overdue and not running.cancelling:
+                log_timeout(running)
+            running.cancel()
+        elif turn_id in self._waiting:
+            self._cancelled.add(turn_id)
+
+    def grant(self, turn_id: int, size: int) -> None:
+        """Adds bytes to the window of a streaming action."""
+        running = self.running.get(turn_id)
+        if running is not None and running.stream is not None:
+            running.stream.grant(size)
+
+    def answer(self, result: TurnCallResult) -> None:
+        """Passes the result of a nested call to the turn that made it."""
+        running = self.running.get(result.turn_id)
+        if running is not None:
+            running.answer(result)
+
+    async def idle(self) -> None:
+        """Waits until all turns have completed."""
+        if self._waiting:
+            self._idle = asyncio.get_running_loop().create_future()
+            await self._idle
+
+    def abort(self) -> None:
+        """Cancels all turns, because the link cannot deliver their results."""
+        self.broken = True
+        for running in list(self.running.values()):
+            running.cancel()

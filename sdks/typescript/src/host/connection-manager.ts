@@ -1,0 +1,201 @@
+/**
+ * Manages a host's connections: one to every node of the cluster or, in sidecar mode, one to the configured node. A
+ * failure of one node does not affect the sessions with other nodes.
+ */
+import type { CallboardError } from "../errors.js";
+import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
+import type { ChannelFactory } from "../wire/channel-factory.js";
+import type { ConnectionEvents } from "./node-connection.js";
+import { NodeConnection } from "./node-connection.js";
+import { NodeDirectory } from "./node-directory.js";
+import type { SessionConfig } from "./session.js";
+
+/** Which nodes a host serves: all nodes of the cluster, or only the configured one. */
+export type HostMode = "cluster" | "sidecar";
+
+/** Whether a host can currently receive turns. Use it for a readiness probe. */
+export interface HostHealth {
+  /** True while the host has a session with at least one node. */
+  readonly connected: boolean;
+  /** The host:port of each node that the host has a session with. */
+  readonly nodes: readonly string[];
+  /** Why the host has no session; undefined if it is connected. */
+  readonly reason: string | undefined;
+}
+
+/** The configuration of a `ConnectionManager`. */
+export interface ConnectionManagerConfig extends SessionConfig {
+  readonly access: ChannelFactory;
+  readonly mode: HostMode;
+  /** The maximum number of concurrent turns across all sessions. */
+  readonly credits: number;
+  readonly drainMs: number;
+}
+
+/** Keeps a host connected to its nodes, and divides its credits among them. */
+export class ConnectionManager implements ConnectionEvents {
+  /** Resolves when the types are first registered. Rejects if a node rejects them. */
+  readonly ready: Promise<void>;
+  /** Resolves when the last session has ended. */
+  readonly closed: Promise<void>;
+
+  readonly #config: ConnectionManagerConfig;
+  readonly #directory: NodeDirectory;
+  readonly #connections = new Map<string, NodeConnection>();
+  /** Connections that were removed and are finishing their running turns. */
+  readonly #draining = new Set<NodeConnection>();
+  #everRegistered = false;
+  #stopping = false;
+  #becomeReady!: () => void;
+  #failReady!: (error: Error) => void;
+  #becomeClosed!: () => void;
+
+  constructor(config: ConnectionManagerConfig) {
+    const { addresses } = config.access;
+    if (config.mode === "sidecar" && addresses.length > 1) {
+      throw new TypeError(`A sidecar host serves one node, but it was given ${addresses.join(", ")}.`);
+    }
+    this.#config = config;
+    this.#directory = new NodeDirectory(addresses, config.mode === "cluster");
+    this.ready = new Promise((resolve, reject) => {
+      this.#becomeReady = resolve;
+      this.#failReady = reject;
+    });
+    this.ready.catch(() => undefined);
+    this.closed = new Promise((resolve) => {
+      this.#becomeClosed = resolve;
+    });
+    this.#reconcile();
+  }
+
+  /** True while at least one node can send turns. */
+  get connected(): boolean {
+    return [...this.#connections.values()].some((link) => link.connected);
+  }
+
+  /** Returns the current connection status. */
+  health(): HostHealth {
+    const links = [...this.#connections.values()];
+    const nodes = links.filter((link) => link.connected).map(({ address }) => address);
+    const problems = links.map(({ address, problem }) => `no session with ${address}: ${problem}`).join("; ");
+    const reason = this.#stopping ? "the host is shutting down" : nodes.length === 0 ? problems : undefined;
+    return { connected: nodes.length > 0, nodes, reason };
+  }
+
+  /** Stops gracefully: accepts no new turns, and waits up to the drain timeout for running turns. */
+  async stop(permanent: boolean): Promise<void> {
+    if (!this.#stopping) {
+      this.#stopping = true;
+      const links = [...this.#connections.values()];
+      this.#connections.clear();
+      links.forEach((link) => this.#draining.add(link));
+      links.forEach((link) => link.stop(this.#config.drainMs, permanent));
+      this.#closeIfDone();
+    }
+    return this.closed;
+  }
+
+  // === connection events ===
+
+  /** @internal */
+  credits(): number {
+    return this.#share(this.#live() + 1);
+  }
+
+  /** @internal */
+  welcomed(link: NodeConnection, { nodeId, nodes }: Welcome): boolean {
+    const serves = this.#directory.welcomed(link.address, nodeId, nodes);
+    if (!serves) {
+      this.#connections.delete(link.address);
+      this.#draining.add(link);
+    }
+    // Defer, so that the connection is marked as live before the credits are redistributed.
+    queueMicrotask(() => this.#reconcile());
+    return serves;
+  }
+
+  /** @internal */
+  topology({ viewVersion, nodes }: Topology): void {
+    this.#directory.topology(viewVersion, nodes);
+    this.#reconcile();
+  }
+
+  /** @internal */
+  registered(): void {
+    this.#everRegistered = true;
+    this.#becomeReady();
+  }
+
+  /** @internal */
+  lost(link: NodeConnection, answered: boolean): void {
+    if (answered) {
+      this.#directory.closed(link.address);
+    } else if (this.#connections.get(link.address) === link) {
+      this.#directory.failed(link.address);
+    }
+    this.#reconcile();
+  }
+
+  /** @internal */
+  refused(error: CallboardError): boolean {
+    if (this.#everRegistered || this.#stopping) {
+      // The types were registered before. This node may run another version and accept them once it is replaced, so
+      // keep retrying.
+      return this.#stopping;
+    }
+    this.#failReady(error);
+    void this.stop(false);
+    return true;
+  }
+
+  /** @internal */
+  ended(link: NodeConnection): void {
+    this.#draining.delete(link);
+    this.#closeIfDone();
+  }
+
+  // === reconciliation ===
+
+  /** Opens and closes connections to match the directory's target addresses, then redistributes the credits. */
+  #reconcile(): void {
+    if (this.#stopping) {
+      return;
+    }
+    const wanted = this.#directory.wanted();
+    for (const [address, link] of this.#connections) {
+      if (!wanted.has(address)) {
+        this.#connections.delete(address);
+        this.#draining.add(link);
+        link.stop(this.#config.drainMs, false);
+      }
+    }
+    for (const address of wanted) {
+      if (!this.#connections.has(address)) {
+        const link = new NodeConnection(address, this.#config, this.#config.access, this);
+        this.#connections.set(address, link);
+        link.start();
+      }
+    }
+    const share = this.#share(Math.max(1, this.#live()));
+    for (const link of this.#connections.values()) {
+      if (link.live) {
+        link.setCredits(share);
+      }
+    }
+  }
+
+  #live(): number {
+    return [...this.#connections.values()].filter((link) => link.live).length;
+  }
+
+  #share(sessions: number): number {
+    return Math.max(1, Math.floor(this.#config.credits / sessions));
+  }
+
+  #closeIfDone(): void {
+    if (this.#stopping && this.#draining.size === 0) {
+      this.#failReady(new Error("The host was stopped before its actor types were registered."));
+      this.#becomeClosed();
+    }
+  }
+}

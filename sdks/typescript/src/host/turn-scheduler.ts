@@ -1,0 +1,98 @@
+/**
+ * Schedules the turn queues that have work. Node.js is single-threaded, so the scheduler yields to the event loop after
+ * each time slice, which lets results be sent and frames be received. It sends heartbeats for turns that are still
+ * waiting.
+ */
+import type { Execution } from "../turn/execution.js";
+import type { TurnQueue } from "./turn-queue.js";
+
+/** How long the scheduler starts turns before it yields to the event loop. */
+const SLICE_MS = 20;
+/** A turn that waited longer than this gets a heartbeat when it starts, which restores its full timeout. */
+const LONG_WAIT_MS = 1_000;
+/**
+ * Waiting turns get a heartbeat each time this fraction of their shortest timeout has passed, or LONG_WAIT_MS if that
+ * is shorter.
+ */
+const ALIVE_SHARE = 1 / 3;
+/**
+ * The number of event loop iterations to yield, so that queued frames are sent before an action can block the thread.
+ */
+const ROUNDS = 3;
+
+/** Runs ready turn queues in order, in time slices. */
+export class TurnScheduler {
+  readonly #queues = new Set<TurnQueue>();
+  readonly #sendHeartbeat: (turns: readonly Execution[]) => void;
+  #scheduled = false;
+  #sinceMs: number | undefined;
+  #lastHeartbeatMs = 0;
+
+  constructor(sendHeartbeat: (turns: readonly Execution[]) => void) {
+    this.#sendHeartbeat = sendHeartbeat;
+  }
+
+  /** Schedules queues after the ones that are already waiting. */
+  add(queues: Iterable<TurnQueue>): void {
+    if (this.#queues.size === 0) {
+      this.#lastHeartbeatMs = Date.now();
+    }
+    for (const queue of queues) {
+      this.#queues.add(queue);
+    }
+    if (!this.#scheduled) {
+      this.#run();
+    }
+  }
+
+  /** Removes all queues. */
+  clear(): void {
+    this.#queues.clear();
+  }
+
+  #run(): void {
+    this.#scheduled = false;
+    const sinceMs = (this.#sinceMs ??= this.#beginSlice());
+    const hasTime = (): boolean => Date.now() - sinceMs < SLICE_MS;
+    for (const queue of this.#queues) {
+      if (!hasTime()) {
+        this.#scheduled = true;
+        this.#heartbeatWaitingTurns();
+        inRounds(ROUNDS, () => this.#run());
+        return;
+      }
+      this.#queues.delete(queue);
+      const { head } = queue;
+      if (head !== undefined && !head.begun && Date.now() - head.receivedMs > LONG_WAIT_MS) {
+        this.#sendHeartbeat([head]);
+      }
+      if (!queue.pump(hasTime)) {
+        this.#queues.add(queue);
+      }
+    }
+  }
+
+  /**
+   * Starts a time slice. All work in one event loop iteration shares it, so that many small messages cannot starve the
+   * loop.
+   */
+  #beginSlice(): number {
+    setImmediate(() => {
+      this.#sinceMs = undefined;
+    });
+    return Date.now();
+  }
+
+  #heartbeatWaitingTurns(): void {
+    const heads = [...this.#queues].flatMap(({ head }) => (head === undefined || head.begun ? [] : [head]));
+    const shortestMs = Math.min(...heads.map(({ spec }) => spec.timeoutMs || Infinity));
+    if (Date.now() - this.#lastHeartbeatMs >= Math.min(shortestMs * ALIVE_SHARE, LONG_WAIT_MS)) {
+      this.#lastHeartbeatMs = Date.now();
+      this.#sendHeartbeat(heads);
+    }
+  }
+}
+
+function inRounds(rounds: number, then: () => void): void {
+  setImmediate(() => (rounds > 1 ? inRounds(rounds - 1, then) : then()));
+}
