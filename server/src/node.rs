@@ -102,7 +102,7 @@ impl Node {
     /// Returns the error that prevented the start. Nothing is left running in that case.
     #[boxed]
     pub async fn start(config: &Config) -> Result<Self, Error> {
-        let _ = telemetry::metrics();
+        telemetry::metrics();
         let (stop, mut background) = (CancellationToken::new(), Background::default());
         // Serve probes from the start. Otherwise a supervisor would kill a node that is waiting for its database.
         let mut observers = match Observers::listen(config, &stop, &mut background) {

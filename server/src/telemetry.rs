@@ -2,12 +2,13 @@
 
 mod escape;
 pub(crate) mod otlp;
+mod recorder;
 pub(crate) mod scrape;
+mod snapshot;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use callboard_transport::door::AUDIT;
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing_subscriber::{
     EnvFilter, Layer as _, Registry,
     filter::LevelFilter,
@@ -18,14 +19,7 @@ use tracing_subscriber::{
 };
 
 use crate::config::{LogConfig, LogFormat};
-
-/// The bucket bounds of duration histograms, in seconds. They range from a fast network round trip to a stuck disk.
-const SECONDS: &[f64] = &[
-    0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
-    1.0, 5.0, 30.0,
-];
-/// The bucket bounds of count histograms.
-const COUNTS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0];
+use recorder::Recorder;
 
 /// The maximum length of a log filter, in bytes.
 const FILTER_BYTES_MAX: usize = 4_096;
@@ -89,18 +83,14 @@ fn read(filter: &str) -> Result<EnvFilter, String> {
 ///
 /// # Panics
 /// Panics if another recorder is already installed.
-#[must_use]
-pub fn metrics() -> &'static PrometheusHandle {
-    static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
-    HANDLE.get_or_init(|| install().expect("no other metrics recorder is installed"))
-}
-
-fn install() -> Result<PrometheusHandle, BuildError> {
-    PrometheusBuilder::new()
-        .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), SECONDS)?
-        // Without buckets a histogram becomes a summary, which cannot be aggregated and is not sent over OTLP.
-        .set_buckets(COUNTS)?
-        .install_recorder()
+pub(crate) fn metrics() -> &'static Recorder {
+    static RECORDER: OnceLock<Arc<Recorder>> = OnceLock::new();
+    RECORDER.get_or_init(|| {
+        let recorder = Arc::new(Recorder::new());
+        let installed = metrics::set_global_recorder(Arc::clone(&recorder));
+        assert!(installed.is_ok(), "another metrics recorder is installed");
+        recorder
+    })
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use crate::{admin::Readiness, telemetry};
+use crate::{admin::Readiness};
 
 /// The interval between readiness checks and metrics upkeep.
 const KEEPER_INTERVAL: Duration = Duration::from_millis(500);
@@ -53,9 +53,6 @@ impl Keeper {
                 let _ = tokio::time::timeout(KEEPER_INTERVAL, changes.changed()).await;
                 let warning = warning(&changes.borrow());
                 self.check(warning).await;
-                // Histograms retain every sample until upkeep moves it into a bucket, so run upkeep even if nothing
-                // scrapes.
-                telemetry::metrics().run_upkeep();
             }
         };
         tokio::select! {

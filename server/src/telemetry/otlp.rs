@@ -157,10 +157,9 @@ impl Source {
         let began = now_nanos();
         loop {
             tokio::time::sleep(every).await;
-            let text = scraper.text().await;
             let exemplars = std::mem::take(&mut *self.exemplars());
-            let convert = move || metrics::from_text(&text, (began, now_nanos()), &exemplars);
-            let metrics = tokio::task::spawn_blocking(convert).await.unwrap_or_default();
+            let encode = move |snapshot| metrics::encode(&snapshot, (began, now_nanos()), &exemplars);
+            let metrics = scraper.collect(encode).await;
             let scope_metrics = vec![ScopeMetrics {
                 scope: Some(self.scope.clone()),
                 metrics,
