@@ -1,4 +1,4 @@
-//! The way of a command to the leader, wherever that is.
+//! Proposes commands to the Raft leader, which may be this node or a peer.
 
 use std::time::Duration;
 
@@ -21,13 +21,14 @@ use crate::{
     view::Publisher,
 };
 
-/// How long a command may take, elections included: the longest election twice, and room for a slow disk.
+/// The timeout for a proposal, including elections. It allows for twice the longest election timeout and for a slow
+/// disk.
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a quorum may take to confirm the leader. Longer than it takes one that still leads.
+/// The timeout for a quorum to confirm the leader. A node that is still the leader needs less time.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
-/// Pause before asking again who leads.
+/// The pause before a proposal is retried with the current leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Largest command. An entry must fit a message between nodes with its frame.
+/// The maximum size of an encoded command. A log entry and its framing must fit in one peer message.
 const COMMAND_BYTES_MAX: usize = PEER_MESSAGE_BYTES_MAX - 64 * 1024;
 
 /// Proposes commands. Cheap to clone.
@@ -37,15 +38,15 @@ pub(crate) struct Proposer {
     pub(crate) replicated: Replicated,
     pub(crate) publisher: Publisher,
     pub(crate) peers: Peers,
-    /// What commands give as the time.
+    /// The source of the timestamps in commands.
     pub(crate) clock: ClusterClock,
 }
 
-/// Why this attempt did not do it.
+/// The reason that one attempt to propose a command failed.
 enum Miss {
-    /// Somebody else leads, or nobody.
+    /// The target node is not the leader, or there is no leader. The proposal can be retried.
     NotLeader,
-    /// It never will.
+    /// A permanent error. A retry would fail too.
     Refused(CallError),
 }
 
@@ -56,7 +57,7 @@ impl std::fmt::Debug for Proposer {
 }
 
 impl Proposer {
-    /// How many entries the slowest voter lacks; 0 unless this node leads.
+    /// Returns the number of log entries that the slowest voter lacks, or 0 if this node is not the leader.
     pub(crate) fn replication_lag(&self) -> u64 {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -68,24 +69,24 @@ impl Proposer {
         last.saturating_sub(has.min().unwrap_or(last))
     }
 
-    /// The cluster's time.
+    /// Returns the current cluster time.
     ///
     /// # Errors
-    /// `StoreUnavailable` on a node that has just started and was not told it yet.
+    /// `StoreUnavailable` if the node has just started and has not received the cluster time yet.
     pub(crate) fn now(&self) -> Result<Millis, CallError> {
         let micros = self.clock.micros_at(Tick::now());
         micros.map(|micros| Millis(micros / 1_000)).ok_or_else(|| {
-            let text = "this node was not told the time yet; nothing was done. Try again, or ask another node";
+            let text = "this node has not received the cluster time yet; nothing was done. Try again, or use another node";
             CallError::new(ErrorKind::StoreUnavailable, text)
         })
     }
 
-    /// The latest that it can be now.
+    /// Returns an upper bound on the current cluster time.
     pub(crate) fn latest(&self) -> Millis {
         self.clock.latest_at(Tick::now())
     }
 
-    /// Who leads, as far as this node knows, and where the membership says that it is.
+    /// Returns the id of the last known leader and its address in the Raft membership.
     pub(crate) fn leader(&self) -> Option<(u64, String)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -94,7 +95,7 @@ impl Proposer {
         Some((leader, node.map(|node| node.addr.clone()).unwrap_or_default()))
     }
 
-    /// Up to which index a node acknowledged the log, if this node leads; 0 otherwise.
+    /// Returns the last log index that `node` acknowledged, or 0 if this node is not the leader.
     pub(crate) fn acknowledged_by(&self, node: u64) -> u64 {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -102,36 +103,38 @@ impl Proposer {
         matched.map_or(0, |log_id| log_id.index)
     }
 
-    /// The last index of this node's log.
+    /// Returns the last index of this node's log.
     pub(crate) fn last_log_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().last_log_index.unwrap_or_default()
     }
 
-    /// The term that this node is in.
+    /// Returns this node's current Raft term.
     pub(crate) fn term(&self) -> u64 {
         self.raft.metrics().borrow_watched().current_term
     }
 
-    /// Confirms that this node leads, by a quorum that answered after the call. Returns up to where everything is
-    /// committed and applied here that any earlier leader could have confirmed.
+    /// Confirms with a quorum that this node is still the leader. Only responses that arrive after this call count.
+    /// Returns a log index that is committed and applied on this node, and that covers every entry an earlier leader
+    /// could have confirmed.
     #[boxed]
     pub(crate) async fn read_index(&self) -> Option<u64> {
         let asked = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
         match tokio::time::timeout(ROUND_TIMEOUT, asked).await {
             Ok(Ok(read)) => Some(read.log_id().index),
             Ok(Err(error)) => {
-                tracing::debug!(%error, "this node does not lead, or no majority follows it");
+                tracing::debug!(%error, "failed to confirm leadership with a quorum");
                 None
             }
             Err(_) => None,
         }
     }
 
-    /// Has the command applied and waits until this node's view contains it. Returns the version that does.
+    /// Commits the command and waits until this node's cluster view includes it. Returns the view version that includes
+    /// the command.
     ///
     /// # Errors
-    /// The machine's refusal, or [`ErrorKind::StoreUnavailable`] if there is no leader in time. Every command may be
-    /// proposed again.
+    /// The state machine's error if it rejects the command, or [`ErrorKind::StoreUnavailable`] if no leader is
+    /// available before the timeout. Every command is safe to propose again.
     #[boxed]
     pub(crate) async fn propose(&self, command: &Command) -> Result<u64, CallError> {
         let applied = async {
@@ -144,10 +147,10 @@ impl Proposer {
         self.in_time(command, applied).await
     }
 
-    /// Has changes of schedules applied and waits until this node's schedules contain them. Returns what came of each.
+    /// Commits schedule changes and waits until this node's schedules include them. Returns the result of each change.
     ///
     /// # Errors
-    /// As [`propose`](Self::propose). Batches are known by their ids and may be proposed again.
+    /// The same as [`propose`](Self::propose). Batches are deduplicated by id, so they are safe to propose again.
     #[boxed]
     pub(crate) async fn propose_changes(
         &self,
@@ -171,8 +174,8 @@ impl Proposer {
         let attempt = tokio::time::timeout(PROPOSAL_TIMEOUT, applied);
         attempt.await.unwrap_or_else(|_| {
             let text = format!(
-                "the control plane has no leader that a majority of nodes follows; {} was given up after {} s and may \
-                 be tried again",
+                "the control plane has no leader that a majority of nodes follows; {} timed out after {} s \
+                     and can be retried",
                 command.name(),
                 PROPOSAL_TIMEOUT.as_secs()
             );
@@ -184,7 +187,7 @@ impl Proposer {
         let proposal = Proposal::new(command);
         if proposal.as_bytes().len() > COMMAND_BYTES_MAX {
             let text = format!(
-                "this change takes {} bytes, and {COMMAND_BYTES_MAX} is the limit; register fewer types at a time",
+                "this change takes {} bytes, but the limit is {COMMAND_BYTES_MAX}; register fewer types at a time",
                 proposal.as_bytes().len()
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
@@ -193,7 +196,7 @@ impl Proposer {
             match self.attempt(command, &proposal).await {
                 Ok(reply) => break reply,
                 Err(Miss::Refused(error)) => return Err(error),
-                // Right after an election a leader sends proposers away until a majority answered it.
+                // A newly elected leader rejects proposals until a majority has responded to it.
                 Err(Miss::NotLeader) => tokio::time::sleep(RETRY_PAUSE).await,
             }
         };
@@ -212,17 +215,18 @@ impl Proposer {
             Ok(reply) => Ok(reply),
             Err(error) if error.retry() == Retry::Never => Err(Miss::Refused(error)),
             Err(error) => {
-                tracing::debug!(%error, leader, "the leader did not take a command");
+                tracing::debug!(%error, leader, "failed to forward a command to the leader");
                 Err(Miss::NotLeader)
             }
         }
     }
 
-    /// Proposes in the name of one leadership of this node, and waits until it is applied here. What a leader decided by
-    /// what it had heard is void once another one leads, even if this node leads again later.
+    /// Proposes a command that is valid only during the given `leadership` of this node, and waits until it is applied
+    /// locally. A leader bases its decisions on reports that it received as leader. They become invalid once another
+    /// node leads, even if this node is elected again later.
     ///
     /// # Errors
-    /// The machine's refusal; [`ErrorKind::NotOwner`] if that leadership has ended.
+    /// The state machine's error if it rejects the command, or [`ErrorKind::NotOwner`] if that leadership has ended.
     pub(crate) async fn propose_as(
         &self,
         leadership: LeaderId,
@@ -239,15 +243,15 @@ impl Proposer {
         }
     }
 
-    /// This node's leadership, if it leads.
+    /// Returns the id of this node's current leadership, or `None` if it is not the leader.
     pub(crate) fn leadership(&self) -> Option<LeaderId> {
         self.raft.as_leader().ok().map(|leader| leader.to_committed_leader_id())
     }
 
-    /// What a follower sent us as the leader.
+    /// Applies a proposal that a follower forwarded to this node as the leader.
     pub(crate) async fn apply_for_peer(&self, proposal: Proposal) -> Result<Reply, CallError> {
         let command = proposal.command().map_err(|error| {
-            CallError::new(ErrorKind::InvalidArgument, format!("the command: {error}"))
+            CallError::new(ErrorKind::InvalidArgument, format!("failed to decode the command: {error}"))
         })?;
         self.apply_here(&command, proposal).await.map_err(|miss| match miss {
             Miss::Refused(error) => error,
@@ -257,18 +261,18 @@ impl Proposer {
         })
     }
 
-    /// Refuses what not every node understands, as far as this node knows.
+    /// Checks that every member supports the command, according to this node's copy of the membership.
     ///
     /// # Errors
-    /// [`ErrorKind::StoreUnavailable`]; it may be tried again.
+    /// [`ErrorKind::StoreUnavailable`] if a member is too old. The command can be retried later.
     pub(crate) fn check_admitted(&self, command: &Command) -> Result<(), CallError> {
         self.check_version(command.name(), command.needs_version())
     }
 
-    /// [`check_admitted`](Self::check_admitted), for what needs a command version.
+    /// Checks that every member supports command version `version`. `what` names the operation in the error.
     ///
     /// # Errors
-    /// As there.
+    /// The same as [`check_admitted`](Self::check_admitted).
     pub(crate) fn check_version(&self, what: &str, version: u32) -> Result<(), CallError> {
         let state = self.replicated.read();
         if state.machine.admits_version(version) {
@@ -278,8 +282,9 @@ impl Proposer {
         let older = members.filter(|(_, member)| *member.commands().end() < version);
         let older: Vec<String> = older.map(|(id, _)| id.to_string()).collect();
         let text = format!(
-            "the cluster's nodes agree on commands of version {}, and {what} needs version {version}: a node of an older \
-             version of callboard is a member ({}). Nothing was done; try again when every node runs the newer version",
+            "the cluster uses commands of version {}, but {what} needs version {version}: a node that runs \
+                 an older version of callboard is a member ({}). Nothing was done; try again when every node runs \
+                 the newer version",
             state.machine.cluster_version(),
             older.join(", "),
         );
@@ -291,16 +296,17 @@ impl Proposer {
             self.check_admitted(command).map_err(Miss::Refused)?;
             let state = self.replicated.read();
             if matches!(command, Command::ChangeSchedules(batch) if batch.changes.is_empty()) {
-                // Its sender waits until it has what is known here. Replies without results do not say that version.
+                // The sender of an empty batch waits until it has caught up with the leader's schedules. The reply
+                // needs a result, because replies without results omit the schedules version.
                 return Ok(Reply {
                     results: vec![Ok(None)],
                     schedules_version: state.schedules_version,
                     ..Reply::new(state.version, Ok(()))
                 });
             }
-            // What would change nothing is answered from here: hosts register again after every reconnect, and a host
-            // that is refused comes back, and neither may make the log grow.
-            // The others nearly always change something, and trying them out copies a pointer per type.
+            // Reply to a no-op command without writing it to the log. Hosts register again after every reconnect, and
+            // rejected hosts retry; neither may grow the log. Other commands skip this dry run, because they almost
+            // always change something and a dry run copies one pointer per actor type.
             if may_be_repeated(command) && !state.machine.cluster_id().is_empty() {
                 let tried = state.try_out(command.clone());
                 if !tried.changed {
@@ -311,7 +317,7 @@ impl Proposer {
         match self.raft.client_write(proposal).await {
             Ok(written) => Ok(written.data),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(Miss::NotLeader),
-            // Every command may be applied twice, so that a lost answer is only another attempt.
+            // Every command is idempotent, so it is safe to retry when the result is lost.
             Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
                 Err(Miss::NotLeader)
             }
@@ -323,7 +329,7 @@ impl Proposer {
     }
 }
 
-/// True for what callers, hosts and joining nodes ask for again and again.
+/// Returns true for commands that callers, hosts and joining nodes send repeatedly.
 fn may_be_repeated(command: &Command) -> bool {
     matches!(
         command,
@@ -340,10 +346,10 @@ fn may_be_repeated(command: &Command) -> bool {
     )
 }
 
-/// The node is about to exit.
+/// Returns the error for a control plane that has stopped because the node is shutting down.
 pub(crate) fn stopped() -> CallError {
     CallError::new(
         ErrorKind::ShuttingDown,
-        "the control plane of this node stopped; try again at another node, or when it is back",
+        "the control plane of this node stopped; try another node, or retry after this node restarts",
     )
 }

@@ -1,4 +1,5 @@
-//! The shell around the machine: openraft with a durable log, snapshots and a network. Nothing outside knows openraft.
+//! Replicates the state machine with openraft: provides the durable log, snapshots and the network. No other crate
+//! depends on openraft.
 
 pub(crate) mod cadence;
 pub(crate) mod codec;
@@ -15,14 +16,16 @@ use openraft::{Config, SnapshotPolicy};
 
 use crate::{Error, Options};
 
-/// Entries kept behind a snapshot, so that a peer that lags a little needs no snapshot.
+/// The number of log entries retained after a snapshot, so that a slightly lagging peer can catch up without the
+/// snapshot.
 const ENTRIES_KEPT: u64 = 200;
-/// Requests and events that wait inside openraft. A command may be megabytes, so openraft's own 65,536 is no bound.
+/// The capacity of openraft's request and event queues. A command can be megabytes in size, so openraft's default of
+/// 65,536 would not limit memory use.
 const CHANNEL_SIZE: u64 = 4_096;
-/// How long a whole snapshot may take to reach a peer, in milliseconds.
+/// The timeout for sending a whole snapshot to a peer, in milliseconds.
 const SNAPSHOT_TIMEOUT_MS: u64 = 60_000;
 
-/// openraft's settings for ours.
+/// Builds openraft's configuration from the control plane's options.
 pub(crate) fn config(options: &Options) -> Result<Arc<Config>, Error> {
     let millis = |duration: std::time::Duration| {
         u64::try_from(duration.as_millis()).expect("settings are far below 2^64 ms")
@@ -30,22 +33,23 @@ pub(crate) fn config(options: &Options) -> Result<Arc<Config>, Error> {
     let config = Config {
         cluster_name: "control".into(),
         heartbeat_interval: millis(options.heartbeat),
-        // A follower first waits until it may no longer count on the leader, which takes openraft's longest timeout, and
-        // then for a random time between its two. Halved, both together are within ours.
+        // A follower first waits for the leader's lease to expire, which takes openraft's maximum election timeout. It
+        // then waits for a random time between the minimum and the maximum. Halving both keeps the total within the
+        // configured range.
         election_timeout_min: millis(options.election.0) / 2,
         election_timeout_max: millis(options.election.1) / 2,
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
-        // See `cadence`.
+        // The `cadence` module triggers snapshots instead.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: ENTRIES_KEPT,
-        // A node may be an old copy of itself: it neither leads nor stands for election before it was checked (see
-        // `service`).
+        // The node's data directory may be a stale copy. The node must not lead or start an election until that has
+        // been checked (see `service`).
         enable_elect: false,
         enable_leader_restore: Some(false),
-        // A node that comes back from a partition must not unseat a leader that works.
+        // A node that rejoins after a partition must not displace a healthy leader.
         enable_pre_vote: Some(true),
-        // A follower that lost what it acknowledged is refused when it starts (see `life`). One that slips through must
-        // not take the leader down with it.
+        // A follower that lost acknowledged entries is rejected when it starts. If that check misses one, the follower
+        // must not crash the leader.
         allow_log_reversion: Some(true),
         api_channel_size: Some(CHANNEL_SIZE),
         notification_channel_size: Some(CHANNEL_SIZE),

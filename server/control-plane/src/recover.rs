@@ -1,8 +1,8 @@
-//! A control plane that is rebuilt: from a backup of what the cluster had agreed on, or from nothing but the epochs that
-//! the state store has.
+//! Rebuilds a lost control plane, either from a backup of the cluster metadata or only from the epochs in the state
+//! store.
 //!
-//! The cluster keeps its name, because the store has it. Its consensus group gets another one, so that nodes of the
-//! control plane that was lost are refused by the new one wherever they turn up. They come back with empty folders.
+//! The cluster keeps its id, because the state store records it. The Raft group gets a new id, so the new group rejects
+//! any node of the lost control plane that reappears. Those nodes must rejoin with empty data directories.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -25,57 +25,57 @@ use crate::{
     },
 };
 
-/// The format of a [`Backup`].
+/// The format number of a [`Backup`].
 const BACKUP_FORMAT: u8 = 1;
-/// The first bytes of a backup, so that another file is not taken for one.
+/// The first field of a backup, which distinguishes it from other files.
 const MAGIC: &str = "callboard control plane backup";
 
-/// What the encryption of a backup is bound to.
+/// The encryption context that a backup is bound to.
 pub const PLACE: &str = "backup";
 
-/// What a backup holds. Sealed: it ends with a checksum.
+/// The contents of a backup. The encoded form ends with a checksum.
 #[derive(Serialize, Deserialize)]
 struct Backup {
     magic: String,
     cluster_id: String,
-    /// By the clock of the node that made it, in Unix milliseconds.
+    /// The creation time in Unix milliseconds, by the clock of the node that created the backup.
     taken_at: i64,
-    /// A sealed snapshot of the state.
+    /// The encoded snapshot of the state, with its checksum.
     state: Vec<u8>,
 }
 
-/// What a backup says about itself.
+/// A summary of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupInfo {
-    /// The cluster that it was made of.
+    /// The id of the cluster that was backed up.
     pub cluster_id: String,
-    /// When it was made, by the clock of the node that made it.
+    /// The creation time, by the clock of the node that created the backup.
     pub taken_at: Millis,
-    /// The version of the view that it holds.
+    /// The version of the cluster view in the backup.
     pub view_version: u64,
-    /// How many actor types it knows.
+    /// The number of actor types in the backup.
     pub types: usize,
 }
 
-/// What the cluster had agreed on at one moment.
+/// A copy of the cluster metadata at one point in time.
 #[derive(Debug)]
 pub struct Agreed(pub(crate) State);
 
 impl Agreed {
-    /// True if no schedule was changed or has fired since an earlier moment.
+    /// Returns true if no schedule has changed or fired since the `earlier` copy was taken.
     #[must_use]
     pub fn has_schedules_of(&self, earlier: &Self) -> bool {
         self.0.schedules_version == earlier.0.schedules_version
     }
 
-    /// Makes it fit a snapshot of the store from any time since an earlier moment: schedules that were made meanwhile
-    /// stay, and what has fired meanwhile is due again.
+    /// Makes this copy consistent with a snapshot of the state store taken at any time since `earlier`. Schedules
+    /// created since then are kept, and occurrences that fired since then become due again.
     pub fn rewind_schedules(&mut self, earlier: &Self) {
         self.0.machine.rewind_schedules(&earlier.0.machine);
     }
 }
 
-/// Writes down a state.
+/// Encodes a state as a backup.
 pub(crate) fn backup(state: &State) -> Vec<u8> {
     let backup = Backup {
         magic: MAGIC.into(),
@@ -86,10 +86,10 @@ pub(crate) fn backup(state: &State) -> Vec<u8> {
     codec::seal_format(BACKUP_FORMAT, &backup)
 }
 
-/// Reads what a backup says about itself, and checks that it is whole.
+/// Verifies a backup and returns its summary.
 ///
 /// # Errors
-/// [`Error::Backup`] if it is damaged, of a newer version, or no backup.
+/// [`Error::Backup`] if the data is damaged, was written by a newer version, or is not a backup.
 pub fn inspect(bytes: &[u8]) -> Result<BackupInfo, Error> {
     let (backup, machine, version) = read(bytes)?;
     Ok(BackupInfo {
@@ -108,39 +108,40 @@ fn read(bytes: &[u8]) -> Result<(Backup, Machine, u64), Error> {
     }
     let backup: Backup = codec::decode_body(body).map_err(unusable)?;
     if backup.magic != MAGIC {
-        return Err(Error::Backup("it is something else".into()));
+        return Err(Error::Backup("the file is not a control plane backup".into()));
     }
     let (machine, version) = from_sealed(&backup.state).map_err(unusable)?;
     Ok((backup, machine, version))
 }
 
-/// Makes the files of the first node of a recovered control plane. Returns its name.
+/// Creates the files for the first node of a recovered control plane. Returns the node's identity.
 pub(crate) fn prepare(
     options: &Options,
     folder_id: &str,
     snapshots: &SnapshotStore,
 ) -> Result<Identity, Error> {
     let FirstStart::Recover { cluster_id, backup, epochs } = &options.first_start else {
-        return Err(Error::Options("nothing is to be recovered".into()));
+        return Err(Error::Options("recovery was not requested".into()));
     };
     let Some(backup) = backup else {
         if cluster_id.is_empty() {
             return Err(Error::Options(
-                "without a backup, name the cluster: the state store has its id".into(),
+                "recovery without a backup needs the cluster id, which is recorded in the state store".into(),
             ));
         }
-        // Types come back when hosts register them, and epochs rise when the store refuses the first claims.
+        // Actor types return when hosts register them again. Epochs are raised when the state store rejects the first
+        // claims.
         return Ok(Identity::recovered(cluster_id.clone(), 1, true));
     };
     let (backup, machine, version) = read(backup)?;
     if !cluster_id.is_empty() && backup.cluster_id != *cluster_id {
         return Err(Error::Backup(format!(
-            "it was made of cluster {}, and the state store belongs to cluster {cluster_id}",
+            "the backup was made of cluster {}, but the state store belongs to cluster {cluster_id}",
             backup.cluster_id
         )));
     }
     let (machine, node) = rebuild(machine, options, folder_id, epochs)?;
-    // As if this node had agreed on all of it alone, in a term before every election of the new group.
+    // Pretend that this node committed the whole state alone, in a term before any election of the new group.
     let log_id = LogId::new(LeaderId { term: 0, node_id: node.0 }, version + 1);
     let nodes = BTreeMap::from([(node.0, BasicNode::new(&options.peer_address))]);
     let members = openraft::Membership::new(vec![[node.0].into()], nodes)
@@ -154,7 +155,7 @@ pub(crate) fn prepare(
     Ok(Identity::recovered(backup.cluster_id, node.0, false))
 }
 
-/// Takes the nodes of the lost control plane out, lets this one in, and lifts every epoch above what is stored.
+/// Removes the nodes of the lost control plane, adds this node, and raises every epoch above the stored epoch.
 fn rebuild(
     mut machine: Machine,
     options: &Options,
@@ -177,13 +178,13 @@ fn rebuild(
     let raised = epochs.iter().filter_map(|(shard, above)| {
         let mut types = machine.types();
         let found = types.find(|it| it.system == shard.system && it.name == shard.actor_type)?;
-        // Not the stored one itself: a shard that is at it would stay there.
+        // Pass the epoch after the stored one. Otherwise a shard that is at the stored epoch would not be raised.
         Some(Raised { type_id: found.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));
     for command in commands {
         machine.apply(command).outcome.map_err(|error| Error::Backup(error.message))?;
     }
-    let node = machine.node_of_folder(folder_id).expect("it was just let in");
+    let node = machine.node_of_folder(folder_id).expect("the node was just added");
     Ok((machine, node))
 }

@@ -1,9 +1,11 @@
-//! This node's signs of life, and the lease that it gets for them.
+//! Renews this node's lease. The renewals also serve as the node's heartbeat.
 //!
-//! A renewal goes out a few times a second, whether or not the one before was answered, to whoever leads; on the
-//! leader itself it takes the same way without the network. The lease reaches from when a confirmed renewal was *sent*,
-//! and only once everything that the confirmation names is applied here and stands in the view: a node that missed that
-//! its shards went to others must not answer for them.
+//! The node sends a renewal to the leader a few times a second, whether or not the previous one got a response. On the
+//! leader itself, a renewal takes the same path without the network.
+//!
+//! The lease is measured from the time at which a confirmed renewal was *sent*. It takes effect only once the log index
+//! in the confirmation has been applied locally and published in the cluster view. Otherwise a node could keep serving
+//! shards without having seen that they were reassigned.
 
 use std::{convert::Infallible, future::Future};
 
@@ -25,14 +27,14 @@ use crate::{
     schedules::time_zones,
 };
 
-/// Renewals under way at a time. At up to four a second, more than a lease's worth of them.
+/// The maximum number of renewals in flight. At up to four per second, they span more than one lease period.
 const IN_FLIGHT_MAX: usize = 16;
-/// Difference of this machine's clock from the cluster's time that the log speaks of, in milliseconds.
+/// The offset between the system clock and the cluster time above which a warning is logged, in milliseconds.
 const CLOCK_WRONG_MS: i64 = 1_000;
-/// Pause between attempts of a node that is its own quorum and just started.
+/// The pause between renewal attempts while a node that is its own quorum starts up.
 const FIRST_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
 
-/// Renews the lease of one life of this node.
+/// Renews the lease of one incarnation of this node.
 pub(crate) struct Renewals {
     node: NodeId,
     life: u64,
@@ -47,7 +49,7 @@ pub(crate) struct Renewals {
     clock_is_wrong: bool,
 }
 
-/// What came of one renewal.
+/// The result of one renewal.
 struct Answered {
     number: u64,
     sent_at: Tick,
@@ -81,7 +83,8 @@ impl Renewals {
         }
     }
 
-    /// Renews until the lease holds. For a node that is its own quorum: it is ready then.
+    /// Renews until the lease is valid. A node that is its own quorum calls this at startup and is ready when it
+    /// returns.
     pub(crate) async fn first(&mut self) -> Result<(), Fatal> {
         loop {
             let answered = self.send().await;
@@ -93,7 +96,7 @@ impl Renewals {
         }
     }
 
-    /// Runs until the life ends.
+    /// Renews the lease periodically until this incarnation ends.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let mut ticks = tokio::time::interval(self.options.renewal);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -104,7 +107,7 @@ impl Renewals {
             tokio::select! {
                 _ = ticks.tick() => {
                     if in_flight.len() >= IN_FLIGHT_MAX {
-                        // They wait for a leader that is gone.
+                        // These renewals are waiting for a leader that no longer responds.
                         in_flight.clear();
                         self.trips.failed();
                     }
@@ -112,7 +115,7 @@ impl Renewals {
                 }
                 Some(answered) = in_flight.next(), if !in_flight.is_empty() => {
                     match self.take(&answered) {
-                        // Tell the leader at once what it could not know of the one before.
+                        // Renew again at once, to report the round-trip time that was just measured to the leader.
                         Ok(true) => ticks.reset_immediately(),
                         Ok(false) => {}
                         Err(fatal) => {
@@ -127,7 +130,7 @@ impl Renewals {
                     }
                     self.applied();
                     let now = metrics.borrow_watched().current_leader;
-                    // A new leader waits for everybody: show up at once.
+                    // A new leader waits for a renewal from every node, so send one at once.
                     if now != std::mem::replace(&mut leader, now) && now.is_some() {
                         ticks.reset_immediately();
                     }
@@ -136,10 +139,10 @@ impl Renewals {
         }
     }
 
-    /// The node must not go on.
+    /// Revokes the lease and reports a fatal error, which shuts the node down.
     fn end(&self, fatal: Fatal) {
         self.lease.revoke();
-        tracing::error!(%fatal, "this life of the node is over");
+        tracing::error!(%fatal, "lease revoked after a fatal error; shutting down");
         self.fatal.send_if_modified(|told| {
             let first = told.is_none();
             told.get_or_insert(fatal);
@@ -147,7 +150,7 @@ impl Renewals {
         });
     }
 
-    /// Sends one renewal to whoever leads.
+    /// Sends one renewal to the current leader.
     fn send(&mut self) -> impl Future<Output = Answered> + Send + use<> {
         let sent_at = Tick::now();
         let number = self.holder.sent(sent_at);
@@ -171,7 +174,7 @@ impl Renewals {
                     let request = RenewLeaseRequest { envelope, ..request };
                     let asked = proposer.peers.renew(leader, &address, request, patience).await;
                     let asked =
-                        asked.inspect_err(|error| tracing::debug!(%error, leader, "no answer"));
+                        asked.inspect_err(|error| tracing::debug!(%error, leader, "lease renewal request failed"));
                     asked.ok()
                 }
             };
@@ -179,20 +182,20 @@ impl Renewals {
         }
     }
 
-    /// Takes an answer into account. True if it is the first that says how far the leader is.
+    /// Processes the result of a renewal. Returns true if it gave the first round-trip measurement to this leader.
     fn take(&mut self, answered: &Answered) -> Result<bool, Fatal> {
         let answer = answered.answer.unwrap_or_default();
         if answer.removed {
             return Err(Fatal(format!(
-                "node {} was removed from the cluster; its number is never used again. To come back as a new node, empty \
-                 its data folder and join again",
+                "node {} was removed from the cluster, and its id is never reused. To join again as a new \
+                     node, empty its data directory first",
                 self.node
             )));
         }
         if answer.superseded {
             return Err(Fatal(format!(
-                "another process was started as node {}, so that this one must not go on: its data folder was copied, or \
-                 two processes were given the same one. Give each node a folder of its own",
+                "another process was started as node {}, so this process must stop: the data directory was \
+                     copied, or two processes were given the same one. Give each node its own data directory",
                 self.node
             )));
         }
@@ -206,7 +209,7 @@ impl Renewals {
         } else {
             self.trips.failed();
         }
-        // The node's own clock may be wrong: it waits to be told the time before it serves.
+        // The system clock may be wrong, so the node does not serve until it has received the cluster time.
         if answer.confirmed && self.lease.clock().is_set() {
             let grant = self.holder.confirmed(answered.number, answer.applied_at_least);
             self.grant(grant);
@@ -221,7 +224,8 @@ impl Renewals {
         let clock = self.lease.clock();
         let time = Reading { time_us: answer.time_us, error_us: answer.time_error_us.max(0) };
         let told = self.follower.told(time, sent, arrived);
-        // Leaders of older versions do not say it: until one does, the node goes by its own clock, as they do.
+        // Leaders of older versions do not send the time. Until a leader does, this node uses its system clock, as
+        // those versions do.
         let own =
             || Reading { time_us: wall_micros().saturating_sub(arrived.micros()), error_us: 0 };
         if let Some(ahead) = told.or_else(|| (answer.time_us == 0).then(own)) {
@@ -237,17 +241,18 @@ impl Renewals {
             if wrong {
                 tracing::warn!(
                     ahead_ms = ahead,
-                    "this machine's clock is not what most nodes' clocks show; Callboard goes by those"
+                    "this machine's clock differs from the clocks of most nodes; using the cluster time instead"
                 );
             } else {
-                tracing::info!("this machine's clock is right again");
+                tracing::info!("this machine's clock matches the cluster time again");
             }
         }
     }
 
-    /// Tells the holder how far this node's state is, and what it says of the node.
+    /// Passes the applied log index and this node's membership status to the lease holder.
     fn applied(&mut self) {
-        // The index of the metrics and not of the state: it moves once the view was published.
+        // Read the index from the Raft metrics, not from the state. The metrics advance only after the view is
+        // published.
         let index = {
             let metrics = self.proposer.raft.metrics();
             let applied = metrics.borrow_watched().last_applied;
@@ -268,14 +273,15 @@ impl Renewals {
     fn grant(&self, grant: Grant) {
         match grant {
             Grant::Unchanged => {}
-            // The view is as new as what the grant asks for: it is published before the index moves.
+            // The current view is recent enough for this grant, because the view is published before the applied index
+            // advances.
             Grant::Extend(end) => {
                 let version = self.proposer.publisher.current().version;
                 self.lease.grant(end, Tick::now(), version);
             }
             Grant::Revoke => {
                 tracing::warn!(
-                    "the cluster took this node to be gone; its shards are elsewhere now"
+                    "the cluster marked this node as down and reassigned its shards; revoking the lease"
                 );
                 self.lease.revoke();
             }

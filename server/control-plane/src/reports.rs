@@ -1,7 +1,8 @@
-//! What the data plane reports of its shards: those that it let go, and those whose epoch the store knows better.
+//! Proposes the data plane's shard reports: shards that it released, and shards whose epoch in the state store is
+//! higher than in the cluster view.
 //!
-//! The data plane says it once and never waits. A report stays until the view shows that it was heard: it is said again
-//! after every failure, and what is said twice does nothing.
+//! The data plane submits each report once and never waits. A report stays pending until the cluster view reflects it.
+//! It is proposed again after every failure, which is safe because the commands are idempotent.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -17,12 +18,12 @@ use crate::{
     propose::Proposer,
 };
 
-/// Pause after a proposal that found no leader.
+/// The pause after a failed proposal.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
-/// Shards in one command.
+/// The maximum number of shards in one command.
 const BATCH: usize = 4_096;
 
-/// What was reported and is not agreed on yet. At most one entry per shard and kind. Cheap to clone.
+/// The reports that are not committed yet, with at most one entry per shard and kind of report. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reports(Arc<Shared>);
 
@@ -34,20 +35,20 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// With the epochs at which the node owned them.
+    /// The released shards, with the epochs at which this node owned them.
     released: BTreeMap<ShardId, Epoch>,
-    /// With the epochs that the store has.
+    /// The shards whose epoch is too low, with the epochs found in the state store.
     too_low: BTreeMap<ShardId, Epoch>,
 }
 
 impl Reports {
-    /// The node let shards go.
+    /// Reports that this node released the shards.
     pub(crate) fn released(&self, shards: Vec<(ShardId, Epoch)>) {
         self.0.waiting.lock().released.extend(shards);
         self.0.changed.notify_one();
     }
 
-    /// The store knows higher epochs.
+    /// Reports that the state store has higher epochs for the shards.
     pub(crate) fn too_low(&self, shards: Vec<(ShardId, Epoch)>) {
         let mut waiting = self.0.waiting.lock();
         for (shard, stored) in shards {
@@ -58,7 +59,7 @@ impl Reports {
         self.0.changed.notify_one();
     }
 
-    /// Runs until it is dropped.
+    /// Proposes pending reports until the future is dropped.
     pub(crate) async fn run(self, node: NodeId, proposer: Proposer) -> Result<(), Infallible> {
         loop {
             let commands = self.0.waiting.lock().commands(node, &proposer.publisher.current());
@@ -68,7 +69,7 @@ impl Reports {
             }
             for command in commands {
                 if let Err(error) = proposer.propose(&command).await {
-                    tracing::warn!(%error, command = command.name(), "not agreed on yet");
+                    tracing::warn!(%error, command = command.name(), "failed to commit a shard report; retrying");
                     tokio::time::sleep(ERROR_PAUSE).await;
                 }
             }
@@ -77,12 +78,12 @@ impl Reports {
 }
 
 impl Waiting {
-    /// Forgets what the view shows to be settled, and says the rest.
+    /// Drops the reports that the view already reflects, and returns commands for the rest.
     fn commands(&mut self, node: NodeId, view: &ClusterView) -> Vec<Command> {
         self.released.retain(|shard, epoch| {
             find(view, shard).is_some_and(|(_, owner)| owner.node == node && owner.epoch == *epoch)
         });
-        // What somebody else owns by now was stored by that owner, as a rule.
+        // If another node owns the shard by now, that node normally wrote the stored epoch, so the report is obsolete.
         self.too_low.retain(|shard, stored| {
             find(view, shard).is_some_and(|(_, owner)| owner.node == node && owner.epoch <= *stored)
         });
@@ -99,7 +100,8 @@ impl Waiting {
             .iter()
             .filter_map(|(shard, stored)| {
                 let (type_id, owner) = find(view, shard)?;
-                // The same epoch in other hands must be passed as well; only what is below `above` rises.
+                // The command raises only epochs below `above`. If another owner stored this node's current epoch,
+                // `above` must exceed it.
                 let above = if owner.epoch == *stored { stored.next() } else { *stored };
                 Some(Raised { type_id, shard: shard.number, above })
             })
@@ -114,7 +116,7 @@ impl Waiting {
     }
 }
 
-/// A shard's type and owner.
+/// Returns a shard's type id and owner.
 fn find(view: &ClusterView, shard: &ShardId) -> Option<(u32, ShardOwner)> {
     let found = view.type_of(&shard.system, &shard.actor_type)?;
     found.shards.get(shard.number as usize).map(|owner| (found.id, *owner))
@@ -159,9 +161,9 @@ mod tests {
         ];
         let say = |owners: &[(u64, u64)]| reports.0.waiting.lock().commands(node, &view(owners));
         assert_eq!(say(&[(1, 3), (1, 2)]), expected);
-        assert_eq!(say(&[(1, 3), (1, 2)]), expected, "again, if it got lost");
+        assert_eq!(say(&[(1, 3), (1, 2)]), expected, "repeated, in case the proposal was lost");
         assert_eq!(say(&[(2, 4), (1, 9)]), [], "both are done");
-        assert_eq!(say(&[(1, 3), (1, 2)]), [], "and forgotten");
+        assert_eq!(say(&[(1, 3), (1, 2)]), [], "completed reports are dropped");
     }
 
     #[test]
@@ -169,10 +171,10 @@ mod tests {
         let (reports, node) = (Reports::default(), NodeId(1));
         let say = |owners: &[(u64, u64)]| reports.0.waiting.lock().commands(node, &view(owners));
         reports.too_low(vec![(shard(1), Epoch(8))]);
-        assert_eq!(say(&[(1, 3), (2, 8)]), [], "its owner wrote it");
+        assert_eq!(say(&[(1, 3), (2, 8)]), [], "the new owner wrote that epoch");
         reports.too_low(vec![(shard(1), Epoch(8))]);
         let raised = Raised { type_id: 7, shard: 1, above: Epoch(9) };
         let expected = Command::RaiseEpochs(RaiseEpochs { shards: vec![raised] });
-        assert_eq!(say(&[(1, 3), (1, 8)]), [expected], "which raises what is below it");
+        assert_eq!(say(&[(1, 3), (1, 8)]), [expected], "only epochs below `above` are raised");
     }
 }

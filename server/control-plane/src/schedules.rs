@@ -1,7 +1,8 @@
-//! Schedules as the rest of the node sees them: made, changed and read over the local replica.
+//! The schedule API for the rest of the node: creates and changes schedules through Raft, and reads them from the local
+//! replica.
 //!
-//! The machine stores times and compares occurrence numbers; what the times are is computed here, by the wall clock of
-//! the node that proposes a change. Changes of many callers travel together: see `batch`.
+//! The state machine only stores due times and compares occurrence numbers. This module computes the times, using the
+//! clock of the node that proposes the change. Changes from concurrent callers are batched: see `batch`.
 
 mod batch;
 mod check;
@@ -45,11 +46,11 @@ pub use zones::version as time_zones;
 use late::Handed;
 use times::Times;
 
-/// Attempts to compute times of a schedule that changes at the same moment.
+/// The maximum number of attempts to compute a schedule's times while the schedule is being changed concurrently.
 const ATTEMPTS: usize = 5;
-/// Bytes of an error that a schedule keeps.
+/// The maximum length of the error message stored with a schedule, in bytes.
 const ERROR_BYTES_MAX: usize = 256;
-/// Largest page of a list.
+/// The maximum number of items in one page of a list.
 pub const PAGE_MAX: usize = 1_000;
 
 /// The schedules of the cluster. Cheap to clone.
@@ -59,16 +60,16 @@ pub struct Schedules {
     proposer: Proposer,
     batcher: Batcher,
     handed: Handed,
-    /// How many one system may have that has no lower quota.
+    /// The maximum number of schedules per system, unless the system has a lower quota.
     limit: u64,
 }
 
 /// A page of schedules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// By name.
+    /// The schedules, sorted by name.
     pub schedules: Vec<Arc<Schedule>>,
-    /// The name after which the next page begins; None on the last one.
+    /// The name after which the next page begins, or `None` on the last page.
     pub next: Option<Arc<str>>,
 }
 
@@ -77,14 +78,14 @@ impl Schedules {
         Self { node, proposer, batcher, handed: Handed::default(), limit }
     }
 
-    /// How many a system may have.
+    /// Returns the maximum number of schedules for a system.
     fn limit_of(&self, system: &str) -> u64 {
         let state = self.proposer.replicated.read();
         let quota = state.machine.quotas().get(system).and_then(|limits| limits.schedules);
         quota.map_or(self.limit, |quota| quota.min(self.limit))
     }
 
-    /// How many a system has.
+    /// Returns the number of schedules in a system.
     pub(crate) fn count(&self, system: &str) -> u64 {
         self.proposer.replicated.read().machine.schedules().count(system) as u64
     }
@@ -93,13 +94,16 @@ impl Schedules {
         &self.handed
     }
 
-    /// Makes a schedule, and its system if that is not there. The same again changes nothing, and the same request id again
-    /// does nothing: None says that an earlier attempt made the schedule, and that it has fired or was deleted since. An
-    /// empty request id is always new.
+    /// Creates a schedule, and its system if that does not exist. Creating an identical schedule again changes nothing,
+    /// and neither does repeating a request id. An empty request id is never treated as a repeat.
+    ///
+    /// Returns `None` if an earlier attempt created the schedule and it has since fired or been deleted.
     ///
     /// # Errors
-    /// `InvalidArgument` and others say what is wrong with the spec, `ScheduleConflict` that the name stands for another
-    /// schedule, `QuotaExceeded`, or `StoreUnavailable` if nobody could agree to it in time; it may be tried again.
+    /// - `InvalidArgument` or another validation error if the spec is invalid.
+    /// - `ScheduleConflict` if a different schedule has this name.
+    /// - `QuotaExceeded` if the system has too many schedules.
+    /// - `StoreUnavailable` if the change was not committed in time. It can be retried.
     pub async fn create(
         &self,
         system: &str,
@@ -115,11 +119,12 @@ impl Schedules {
         self.create_or_set(system, name, spec, paused, request_id, replace).await
     }
 
-    /// Makes a schedule, or gives the one that has the name this spec, so that whoever sets a reminder need not know what
-    /// was set before. A delay counts from now. The same request id again does nothing, as for [`create`](Self::create).
+    /// Creates a schedule, or replaces the spec of the schedule with this name. A caller can thus set a reminder
+    /// without knowing whether one exists. A delay is measured from now. Repeating a request id has no effect, as for
+    /// [`create`](Self::create).
     ///
     /// # Errors
-    /// As [`create`](Self::create), without `ScheduleConflict`.
+    /// The same as [`create`](Self::create), except for `ScheduleConflict`.
     pub async fn set(
         &self,
         system: &str,
@@ -133,7 +138,7 @@ impl Schedules {
         let spec = self.understood(spec)?;
         if !self.knows(SETTING_VERSION) && self.get(system, name).is_some() {
             match self.update(system, name, spec.clone(), 0).await {
-                // It went meanwhile.
+                // The schedule was removed in the meantime, so create it.
                 Err(error) if error.kind == ErrorKind::UnknownSchedule => {}
                 updated => return updated.map(Some),
             }
@@ -152,7 +157,8 @@ impl Schedules {
         replace: bool,
     ) -> ChangeResult {
         let request = self.request(request_id)?;
-        // A request is agreed on even if there is nothing to do: it has to be known when the schedule is gone.
+        // A change with a request id is committed even if it is a no-op, so that a retry is recognised after the
+        // schedule has been removed.
         if request.is_none()
             && !replace
             && let Some(known) = self.get(system, name).filter(|known| known.spec() == spec)
@@ -177,16 +183,19 @@ impl Schedules {
         let Err(refusal) = first else {
             return made;
         };
-        // A repetition may come when the time has passed, and only the cluster knows whether it is one.
+        // A retry may arrive after the scheduled time has passed, and only the state machine can recognise a retry. If
+        // it was not a retry, return the more specific local error.
         made.map_err(|error| if error.kind == ErrorKind::InvalidArgument { refusal } else { error })
     }
 
-    /// Makes a call later, once. Returns the name of its schedule, which is the same for the same request id. `delay_ms` is
-    /// 0 if the caller named the time.
+    /// Schedules a single delayed call. Returns the name of its schedule; the same request id gives the same name.
+    /// `delay_ms` is 0 if the caller specified an absolute time.
     ///
     /// # Errors
-    /// `QuotaExceeded`; `RequestIdReused` if the request id stands for another call; what is wrong with the call; or
-    /// `StoreUnavailable`, and it may be tried again.
+    /// - `QuotaExceeded` if the system has too many schedules.
+    /// - `RequestIdReused` if the request id was used for a different call.
+    /// - A validation error if the call is invalid.
+    /// - `StoreUnavailable` if the change was not committed in time. It can be retried.
     pub async fn once(
         &self,
         request_id: &str,
@@ -210,7 +219,7 @@ impl Schedules {
             },
             jitter_ms: 0,
             overlap: if call.accept_only { Overlap::Allow } else { Overlap::Skip },
-            // It was accepted: however late, it is made.
+            // An accepted call must run, however late.
             window_ms: u64::MAX,
             starts_at: None,
             ends_at: None,
@@ -221,7 +230,8 @@ impl Schedules {
         let named = [actor_type.as_bytes(), &[0], key.as_bytes(), &[0], request_id.as_bytes()];
         let name = format!("call-{:032x}", xxh3_128(&named.concat()));
         let own = (LATER_ENTRY.to_owned(), request_id.to_owned());
-        // One that an earlier version made does not hold the id.
+        // A schedule created by an earlier version has no request id in its metadata. Omit it then, so that the specs
+        // match.
         let known = self.get(system, &name).map(|known| known.spec());
         if known.as_ref().is_none_or(|known| known.metadata.contains(&own)) {
             spec.metadata.push(own);
@@ -240,7 +250,7 @@ impl Schedules {
             limit: self.limit_of(system),
         };
         match self.make(create, None, false).await {
-            // What a cluster says that has members of an older version.
+            // A cluster with members of an older version reports a reused request id as a conflict.
             Err(error) if error.kind == ErrorKind::ScheduleConflict => {
                 Err(CallError::id_reused(request_id))
             }
@@ -258,12 +268,12 @@ impl Schedules {
                 && !request.is_some_and(|request| all.was_made(system, name, request));
             (state.machine.has_system(&create.system), is_full)
         };
-        // Refused from here, so that a flood over the quota does not reach the log.
+        // Reject the change locally, so that a flood of requests over the quota does not reach the log.
         if is_full {
             return Err(over_quota(&create.system, create.limit));
         }
         if !has_system && create.first.is_none() {
-            // Nothing was made in a system that is not there, so this is no repetition.
+            // The system does not exist, so no earlier attempt succeeded and this is not a retry.
             return Err(no_time());
         }
         if !has_system {
@@ -282,16 +292,18 @@ impl Schedules {
         self.change(change).await
     }
 
-    /// What a request id stands for; None if it is empty, or as long as a member may not know of requests.
+    /// Validates a request id and returns its hash. Returns `None` if the id is empty, or if a member is too old to
+    /// support request ids.
     fn request(&self, id: &str) -> Result<Option<u128>, CallError> {
         check::request_id(id)?;
         Ok((self.knows(REQUESTS_VERSION) && !id.is_empty()).then(|| xxh3_128(id.as_bytes())))
     }
 
-    /// Gives a schedule another spec. `if_generation` refuses it unless the schedule has that generation; 0 does not.
+    /// Replaces a schedule's spec. Unless `if_generation` is 0, the update is rejected if the schedule has a different
+    /// generation.
     ///
     /// # Errors
-    /// As [`create`](Self::create), and `UnknownSchedule`.
+    /// The same as [`create`](Self::create), and `UnknownSchedule`.
     pub async fn update(
         &self,
         system: &str,
@@ -302,7 +314,7 @@ impl Schedules {
         check::name(name)?;
         check::spec(&spec)?;
         let spec = self.understood(self.as_made(system, name, spec))?;
-        // A delay counts from now, each time that it is asked for.
+        // Every update restarts a delay from the current time, even if the spec is unchanged.
         let counts = matches!(spec.when, When::After(_)) && self.knows(RENEWAL_VERSION);
         let known = self.get(system, name).filter(|known| !counts && known.spec() == spec);
         if let Some(known) = known {
@@ -315,7 +327,8 @@ impl Schedules {
         self.change(change).await?.ok_or_else(|| vanished(name))
     }
 
-    /// True if an alarm rings that is to be set: its schedule would go with the ringing, and the new one with it.
+    /// Returns true if an identical delay schedule with this name is already due. The caller must then replace it: the
+    /// existing schedule is removed when its firing completes, and the new request would be lost with it.
     fn rings(&self, system: &str, name: &str, spec: &Spec) -> Result<bool, CallError> {
         let now = self.proposer.now()?;
         let known = self.get(system, name);
@@ -324,14 +337,15 @@ impl Schedules {
         Ok(same && matches!(spec.when, When::After(_)) && self.knows(SETTING_VERSION))
     }
 
-    /// The spec as the schedule has it, if an earlier version made that of the same one: the default window was another.
+    /// Returns the stored spec if it is equivalent to `spec`, and `spec` otherwise. An earlier version stored the same
+    /// request with a different default catch-up window.
     fn as_made(&self, system: &str, name: &str, spec: Spec) -> Spec {
         let Some(known) = self.get(system, name).map(|known| known.spec()) else { return spec };
         let spec = spec.with_equal_argument_of(&known);
         if known == spec.with_fixed_window() { known } else { spec }
     }
 
-    /// The spec as every member understands it.
+    /// Converts the spec to a form that every member supports. Fails if there is no such form.
     fn understood(&self, spec: Spec) -> Result<Spec, CallError> {
         if self.knows(CALENDAR_VERSION) {
             return Ok(spec);
@@ -343,18 +357,19 @@ impl Schedules {
         Ok(spec.with_fixed_window())
     }
 
-    /// True if every member knows commands of a version.
+    /// Returns true if every member supports the given command version.
     fn knows(&self, version: u32) -> bool {
         self.proposer.replicated.read().machine.admits_version(version)
     }
 
-    /// A schedule as this node knows it.
+    /// Returns a schedule from this node's replica.
     #[must_use]
     pub fn get(&self, system: &str, name: &str) -> Option<Arc<Schedule>> {
         self.proposer.replicated.read().machine.schedules().get(system, name).cloned()
     }
 
-    /// Schedules of a system by name, from above `after`, at most `limit`.
+    /// Returns up to `limit` schedules of a system whose names start with `prefix` and sort after `after`, in name
+    /// order.
     #[must_use]
     pub fn list(&self, system: &str, prefix: &str, after: &str, limit: usize) -> Page {
         let limit = limit.clamp(1, PAGE_MAX);
@@ -373,20 +388,20 @@ impl Schedules {
         Page { schedules: found, next }
     }
 
-    /// Keeps a schedule from firing.
+    /// Pauses a schedule, so that it does not fire.
     ///
     /// # Errors
-    /// `UnknownSchedule`; `InvalidArgument` if nothing can have that name; or `StoreUnavailable`, and it may be tried again.
+    /// `UnknownSchedule`, `InvalidArgument` if the name is invalid, or `StoreUnavailable`, which can be retried.
     pub async fn pause(&self, system: &str, name: &str) -> Result<Arc<Schedule>, CallError> {
         check::name(name)?;
         let paused = self.change(Change::Pause(named(system, name))).await?;
         paused.ok_or_else(|| vanished(name))
     }
 
-    /// Lets a schedule fire again. What was due meanwhile is missed.
+    /// Resumes a paused schedule. Occurrences that were due during the pause count as missed.
     ///
     /// # Errors
-    /// As [`pause`](Self::pause).
+    /// The same as [`pause`](Self::pause).
     pub async fn resume(&self, system: &str, name: &str) -> Result<Arc<Schedule>, CallError> {
         check::name(name)?;
         for _ in 0..ATTEMPTS {
@@ -416,22 +431,23 @@ impl Schedules {
                 }
             }
         }
-        let text = "the schedule changes all the time; nothing was done. Try again";
+        let text = "failed to resume the schedule because it kept changing concurrently; nothing was done. Try again";
         Err(CallError::new(ErrorKind::ScheduleConflict, text))
     }
 
-    /// Waits until this node has every schedule that the leader knows.
+    /// Waits until this node's schedules have caught up with the leader's.
     ///
     /// # Errors
-    /// `StoreUnavailable`, and it may be tried again.
+    /// `StoreUnavailable`, which can be retried.
     pub async fn catch_up(&self) -> Result<(), CallError> {
         batch::agree(&self.proposer, Vec::new()).await.map(drop)
     }
 
-    /// Fires a schedule now. A request id that is known fires nothing more; an empty one is always new.
+    /// Fires a schedule now. Repeating a request id does not fire it again. An empty request id is never treated as a
+    /// repeat.
     ///
     /// # Errors
-    /// As [`pause`](Self::pause), and `QuotaExceeded` if many triggers wait.
+    /// The same as [`pause`](Self::pause), and `QuotaExceeded` if too many triggers are pending.
     pub async fn trigger(
         &self,
         system: &str,
@@ -451,11 +467,11 @@ impl Schedules {
         triggered.ok_or_else(|| vanished(name))
     }
 
-    /// Forgets a schedule. One that is not there stays so. The same request id again does nothing, whatever was made under
-    /// the name since; an empty one is always new.
+    /// Deletes a schedule. Succeeds if the schedule does not exist. Repeating a request id has no effect, even if a new
+    /// schedule has taken the name. An empty request id is never treated as a repeat.
     ///
     /// # Errors
-    /// `InvalidArgument` if nothing can have that name, or `StoreUnavailable`, and it may be tried again.
+    /// `InvalidArgument` if the name is invalid, or `StoreUnavailable`, which can be retried.
     pub async fn delete(
         &self,
         system: &str,
@@ -471,30 +487,31 @@ impl Schedules {
         self.change(change).await.map(|_| ())
     }
 
-    /// Says when a spec would fire, without jitter.
+    /// Returns the times at which a spec would fire, without jitter.
     ///
     /// # Errors
-    /// `InvalidArgument` says what is wrong with the spec, or that `after` is not within the years 1970 to 9999.
+    /// `InvalidArgument` if the spec is invalid, or if `after` is not within the years 1970 to 9999.
     pub fn preview(spec: &Spec, after: Millis, count: usize) -> Result<Vec<Millis>, CallError> {
         check::when(spec)?;
         check::moment("after_ms", after)?;
         times::preview(spec, after, count.clamp(1, PAGE_MAX))
     }
 
-    /// Changes whenever anything about a schedule did.
+    /// Returns a receiver that is notified whenever any schedule changes.
     #[must_use]
     pub fn changed(&self) -> watch::Receiver<u64> {
         self.proposer.publisher.schedules()
     }
 
-    /// Occurrences that are due at `until` or before, in order, from above `after`, at most `limit`, whoever owns their
-    /// targets. Those that are too late to be fired are not among them; they are counted as missed.
+    /// Returns up to `limit` occurrences after the cursor `after` that are due by `until`, in order. Includes
+    /// occurrences whose targets other nodes own. Omits occurrences that are too late to fire; these are counted as
+    /// missed.
     #[must_use]
     pub fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence> {
         let (mut found, mut after) = (Vec::new(), after);
         loop {
             let wanted = limit - found.len();
-            // Only pointers are taken under the lock.
+            // Clone only pointers while holding the lock.
             let due: Vec<_> = {
                 let state = self.proposer.replicated.read();
                 let due = state.machine.schedules().due(after, until).take(wanted);
@@ -518,16 +535,16 @@ impl Schedules {
         }
     }
 
-    /// When the first occurrence is due that is due later than `after`.
+    /// Returns the earliest due time that is later than `after`.
     #[must_use]
     pub fn next_due(&self, after: Millis) -> Option<Millis> {
         self.proposer.replicated.read().machine.schedules().next_due(after)
     }
 
-    /// Says how firings ended, and returns once that is agreed.
+    /// Records the results of firings, and waits until they are committed.
     ///
     /// # Errors
-    /// `StoreUnavailable` while nobody can agree to it; it may be tried again.
+    /// `StoreUnavailable` if the results were not committed in time. The call can be retried.
     pub async fn ended(&self, ends: Vec<OccurrenceEnd>) -> Result<(), CallError> {
         let now = self.proposer.now()?;
         let end_of_call = match (self.knows(ANNOTATIONS_VERSION), self.knows(LATER_VERSION)) {
@@ -560,8 +577,8 @@ impl Schedules {
     }
 }
 
-/// The first time of a spec that is taken up now, or why it has none. Delays count from `latest`, so that none is over
-/// early.
+/// Returns the first due time of a new spec, or an error if it would never fire. Delays are measured from `latest`, the
+/// upper bound on the current time, so that they never expire early.
 fn first_time(
     system: &str,
     name: &str,
@@ -577,10 +594,10 @@ fn named(system: &str, name: &str) -> Named {
     Named { system: system.into(), name: name.into() }
 }
 
-/// The schedule went in the moment between its change and the look at it.
+/// Returns the error for a schedule that was removed after a change was applied but before the result was read.
 fn vanished(name: &str) -> CallError {
     let text = format!(
-        "the schedule \"{}\" was changed, and it has fired or was deleted since",
+        "the schedule \"{}\" was changed, but it has since fired or been deleted",
         name.escape_debug()
     );
     CallError::new(ErrorKind::UnknownSchedule, text)

@@ -1,18 +1,18 @@
-//! Keeps what is tried again and again from filling the log.
+//! Rate-limits log messages, so that a retry loop does not flood the log.
 
 use callboard_types::Tick;
 
-/// Pause between two lines of the same, in milliseconds.
+/// The minimum interval between two identical log messages, in milliseconds.
 const PAUSE_MILLIS: u64 = 60_000;
 
-/// What the log heard last of something, and when.
+/// A rate limiter for one log statement. Stores the last message and the time at which it was logged.
 #[derive(Debug, Default)]
 pub(crate) struct Seldom(Option<(String, Tick)>);
 
-// === impl Seldom ===
+// === impl RateLimitedLog ===
 
 impl Seldom {
-    /// True if the log should hear of it: it is another thing than before, or a minute has passed.
+    /// Returns true if the message should be logged: it differs from the previous message, or a minute has passed.
     pub(crate) fn is_due(&mut self, what: &str, now: Tick) -> bool {
         let is_due = self
             .0

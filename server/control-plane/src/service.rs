@@ -43,15 +43,15 @@ use crate::{
     view::Publisher,
 };
 
-/// The files' folder within the data folder.
+/// The subdirectory of the data directory that contains the control plane's files.
 const FOLDER: &str = "control";
-/// How long a node that is alone may take to be ready.
+/// The timeout for the control plane to become ready at startup.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long background work may take to end.
+/// The timeout for background tasks to stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A control plane whose folder is open and which does not run yet. Its services may be served already: they say who the
-/// node is, which is what nodes that begin a cluster together ask each other.
+/// A control plane that has opened its files but is not running yet. Its gRPC services can already be served. They
+/// report the node's identity, which nodes exchange when they form a cluster together.
 pub struct Opened {
     options: Options,
     folder: PathBuf,
@@ -60,14 +60,14 @@ pub struct Opened {
     files: open::Files,
 }
 
-/// A running control plane. [`ControlPlane::shutdown`] ends it in order; dropping it abandons its tasks.
+/// A running control plane. [`ControlPlane::shutdown`] stops it gracefully. Dropping it abandons its tasks.
 #[derive(Debug)]
 pub struct ControlPlane {
     handle: Handle,
     identity: Identity,
     entrance: Entrance,
     tasks: Tasks,
-    /// The log and the snapshot.
+    /// The close signals of the log file and the snapshot file.
     closed: [Closed; 2],
 }
 
@@ -80,25 +80,28 @@ impl fmt::Debug for Opened {
 }
 
 impl Opened {
-    /// Consensus between nodes; served on the cluster's own listener.
+    /// Returns the gRPC service for Raft traffic between nodes. It is served on the cluster listener.
     #[must_use]
     pub fn peer_service(&self) -> PeerService {
         PeerService::new(self.entrance.clone())
     }
 
-    /// Who belongs to the cluster; served on the cluster's own listener.
+    /// Returns the gRPC service for cluster membership. It is served on the cluster listener.
     #[must_use]
     pub fn membership_service(&self) -> Membership {
         Membership::new(self.entrance.clone(), self.options.timings())
     }
 
-    /// Starts the control plane on the current runtime. A node that is its cluster's only voter is ready when this
-    /// returns: its view holds everything that was ever agreed, and its lease holds. Others catch up behind the view's
-    /// watch. A node that has no cluster yet waits for one as long as it takes; its services must be served meanwhile.
+    /// Starts the control plane on the current runtime.
+    ///
+    /// If the node is its cluster's only voter, it is ready when this returns: its cluster view includes every
+    /// committed entry, and its lease is valid. Other nodes catch up in the background, which the view's watch channel
+    /// shows. A node that has no cluster yet waits indefinitely for one, and its services must be served in the
+    /// meantime.
     ///
     /// # Errors
-    /// The cluster does not take the node, or the log or snapshot is damaged; see [`Error`]. Nothing is left running
-    /// then.
+    /// The cluster rejects the node, or the log or snapshot is damaged; see [`Error`]. No task is left running after an
+    /// error.
     #[boxed]
     pub async fn start(self) -> Result<(ControlPlane, Handle), Error> {
         let Self { options, folder, entrance, known, files } = self;
@@ -129,11 +132,11 @@ impl Opened {
                 return Err(open::damaged(&folder, &error.to_string()));
             }
         };
-        // Nobody can reach a node without an address for peers: it is alone by construction.
+        // A node without a peer address is unreachable for other nodes, so it is always a single-node cluster.
         let alone = options.peer_address.is_empty();
         let clock = if alone { ClusterClock::own() } else { ClusterClock::untold() };
         let proposer = Proposer { raft, replicated, publisher, peers, clock };
-        // Boxed: it holds every part of the control plane, and callers keep this future on their stacks.
+        // Box the future: it contains every part of the control plane, and callers keep it on their stacks.
         let running =
             ControlPlane::run(options, identity, entrance, proposer, lives, closed, cadence);
         Box::pin(running).await
@@ -143,10 +146,10 @@ impl Opened {
 // === impl ControlPlane ===
 
 impl ControlPlane {
-    /// Opens the data folder. Nothing is asked of others yet.
+    /// Opens the data directory, without contacting other nodes.
     ///
     /// # Errors
-    /// The data folder or the settings cannot be used; see [`Error`].
+    /// The data directory or the settings cannot be used; see [`Error`].
     #[boxed]
     pub async fn open(options: Options) -> Result<Opened, Error> {
         options.check()?;
@@ -162,8 +165,8 @@ impl ControlPlane {
         Ok(Opened { options, folder, entrance, known, files })
     }
 
-    /// Opens the data folder and starts. For nodes whose services nobody needs before they are members: one that is
-    /// alone, or joins a cluster that exists.
+    /// Opens the data directory and starts the control plane. Use this if the node's services are not needed before it
+    /// is a member: for a single node, or for a node that joins an existing cluster.
     ///
     /// # Errors
     /// See [`ControlPlane::open`] and [`Opened::start`].
@@ -190,7 +193,7 @@ impl ControlPlane {
         let steward = Steward::new(options.clone(), proposer.clone(), confirmer.roll().clone());
         tasks.spawn("steward", OnError::Log, OnShutdown::Abort, steward.run());
         let member = Member { proposer: proposer.clone(), confirmer: confirmer.clone() };
-        // Nobody can reach a node without an address for peers: it is alone by construction.
+        // A node without a peer address is always a single-node cluster, so its lease never has to expire.
         let lease =
             if options.peer_address.is_empty() { Lease::unlimited() } else { Lease::lapsed() };
         let lease = lease.with_clock(proposer.clock.clone());
@@ -245,37 +248,38 @@ impl ControlPlane {
         Ok((plane, handle))
     }
 
-    /// Consensus between nodes; served on the cluster's own listener.
+    /// Returns the gRPC service for Raft traffic between nodes. It is served on the cluster listener.
     #[must_use]
     pub fn peer_service(&self) -> PeerService {
         PeerService::new(self.entrance.clone())
     }
 
-    /// Who belongs to the cluster; served on the cluster's own listener.
+    /// Returns the gRPC service for cluster membership. It is served on the cluster listener.
     #[must_use]
     pub fn membership_service(&self) -> Membership {
         Membership::new(self.entrance.clone(), self.handle.timings)
     }
 
-    /// The cluster's name.
+    /// Returns the cluster's id.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
         &self.identity.cluster_id
     }
 
-    /// Stops in order: no new commands, the last writes on disk, the files closed.
+    /// Shuts down gracefully: stops accepting commands, flushes the last writes to disk, and closes the files.
     #[boxed]
     pub async fn shutdown(self) {
         if !self.tasks.shutdown(SHUTDOWN_TIMEOUT).await {
-            tracing::warn!("background work of the control plane did not end in time");
+            tracing::warn!("control plane background tasks did not stop in time");
         }
-        // It only fails if the core panicked, which the log shows already.
+        // This fails only if the Raft core panicked, which has already been logged.
         let _ = self.handle.proposer.raft.shutdown().await;
         until_closed(self.closed).await;
     }
 
-    /// Takes a new cluster's first steps, as often as it takes, and begins this node's life. An only voter's life has
-    /// begun when this returns; others begin theirs once somebody leads.
+    /// Initializes a new cluster if necessary, and registers this node's incarnation. Initialization is safe to repeat
+    /// after an interrupted start. If this node is the only voter, its incarnation is registered when this returns.
+    /// Other nodes register in the background once there is a leader.
     async fn become_ready(
         &self,
         options: &Options,
@@ -289,17 +293,18 @@ impl ControlPlane {
         if self.identity.founder {
             let members = [(self.identity.node_id, BasicNode::new(&options.peer_address))];
             match raft.initialize(BTreeMap::from(members)).await {
-                // Not allowed: an earlier start did it.
+                // `NotAllowed` means that an earlier start already initialized Raft.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
                 Err(error) => return Err(fatal(&error)),
             }
         }
-        // Asked of the core itself: what the metrics show of the membership may be a step behind.
+        // Query the Raft core directly, because the membership in the metrics can lag behind.
         let voters = raft
             .with_raft_state(|state| state.membership_state.effective().voter_ids().collect())
             .await;
         let voters: Vec<u64> = voters.map_err(|error| fatal(&error))?;
-        // Before it takes part again: a folder that is older than what the node promised must not.
+        // Check with the peers before taking part in Raft. A node must not take part if its data directory is a stale
+        // copy that lacks its earlier votes and acknowledgements.
         let round = birth.tell_around().await?;
         self.entrance.open(member);
         if voters == [self.identity.node_id] {
@@ -316,7 +321,7 @@ impl ControlPlane {
             match birth.begin(round).await {
                 Ok(()) => renewals.run().await,
                 Err(fatal) => {
-                    tracing::error!(%fatal, "this node is no member of its cluster");
+                    tracing::error!(%fatal, "this node is not a member of its cluster");
                     tell.send_replace(Some(fatal));
                     Ok(())
                 }
@@ -325,7 +330,7 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// The first command of a cluster.
+    /// Commits the cluster's first command, which sets the cluster id, unless that is already done.
     async fn name_cluster(&self, options: &Options, birth: &Birth) -> Result<(), Error> {
         let cluster_id = self.identity.cluster_id.clone();
         let named = self.handle.proposer.replicated.read().machine.cluster_id() == cluster_id;
@@ -352,7 +357,7 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| Fatal(error.to_string()))?
 }
 
-/// Waits until the files are closed, so that the folder can be opened again.
+/// Waits until the files are closed, so that the data directory can be opened again.
 async fn until_closed(files: [Closed; 2]) {
     let closed = futures::future::join_all(files.map(Closed::wait));
     if tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await.is_err() {
@@ -360,7 +365,7 @@ async fn until_closed(files: [Closed; 2]) {
     }
 }
 
-/// Publishes who leads, and tells when openraft gave up.
+/// Spawns a task that publishes the current leader, and reports a fatal error if openraft stops.
 fn watch_raft(tasks: &Tasks, proposer: &Proposer, tell: watch::Sender<Option<Fatal>>) {
     let (mut metrics, publisher) = (proposer.raft.metrics(), proposer.publisher.clone());
     let token = tasks.token();
@@ -382,7 +387,7 @@ fn watch_raft(tasks: &Tasks, proposer: &Proposer, tell: watch::Sender<Option<Fat
                 if let Err(error) = &metrics.running_state {
                     tracing::error!(%error, "consensus stopped; the node must exit");
                     tell.send_replace(Some(Fatal(format!(
-                        "{error}. Restart the node; if it stops again, the log says what is damaged"
+                        "{error}. Restart the node; if it stops again, check its log for the damaged file"
                     ))));
                 }
             }
@@ -390,7 +395,7 @@ fn watch_raft(tasks: &Tasks, proposer: &Proposer, tell: watch::Sender<Option<Fat
                 if !token.is_cancelled() {
                     tell.send_if_modified(|fatal| {
                         let first = fatal.is_none();
-                        fatal.get_or_insert(Fatal("consensus ended. Restart the node".into()));
+                        fatal.get_or_insert(Fatal("consensus stopped unexpectedly. Restart the node".into()));
                         first
                     });
                 }

@@ -1,9 +1,9 @@
-//! What the leader does without being asked: it keeps the consensus group, the cluster's version, and the places of
-//! shards as they should be.
+//! The leader reconciler: maintains the Raft membership, node states, the cluster version and shard placement.
 //!
-//! The loop runs on every node and does nothing where the node does not lead. It only looks and decides; what takes time
-//! runs beside it, one piece of work per lane, so that a membership change that waits for a slow node delays no takeover.
-//! Work is dropped when the leadership ends: whoever leads next decides anew from what is agreed.
+//! The loop runs on every node but acts only on the leader. The loop itself only checks the state and makes decisions.
+//! Slow work runs concurrently in task slots, one task per slot, so a membership change that waits for a slow node
+//! cannot delay a failover. Tasks are dropped when the leadership ends, and the next leader decides again from the
+//! committed state.
 
 mod absences;
 mod voters;
@@ -37,50 +37,52 @@ use crate::{
 use absences::Absences;
 use voters::{Change, Group, Wanted};
 
-/// How often the leader looks while there is something to do, changes of the view aside.
+/// The interval between checks while there is work to do. A change of the cluster view also triggers a check.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The same while there is nothing to do, and on other nodes.
+/// The interval between checks while the leader is idle, and on other nodes.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
-/// A pause between two looks after which the leader trusts nothing that it did not hear since.
+/// The gap between two checks above which the leader assumes that its own process was stalled. It then restarts its
+/// failure detection.
 const STALL_MICROS: u64 = 1_000_000;
-/// Shards that may be on their way at a time. Each costs its calls a redirect and its actors a reload.
+/// The maximum number of shards that move at the same time. Each move redirects the shard's calls and reloads its
+/// actors.
 const MOVES_AT_A_TIME: usize = 64;
-/// Pause between two plans, in milliseconds.
+/// The pause between two placement plans, in milliseconds.
 const PLAN_PAUSE_MILLIS: u64 = 20;
-/// Entries that a learner may lack and still be asked to vote.
+/// The maximum number of log entries that a learner may lack and still be promoted to voter.
 const CAUGHT_UP: u64 = 100;
-/// How long a voter may be down before a learner that is up votes in its place: longer than a restart takes.
+/// The time that a voter may be down before a running learner replaces it. It is longer than a restart takes.
 const VOTER_PATIENCE: Duration = Duration::from_secs(10);
-/// How long a node may be down before one that came with an empty folder to the same address counts as its successor. A
-/// node that only moved has told where it is by then, even if its old address was given to somebody else at once.
+/// The time that a node may be down before a new node at the same address, with an empty data directory, counts as its
+/// successor. A node that only moved has announced its new address by then, even if its old address was reused at once.
 const SUCCESSION: Duration = Duration::from_secs(30);
-/// Pause of a lane after work that failed.
+/// The pause before a task slot is used again after a failed task.
 const FAILURE_PAUSE_MILLIS: u64 = 500;
 
-/// Leads, while its node does.
+/// The task that performs the leader's duties while this node is the leader.
 pub(crate) struct Steward {
     options: Options,
     proposer: Proposer,
     roll: Roll,
     absences: Absences,
-    /// The view that was taken in last.
+    /// The most recently processed cluster view.
     seen: Arc<ClusterView>,
     membership: Lane,
     agreement: Lane,
     placement: Lane,
-    /// The version of the state for which there was nothing to move.
+    /// The last state version for which the planner found no shards to move.
     settled: Arc<AtomicU64>,
 }
 
-/// Work that runs beside the loop, one piece at a time.
+/// A slot for one task that runs concurrently with the loop.
 #[derive(Default)]
 struct Lane {
     work: Option<BoxFuture<'static, Result<(), CallError>>>,
-    /// Nothing begins before.
+    /// The earliest time at which the next task may start.
     not_before: Tick,
 }
 
-// === impl Lane ===
+// === impl TaskSlot ===
 
 impl Lane {
     fn is_free(&self, now: Tick) -> bool {
@@ -94,12 +96,12 @@ impl Lane {
     ) {
         let logged = work.inspect(move |done| match done {
             Ok(()) => tracing::debug!(what, "done"),
-            Err(error) => tracing::warn!(%error, what, "not done; trying again"),
+            Err(error) => tracing::warn!(%error, what, "leader task failed; retrying"),
         });
         self.work = Some(logged.boxed());
     }
 
-    /// Waits for the work. Never completes without any.
+    /// Waits for the task to finish. Never completes if the slot is empty.
     async fn done(&mut self) {
         let Some(work) = &mut self.work else {
             return std::future::pending().await;
@@ -112,7 +114,7 @@ impl Lane {
     }
 }
 
-// === impl Steward ===
+// === impl LeaderReconciler ===
 
 impl Steward {
     pub(crate) fn new(options: Options, proposer: Proposer, roll: Roll) -> Self {
@@ -129,14 +131,14 @@ impl Steward {
         }
     }
 
-    /// Runs until it is dropped.
+    /// Runs until the future is dropped.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let mut view = self.proposer.publisher.subscribe();
         let (mut leadership, mut looked) = (None, Tick::now());
         loop {
             tokio::select! {
                 () = tokio::time::sleep(self.pause(leadership.is_some())) => {}
-                // Fails only if the publisher is gone, and it lives in `self`.
+                // This fails only if the publisher is dropped, and `self` owns the publisher.
                 _ = view.changed() => {}
                 () = self.membership.done() => {}
                 () = self.agreement.done() => {}
@@ -157,7 +159,7 @@ impl Steward {
                 }
                 leadership = leads;
             } else if stalled && leads.is_some() {
-                // This process was stopped: the silence may have been its own.
+                // This process was stalled, so missing renewals do not prove that other nodes failed.
                 self.roll.paused(now);
             }
             if let Some(leadership) = leadership {
@@ -166,11 +168,11 @@ impl Steward {
         }
     }
 
-    /// How long it may wait before it looks again.
+    /// Returns the time to wait before the next check.
     fn pause(&self, leads: bool) -> Duration {
         let now = Tick::now();
         if !leads {
-            // An election was won and is not confirmed yet.
+            // This node won an election, but its leadership is not confirmed yet.
             let is_elected = self.seen.leader == Some(self.seen.node);
             return if is_elected { INTERVAL } else { IDLE_INTERVAL };
         }
@@ -182,8 +184,8 @@ impl Steward {
         if is_idle { silence.clamp(INTERVAL, IDLE_INTERVAL) } else { INTERVAL }
     }
 
-    /// Takes in where nodes are, and since when they have been down. On every node, so that a new leader need not begin
-    /// anew.
+    /// Updates the peers' addresses, and records since when each node has been down. Runs on every node, so that a new
+    /// leader already has this history.
     fn watch_down(&mut self, now: Tick) {
         let view = self.proposer.publisher.current();
         if !Arc::ptr_eq(&view, &self.seen) {
@@ -203,7 +205,7 @@ impl Steward {
         if self.membership.is_free(now)
             && let Some(change) = self.next_change(now)
         {
-            tracing::info!(?change, "changing who takes part in consensus");
+            tracing::info!(?change, "changing the Raft membership");
             let work = carry_out(self.proposer.clone(), change);
             self.membership.begin("membership", work);
         }
@@ -220,8 +222,8 @@ impl Steward {
         }
     }
 
-    /// Plans moves, if anything changed since there was nothing to plan. The plan looks at every shard, so it is made
-    /// apart, of a copy.
+    /// Plans shard moves, unless the state is unchanged since the last empty plan. Planning visits every shard, so it
+    /// runs on a blocking thread with a copy of the state.
     fn place(&mut self, leadership: LeaderId, now: Tick) {
         let state = {
             let state = self.proposer.replicated.read();
@@ -242,24 +244,25 @@ impl Steward {
                 return Ok(());
             }
             metrics::moves_planned(moves.len());
-            tracing::info!(moves = moves.len(), "shards are asked to move");
+            tracing::info!(moves = moves.len(), "planned shard moves");
             let command = Command::PlanMoves(PlanMoves { moves });
             proposer.propose_as(leadership, &command).await
         };
         self.placement.begin("placement", work);
     }
 
-    /// The next command that nobody asks for, the most urgent first: nodes that are gone, nodes that are back, a newer
-    /// cluster version, nodes that were gone for too long.
+    /// Returns the most urgent command that the leader must propose on its own. In order of priority, it marks
+    /// unresponsive nodes as down, marks recovered nodes as up, raises the cluster version, or removes a node that has
+    /// been down for too long.
     fn next_command(&self, now: Tick) -> Option<Command> {
         let nodes = self.roll.due(now);
         if !nodes.is_empty() {
             metrics::nodes_down(nodes.len());
-            tracing::warn!(?nodes, "nodes missed their leases; their shards go to others");
+            tracing::warn!(?nodes, "nodes missed their leases; reassigning their shards");
             return Some(Command::NodesDown(NodesDown { nodes }));
         }
         if let Some((node, life)) = self.roll.back() {
-            tracing::info!(%node, "a node that was down is heard of again");
+            tracing::info!(%node, "a node that was down is responding again");
             return Some(Command::NodeUp(NodeUp { node, life }));
         }
         let state = self.proposer.replicated.read();
@@ -271,14 +274,14 @@ impl Steward {
         if known > machine.cluster_version() {
             tracing::info!(
                 version = known,
-                "every node knows newer commands; from now on no earlier release starts on these data folders"
+                "raising the cluster version, which every node supports; earlier releases can no longer \
+                     start on these data directories"
             );
             return Some(Command::SetClusterVersion(SetClusterVersion { version: known }));
         }
         if let Some((node, successor)) = self.absences.succeeded(&self.seen.nodes, SUCCESSION, now)
         {
-            tracing::warn!(%node, %successor, "removed from the cluster: another node took its place, at its address and with \
-                an empty data folder");
+            tracing::warn!(%node, %successor, "removed from the cluster: a new node with an empty data directory replaced it at the same address");
             return Some(Command::RemoveNode(RemoveNode { node }));
         }
         let node = self.absences.longest(self.options.remove_down_after?, now)?;
@@ -286,7 +289,7 @@ impl Steward {
         Some(Command::RemoveNode(RemoveNode { node }))
     }
 
-    /// The next change of the consensus group.
+    /// Returns the next change of the Raft membership, if any.
     fn next_change(&self, now: Tick) -> Option<Change> {
         let (group, matched, last) = {
             let metrics = self.proposer.raft.metrics();
@@ -295,7 +298,8 @@ impl Steward {
             let nodes = membership.nodes().map(|(node, at)| (*node, at.addr.clone()));
             let group =
                 Group { addresses: nodes.collect(), voters: membership.voter_ids().collect() };
-            // No change of this leader's is under way, so one broke off between its two steps, and nobody else ends it.
+            // This leader has no change in progress, so a joint configuration was left by an interrupted change. Only
+            // the leader can complete it.
             if let [_, .., voters] = membership.get_joint_config().as_slice() {
                 return Some(Change::Elect(voters.clone()));
             }
@@ -319,7 +323,7 @@ impl Steward {
                 let address = member.peer_address().to_string();
                 let caught_up = matched.get(&node.0).is_some_and(|at| at + CAUGHT_UP >= last);
                 let ready = member.state() == NodeState::Up && caught_up;
-                // Who leads is there, whatever was agreed.
+                // The leader is never absent, even if the committed state marks it as down.
                 let absent = node.0 != own && self.absences.lasts(node, VOTER_PATIENCE, now);
                 (node.0, Wanted { address, ready, absent })
             })
@@ -328,7 +332,7 @@ impl Steward {
     }
 }
 
-/// Changes the consensus group. Returns when the change is agreed, or cannot be.
+/// Changes the Raft membership. Returns when the change is committed or has failed.
 async fn carry_out(proposer: Proposer, change: Change) -> Result<(), CallError> {
     let raft = &proposer.raft;
     let own = *raft.node_id();
@@ -348,15 +352,16 @@ async fn carry_out(proposer: Proposer, change: Change) -> Result<(), CallError> 
     changed.map(|_| ()).map_err(|error| {
         CallError::new(
             ErrorKind::StoreUnavailable,
-            format!("the consensus group could not be changed now: {error}"),
+            format!("failed to change the Raft membership: {error}"),
         )
     })
 }
 
-/// Lets another voter lead: the named one, or with 0 the one that has most of the log. Returns who was asked.
+/// Transfers leadership to the voter `to`, or to the running voter with the longest log if `to` is 0. Returns the id of
+/// the chosen voter.
 ///
 /// # Errors
-/// There is nobody, or this node does not lead.
+/// There is no such voter, or this node is not the leader.
 pub(crate) async fn hand_over(proposer: &Proposer, to: u64) -> Result<u64, CallError> {
     let own = *proposer.raft.node_id();
     let to = {
@@ -380,7 +385,8 @@ pub(crate) async fn hand_over(proposer: &Proposer, to: u64) -> Result<u64, CallE
         others.into_iter().max().map(|(_, node)| node)
     };
     let Some(to) = to else {
-        let text = "there is no other voter that could lead; `callboard cluster status` shows who votes and is up";
+        let text = "there is no other voter that could become the leader; `callboard cluster status` shows which nodes \
+             are voters and are up";
         return Err(CallError::new(ErrorKind::InvalidArgument, text));
     };
     let asked = proposer.raft.trigger().transfer_leader(to).await;

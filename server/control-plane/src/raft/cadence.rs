@@ -1,9 +1,12 @@
-//! When the state is written down as a snapshot.
+//! Decides when to write a snapshot.
 //!
-//! A snapshot holds the whole state, so what it costs grows with the state and not with what changed. It is written once
-//! the log behind it is as long as the newest snapshot, in bytes: then snapshots never cost more than the log itself, and a
-//! peer that lags has as long to fetch one as it takes to write as much into the log again. Between two of them there is a
-//! least number of entries, because small ones are for nothing, and a largest, because a restart applies all of them again.
+//! A snapshot contains the whole state, so its cost grows with the size of the state, not with the amount of change. A
+//! snapshot is due when the log written since the last snapshot has as many bytes as that snapshot. Snapshots therefore
+//! never cost more than the log itself. A lagging peer also has time to fetch a snapshot before the next one replaces
+//! it.
+//!
+//! The number of entries between two snapshots has a minimum, because frequent small snapshots gain nothing. It also
+//! has a maximum, because a restart replays all of these entries.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -12,10 +15,10 @@ use tokio::sync::Notify;
 
 use super::types::Raft;
 
-/// Entries between two snapshots, however small: so many times the least number.
+/// The maximum number of entries between two snapshots, as a multiple of the minimum.
 const ENTRIES_MAX_TIMES: u64 = 100;
 
-/// Counts what the newest snapshot does not hold. Cheap to clone.
+/// Tracks the log growth since the last snapshot and triggers the next one. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Cadence(Arc<Shared>);
 
@@ -29,20 +32,20 @@ struct Shared {
 #[derive(Clone, Copy, Debug, Default)]
 struct Behind {
     entries: u64,
-    /// Of their commands.
+    /// The total size of the commands in these entries.
     bytes: usize,
-    /// Of the newest snapshot.
+    /// The size of the last snapshot, in bytes.
     snapshot: usize,
 }
 
 impl Cadence {
-    /// At least `entries_min` entries are between two snapshots.
+    /// Creates a tracker that leaves at least `entries_min` entries between two snapshots.
     pub(crate) fn new(entries_min: u64) -> Self {
         let (behind, due) = (Mutex::default(), Notify::new());
         Self(Arc::new(Shared { entries_min, behind, due }))
     }
 
-    /// Entries were applied.
+    /// Records applied entries, and wakes [`run`](Self::run) if a snapshot is due.
     pub(super) fn applied(&self, entries: u64, bytes: usize) {
         let mut behind = self.0.behind.lock();
         behind.entries += entries;
@@ -52,22 +55,22 @@ impl Cadence {
         }
     }
 
-    /// A snapshot of everything that was applied is about to be written.
+    /// Resets the counters when a snapshot of all applied entries starts.
     pub(super) fn began(&self) {
         let mut behind = self.0.behind.lock();
         (behind.entries, behind.bytes) = (0, 0);
     }
 
-    /// The newest snapshot has this size.
+    /// Records the size of the latest snapshot.
     pub(super) fn written(&self, bytes: usize) {
         self.0.behind.lock().snapshot = bytes;
     }
 
-    /// Asks for snapshots when they are due, until consensus ends.
+    /// Triggers a snapshot whenever one is due, until Raft stops.
     pub(crate) async fn run(self, raft: Raft) -> Result<(), Infallible> {
         loop {
             self.0.due.notified().await;
-            // One that is being written already is not asked for twice.
+            // openraft ignores the trigger while it is already writing a snapshot.
             if raft.trigger().snapshot().await.is_err() {
                 return Ok(());
             }
@@ -88,7 +91,8 @@ mod tests {
 
     use super::*;
 
-    /// Writes a log of entries of `bytes` each, with snapshots of `snapshot` bytes. Tells how many snapshots there were.
+    /// Simulates a log with entries of `bytes` bytes each and snapshots of `snapshot` bytes. Returns the number of
+    /// snapshots taken.
     fn snapshots(entries: u64, bytes: usize, snapshot: usize) -> u64 {
         let cadence = Cadence::new(1_000);
         cadence.written(snapshot);
@@ -107,8 +111,8 @@ mod tests {
     #[test]
     fn snapshots_come_with_entries_when_small_and_with_bytes_when_large() {
         assert_eq!(snapshots(100_000, 100, 50_000), 100, "a small state: every 1,000 entries");
-        assert_eq!(snapshots(100_000, 100_000, 200_000_000), 50, "a large one: with its own size");
-        assert_eq!(snapshots(100_000, 10, 200_000_000), 1, "and a restart stays short");
+        assert_eq!(snapshots(100_000, 100_000, 200_000_000), 50, "a large state: whenever the log reaches the snapshot's size");
+        assert_eq!(snapshots(100_000, 10, 200_000_000), 1, "the entry limit keeps restarts short");
     }
 
     #[test]

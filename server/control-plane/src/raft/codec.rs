@@ -1,28 +1,28 @@
-//! How values are written down, in the log, in snapshots and between nodes: one format byte, then postcard.
+//! Encodes values for the log, snapshots and peer messages: one format byte, followed by postcard.
 //!
-//! A value of another format, or one that does not decode to its last byte, is an error and never skipped: a node that
-//! passed over what it does not understand would hold another state than its peers. Values whose encoding had to change
-//! have a format of their own, and their owner reads the ones before it as well: see [`unseal_format`].
+//! An unknown format or trailing bytes are always an error. A node that skipped a value it cannot decode would diverge
+//! from its peers. A type whose encoding has changed uses its own format number, and the code that owns the type also
+//! reads the earlier formats: see [`unseal_format`].
 
 use std::io;
 
 use serde::{Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The format of everything that never had another one.
+/// The format number of every type whose encoding has never changed.
 pub(crate) const FORMAT: u8 = 1;
 
-/// Why bytes are not a value.
+/// An error from decoding a value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
     #[error(
-        "it has format {0}, which this version of callboard does not know. Start the version that wrote it, or a newer \
-         one"
+        "the data has format {0}, which this version of callboard does not support. Start the version that \
+             wrote it, or a newer one"
     )]
     UnknownFormat(u8),
-    #[error("it is damaged, or of a newer version: {0}")]
+    #[error("the data is damaged, or was written by a newer version: {0}")]
     Malformed(String),
-    #[error("it is damaged: its checksum does not fit")]
+    #[error("the data is damaged: its checksum does not match")]
     Damaged,
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     encode_format(FORMAT, value)
 }
 
-/// [`encode`] for a value that has a format of its own.
+/// Encodes a value like [`encode`], with the given format number.
 pub(crate) fn encode_format<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
     postcard::to_extend(value, vec![format]).expect("values in memory always encode")
 }
@@ -51,21 +51,21 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError>
     }
 }
 
-/// Decodes what follows the format byte.
+/// Decodes the bytes after the format byte.
 pub(crate) fn decode_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, CodecError> {
     match postcard::take_from_bytes(body) {
         Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(CodecError::Malformed(format!("{} bytes too many", rest.len()))),
+        Ok((_, rest)) => Err(CodecError::Malformed(format!("{} trailing bytes", rest.len()))),
         Err(error) => Err(CodecError::Malformed(error.to_string())),
     }
 }
 
-/// Encodes a value for the disk, with a checksum at its end: a flipped bit must not become another command.
+/// Encodes a value for storage and appends a checksum, so that a flipped bit cannot turn it into another command.
 pub(crate) fn seal<T: Serialize>(value: &T) -> Vec<u8> {
     seal_format(FORMAT, value)
 }
 
-/// [`seal`] for a value that has a format of its own.
+/// Encodes a value like [`seal`], with the given format number.
 pub(crate) fn seal_format<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
     let mut bytes = encode_format(format, value);
     let checksum = xxh3_64(&bytes).to_le_bytes();
@@ -73,12 +73,13 @@ pub(crate) fn seal_format<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
     bytes
 }
 
-/// Checks and decodes what [`seal`] made.
+/// Verifies the checksum and decodes the output of [`seal`].
 pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     decode(checked(bytes)?)
 }
 
-/// Checks what [`seal_format`] made. Tells the format, and the bytes for [`decode_body`].
+/// Verifies the checksum of the output of [`seal_format`]. Returns the format number and the bytes to pass to
+/// [`decode_body`].
 pub(crate) fn unseal_format(bytes: &[u8]) -> Result<(u8, &[u8]), CodecError> {
     let value = checked(bytes)?;
     let (format, body) =
@@ -86,7 +87,7 @@ pub(crate) fn unseal_format(bytes: &[u8]) -> Result<(u8, &[u8]), CodecError> {
     Ok((*format, body))
 }
 
-/// The bytes without their checksum, if it fits.
+/// Verifies the checksum and returns the bytes without it.
 fn checked(bytes: &[u8]) -> Result<&[u8], CodecError> {
     let split = bytes.len().checked_sub(CHECKSUM_BYTES).ok_or(CodecError::Damaged)?;
     let (value, checksum) = bytes.split_at(split);
@@ -102,7 +103,7 @@ mod tests {
         Command::CreateSystem(CreateSystem { name: "shop".into() })
     }
 
-    /// Stands in logs on disk: this test may grow, its bytes never change.
+    /// These bytes are stored in logs on disk. Cases may be added to this test, but existing bytes must never change.
     #[test]
     fn the_encoding_of_a_command_is_frozen() {
         let bytes = encode(&command());

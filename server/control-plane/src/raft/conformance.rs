@@ -1,4 +1,4 @@
-//! Goal: the log, the state machine and the snapshots keep openraft's contract. Method: openraft's own suite.
+//! Runs openraft's storage test suite against the log, the state machine and the snapshot store.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ struct InTemporaryFolders;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for InTemporaryFolders {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let log = LogStore::open(&folder.path().join("log.redb"), NoCipher::shared())
             .expect("an empty log");
         let snapshots =

@@ -1,7 +1,7 @@
-//! A redb file that tells when it is closed.
+//! A redb file that signals when it is closed.
 //!
-//! openraft does not wait for all of its tasks at shutdown, and any of them can hold the last reference to a file. Closing
-//! syncs the file, and the file stays locked until then.
+//! openraft does not wait for all of its tasks at shutdown, and any of them can hold the last reference to a file.
+//! Closing syncs the file, and the file stays locked until then.
 
 use std::ops::Deref;
 

@@ -1,9 +1,11 @@
-//! The durable log: votes and entries in redb, written by one thread.
+//! The durable Raft log: stores votes and entries in redb, using one writer thread.
 //!
-//! Every write goes through one queue, so that writes take effect in the order in which openraft asked for them. What
-//! waits is taken into one transaction, and callbacks fire after it is on disk. Entries that are appended but not yet on
-//! disk stand in `tail`, where readers find them. The thread ends with the last handle; an I/O error ends it at once,
-//! and openraft then stops the node: after a failed sync nobody knows what the disk holds.
+//! All writes go through one queue, so they take effect in the order in which openraft requested them. Queued writes
+//! are batched into one transaction, and their callbacks run once it is on disk. Entries that are appended but not yet
+//! on disk are kept in `tail`, where readers can find them.
+//!
+//! The thread exits when the last handle is dropped. It also exits on the first I/O error, because the contents of the
+//! disk are unknown after a failed sync. openraft then stops the node.
 
 mod reader;
 mod writer;
@@ -34,12 +36,12 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
-/// What encrypted entries are bound to. Each says its place in the log itself.
+/// The context that encrypted entries are bound to. It omits the log index, because each entry contains its own index.
 const ENTRY: &str = "entry";
 
-/// Writes that wait for the thread before openraft waits in turn.
+/// The capacity of the write queue. When the queue is full, openraft has to wait.
 const QUEUE: usize = 1_024;
-/// Memory for redb's pages; the log is read back only by peers that lag.
+/// The size of redb's page cache. It is small, because the log is read back only for lagging peers.
 const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 /// openraft's log storage. One per node.
@@ -48,7 +50,7 @@ pub(crate) struct LogStore {
     queue: mpsc::Sender<Write>,
 }
 
-/// What readers see.
+/// The state shared by the store, its readers and the writer thread.
 #[derive(Debug)]
 struct Shared {
     database: File,
@@ -56,19 +58,19 @@ struct Shared {
     memory: Mutex<Memory>,
 }
 
-/// What is known without asking the disk.
+/// The log state that is cached in memory.
 #[derive(Debug, Default)]
 struct Memory {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// The last entry of the log, if there is any.
+    /// The id of the last log entry, if any.
     last: Option<LogId>,
     /// Entries that are not on disk yet.
     tail: BTreeMap<u64, Arc<[u8]>>,
 }
 
-/// One write. `done` is told once it is on disk.
+/// A queued write. `done` receives the result once the write is on disk.
 enum Write {
     Append { entries: Vec<(u64, Arc<[u8]>)>, callback: IOFlushed<TypeConfig> },
     Vote { vote: Vote, done: oneshot::Sender<io::Result<()>> },
@@ -80,10 +82,10 @@ enum Write {
 // === impl LogStore ===
 
 impl LogStore {
-    /// Opens the log, or makes an empty one.
+    /// Opens the log, or creates an empty one.
     ///
     /// # Errors
-    /// The file cannot be read or written, or another version wrote it.
+    /// The file cannot be read or written, or an incompatible version wrote it.
     pub(crate) fn open(path: &Path, cipher: Arc<dyn Cipher>) -> io::Result<Self> {
         let database = builder().create(path).map_err(io::Error::other)?;
         Self::with_database(database, cipher)
@@ -128,7 +130,7 @@ fn builder() -> redb::Builder {
 }
 
 fn stopped() -> io::Error {
-    io::Error::other("the control plane's log stopped after an error on its disk")
+    io::Error::other("the control plane's log stopped after a disk error")
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {

@@ -1,8 +1,8 @@
-//! Raft between nodes, over `callboard.peer.v1.RaftService`.
+//! Sends Raft messages between nodes, over `callboard.peer.v1.RaftService`.
 //!
-//! Requests are unary: openraft hands over a request before an RPC is opened for it, so that a dead peer costs one
-//! attempt per backoff and not a spin. Every request carries whose it is; the other side refuses a foreign cluster,
-//! group or node before it decodes anything.
+//! Requests are unary, and an RPC is opened only when openraft has a request to send. A dead peer therefore costs one
+//! attempt per backoff period instead of a busy loop. Every request has an envelope that names the cluster, the group
+//! and the node. The receiver rejects a mismatched envelope before it decodes the body.
 
 use std::{future::Future, io, time::Duration};
 
@@ -24,7 +24,8 @@ use super::{
 };
 use crate::peers::{Peers, RaftClient};
 
-/// An append waits for the peer's disk at least this long: one stall of a disk is no reason to send everything again.
+/// The minimum timeout for an append, so that a brief stall of the peer's disk does not cause all entries to be sent
+/// again.
 const APPEND_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// openraft's client for one peer.
@@ -32,7 +33,7 @@ const APPEND_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 pub(crate) struct Peer {
     peers: Peers,
     target: u64,
-    /// Where the membership says that it is; it may have told us of a newer place.
+    /// The peer's address in the Raft membership. The peer may have announced a newer address since.
     address: String,
 }
 
@@ -69,7 +70,7 @@ impl Peer {
         Ok(codec::decode(&answer.body).map_err(garbled)?)
     }
 
-    /// The snapshot in pieces; the first carries what it is.
+    /// Splits a snapshot into messages. The first message carries the vote, the metadata and the length.
     fn pieces(&self, vote: Vote, snapshot: &Snapshot) -> Vec<InstallSnapshotRequest> {
         let header = (vote, &snapshot.meta, snapshot.snapshot.len());
         let first = InstallSnapshotRequest {
@@ -147,7 +148,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
-/// Waits for an answer. A peer that is not there is `Unreachable`, which makes openraft back off.
+/// Waits for a response with a timeout. Reports an unavailable or unresponsive peer as `Unreachable`, which makes
+/// openraft back off.
 async fn within<T>(
     patience: Duration,
     answer: impl Future<Output = Result<tonic::Response<T>, Status>>,

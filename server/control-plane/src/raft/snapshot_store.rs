@@ -1,7 +1,7 @@
-//! The durable snapshot: the newest one only, in redb, in chunks.
+//! Stores the latest snapshot in redb, split into chunks.
 //!
-//! Together with the log it is all that a node needs to come back: the state machine lives in memory and is rebuilt
-//! from the snapshot and the entries after it. The log is purged only up to a snapshot that is on disk.
+//! The snapshot and the log are all that a node needs to restart. The state machine lives in memory and is rebuilt from
+//! the snapshot and the entries after it. The log is purged only up to a snapshot that is on disk.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -17,21 +17,21 @@ use super::{
 const CHUNKS: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("chunks");
 const META: TableDefinition<'_, (), &[u8]> = TableDefinition::new("meta");
 
-/// Bytes of a row, and of a piece on the wire.
+/// The size of a snapshot chunk, both in the database and in messages to peers.
 pub(crate) const CHUNK_BYTES: usize = 1024 * 1024;
-/// Largest snapshot that a node takes from a peer.
+/// The size of the largest snapshot that a node accepts from a peer.
 pub(crate) const SNAPSHOT_BYTES_MAX: usize = 3 * 1024 * 1024 * 1024;
 const _: () = assert!(
     4 * crate::machine::REGISTERED_BYTES_MAX + 2 * crate::machine::schedules::SCHEDULES_BYTES_MAX
         <= SNAPSHOT_BYTES_MAX
 );
-/// A snapshot is read once, at start: there is nothing to cache.
+/// The size of redb's page cache. It is small, because a snapshot is normally read only once, at startup.
 const CACHE_BYTES: usize = 1024 * 1024;
 
-/// A sealed state.
+/// An encoded state, followed by its checksum.
 pub(crate) type SnapshotBytes = Arc<[u8]>;
 
-/// Cheap to clone.
+/// The on-disk store for the latest snapshot. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotStore {
     database: Arc<File>,
@@ -94,7 +94,7 @@ impl SnapshotStore {
         Ok(transaction.commit()?)
     }
 
-    /// The snapshot on disk, if there is one. A damaged one is an error.
+    /// Loads the stored snapshot, if there is one. Returns an error if it is damaged.
     pub(crate) fn load(&self) -> io::Result<Option<Snapshot>> {
         let transaction = self.database.begin_read().map_err(io::Error::other)?;
         let meta = transaction.open_table(META).map_err(io::Error::other)?;
@@ -107,7 +107,8 @@ impl SnapshotStore {
         for row in chunks.iter().map_err(io::Error::other)? {
             let (number, chunk) = row.map_err(io::Error::other)?;
             let (number, chunk) = (number.value(), chunk.value());
-            // Only the first one begins with what a snapshot begins with; in the others anything can stand.
+            // Only the first chunk shows whether the snapshot is encrypted. Later plaintext chunks can start with any
+            // bytes.
             if number == 0 {
                 is_sealed = self.cipher.is_sealed(chunk);
             }
@@ -120,7 +121,7 @@ impl SnapshotStore {
     }
 }
 
-/// The last log entry that the stored snapshot includes.
+/// Returns the id of the last log entry that the stored snapshot includes.
 fn stored_log_id(transaction: &WriteTransaction) -> io::Result<Option<LogId>> {
     let table = transaction.open_table(META).map_err(io::Error::other)?;
     let Some(row) = table.get(()).map_err(io::Error::other)? else {
@@ -130,7 +131,7 @@ fn stored_log_id(transaction: &WriteTransaction) -> io::Result<Option<LogId>> {
     Ok(meta.last_log_id)
 }
 
-/// What a chunk is bound to.
+/// Returns the encryption context that a chunk is bound to.
 fn place(number: u32) -> String {
     format!("snapshot {number}")
 }
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn the_newest_snapshot_replaces_the_one_before_whatever_their_sizes() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("snapshot.redb");
         let store = SnapshotStore::open(&path, NoCipher::shared()).expect("open");
         assert!(store.load().expect("readable").is_none());

@@ -1,7 +1,7 @@
-//! Feeds committed commands to the pure machine, and publishes what it made of them.
+//! Applies committed commands to the pure state machine and publishes the resulting cluster view.
 //!
-//! The state lives in memory. It comes back after a restart from the snapshot on disk and the log after it, so applying
-//! needs no disk of its own.
+//! The state lives in memory. After a restart it is rebuilt from the snapshot on disk and the log entries after it, so
+//! applying a command needs no disk write.
 
 use std::{io, sync::Arc};
 
@@ -31,14 +31,14 @@ use crate::{
     view::Publisher,
 };
 
-/// What the cluster agreed on so far. Shared with [`crate::Handle`], which only reads.
+/// The replicated cluster metadata. Shared with [`crate::Handle`], which only reads it.
 pub(crate) type Replicated = Arc<RwLock<State>>;
 
-/// The machine and where in the log it stands.
+/// The state machine and its position in the log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     pub(crate) machine: Machine,
-    /// The index of the last entry that changed anything that views show. The same on every node.
+    /// The index of the last entry that changed the cluster view. It is the same on every node.
     pub(crate) version: u64,
     /// The index of the last entry that changed schedules.
     pub(crate) schedules_version: u64,
@@ -54,9 +54,14 @@ pub(crate) struct StateMachine {
     cadence: Cadence,
 }
 
-/// The format of a [`StoredState`]. Format 7 holds a [`StoredEvolved`] in the machine's place, format 6 a [`StoredLimited`],
-/// format 5 a [`StoredGuarded`], format 4 a [`StoredRequested`], and format 3 a [`StoredKnown`]; format 2 has no version of
-/// schedules, and holds a [`StoredPlain`].
+/// The format number of a [`StoredState`]. Earlier formats store the state machine as another type:
+///
+/// - format 7: [`StoredEvolved`]
+/// - format 6: [`StoredLimited`]
+/// - format 5: [`StoredGuarded`]
+/// - format 4: [`StoredRequested`]
+/// - format 3: [`StoredKnown`]
+/// - format 2: [`StoredPlain`], without a schedules version
 const SNAPSHOT_FORMAT: u8 = 8;
 const EVOLVED_FORMAT: u8 = 7;
 const LIMITED_FORMAT: u8 = 6;
@@ -65,7 +70,7 @@ const REQUESTED_FORMAT: u8 = 4;
 const KNOWN_FORMAT: u8 = 3;
 const PLAIN_FORMAT: u8 = 2;
 
-/// A state to be written down.
+/// The serialized form of a [`State`].
 #[derive(Serialize, Deserialize)]
 struct StoredState {
     version: u64,
@@ -73,7 +78,7 @@ struct StoredState {
     machine: Stored,
 }
 
-/// Writes a snapshot of the state as it was when the builder was made.
+/// Writes a snapshot of the state as it was when the builder was created.
 pub(crate) struct SnapshotBuilder {
     state: State,
     snapshots: SnapshotStore,
@@ -83,12 +88,12 @@ pub(crate) struct SnapshotBuilder {
 // === impl State ===
 
 impl State {
-    /// Up to where in the log everything is in this state; 0 before the first entry.
+    /// Returns the index of the last applied log entry, or 0 before the first entry.
     pub(crate) fn applied_index(&self) -> u64 {
         self.applied.as_ref().map_or(0, |log_id| log_id.index)
     }
 
-    /// A state that was put together from somewhere else than the log.
+    /// Creates a state from a source other than the log, such as a backup.
     pub(crate) fn rebuilt(machine: Machine, membership: Membership, applied: LogId) -> Self {
         Self {
             machine,
@@ -99,7 +104,7 @@ impl State {
         }
     }
 
-    /// Written down, with a checksum.
+    /// Encodes the state in the oldest format that can represent it, and appends a checksum.
     pub(crate) fn sealed(&self) -> Vec<u8> {
         let machine = Stored::from(&self.machine);
         if let Some(plain) = machine.as_plain() {
@@ -131,13 +136,13 @@ impl State {
         SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 
-    /// What the command would come to, without changing anything.
+    /// Returns the result that applying the command would have, without changing the state.
     pub(crate) fn try_out(&self, command: Command) -> Applied {
-        // A machine is made of shared parts: a copy costs a few pointers per type.
+        // The state machine shares its parts between clones, so a clone costs only a few pointers per actor type.
         self.machine.clone().apply(command)
     }
 
-    /// Applies one entry. Tells what the proposer is to be told.
+    /// Applies one entry and returns the reply for its proposer.
     fn apply(&mut self, entry: Entry) -> io::Result<Reply> {
         let log_id = entry.log_id;
         let (mut outcome, mut results) = (Ok(()), Vec::new());
@@ -146,7 +151,7 @@ impl State {
             EntryPayload::Normal(proposal) => {
                 let command = proposal.command().map_err(|error| {
                     let text =
-                        format!("command {} of the log cannot be applied: {error}", log_id.index);
+                        format!("failed to apply the command at log index {}: {error}", log_id.index);
                     io::Error::new(io::ErrorKind::InvalidData, text)
                 })?;
                 metrics::command_applied(command.name());
@@ -207,7 +212,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let reply = self.state.write().apply(entry)?;
             replies.extend(responder.map(|responder| (responder, reply)));
         }
-        // The view first: whoever is told that a command was applied may look at once.
+        // Publish the view before replying, because a proposer may read the view as soon as it gets its reply.
         self.publisher.publish(&self.state.read());
         for (responder, reply) in replies {
             responder.send(reply);
@@ -230,11 +235,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotBytes,
     ) -> Result<(), io::Error> {
-        // Decoded before it is saved: a damaged one must not take the place of a good one.
+        // Decode the snapshot before saving it, so that a damaged snapshot cannot replace a valid one.
         let stored = read(&snapshot).map_err(|error| {
             let text = format!(
-                "the control plane's snapshot cannot be used: {error}. Restore the data folder, or remove the node \
-                 and let it join again with an empty one"
+                "the control plane's snapshot cannot be used: {error}. Restore the data directory, or remove \
+                     the node and let it join again with an empty data directory"
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
         })?;
@@ -281,25 +286,25 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
-/// Runs disk work off the runtime's threads.
+/// Runs disk I/O on Tokio's blocking thread pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
-/// True if the bytes are a snapshot that this version can install. Checked before openraft is handed one: a failing
-/// installation stops the node.
+/// Returns true if this version can install the snapshot. Call this before passing a snapshot to openraft, because a
+/// failed installation stops the node.
 pub(crate) fn is_whole(snapshot: &[u8]) -> bool {
     read(snapshot).is_ok()
 }
 
-/// The machine and the view's version of a sealed state.
+/// Decodes the output of [`State::sealed`]. Returns the state machine and the view version.
 pub(crate) fn from_sealed(snapshot: &[u8]) -> Result<(Machine, u64), CodecError> {
     read(snapshot).map(|stored| (stored.machine.into(), stored.version))
 }
 
-/// Decodes a snapshot of this format or one before.
+/// Decodes a snapshot in the current format or an earlier one.
 fn read(snapshot: &[u8]) -> Result<StoredState, CodecError> {
     match codec::unseal_format(snapshot)? {
         (SNAPSHOT_FORMAT, body) => codec::decode_body(body),

@@ -1,4 +1,4 @@
-//! The types that openraft is told to use.
+//! The type configuration for openraft.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use super::codec::{self, CodecError};
 use crate::machine::{Command, schedules::ChangeResult};
 
 openraft::declare_raft_types!(
-    /// Our choice of types.
+    /// The types that openraft uses for commands and replies.
     pub(crate) TypeConfig: D = Proposal, R = Reply
 );
 
@@ -23,36 +23,38 @@ pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, super::snapshot_store::
 pub(crate) type LeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
 pub(crate) type Raft = openraft::Raft<TypeConfig, super::state_machine::StateMachine>;
 
-/// An encoded command. It stays encoded until it is applied, so that a log with a command of a newer version can be
-/// kept and passed on; only applying it stops the node.
+/// An encoded command. It stays encoded until it is applied, so that a node can store and replicate a command from a
+/// newer version. The node stops only if it has to apply such a command.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal(Vec<u8>);
 
-/// What the proposer of a command is told.
+/// The reply to the proposer of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reply {
-    /// The view version that contains what was asked for.
+    /// The view version that includes the command's effect.
     pub(crate) version: u64,
-    /// Why the command was refused, if it was.
+    /// The error, if the state machine rejected the command.
     pub(crate) outcome: Result<(), CallError>,
-    /// What came of each change of schedules. See [`Reply::encode`].
+    /// The result of each schedule change. See [`Reply::encode`].
     #[serde(skip)]
     pub(crate) results: Vec<ChangeResult>,
-    /// The version of the schedules that contains the changes.
+    /// The schedules version that includes the changes.
     #[serde(skip)]
     pub(crate) schedules_version: u64,
 }
 
-/// The format of a reply that has results. Only who proposed changes of schedules gets one, and so knows it.
+/// The format number of a reply that has results. Only a node that proposed schedule changes receives such a reply, and
+/// every such node supports this format.
 const FORMAT_WITH_RESULTS: u8 = 2;
 
 impl Reply {
-    /// A reply to a command whose effect views show.
+    /// Creates a reply to a command whose effect appears in the cluster view.
     pub(crate) fn new(version: u64, outcome: Result<(), CallError>) -> Self {
         Self { version, outcome, results: Vec::new(), schedules_version: 0 }
     }
 
-    /// For another node. Replies without results look as they did before there were any.
+    /// Encodes the reply for another node. A reply without results uses the original format, which older nodes can
+    /// read.
     pub(crate) fn encode(&self) -> Vec<u8> {
         if self.results.is_empty() {
             return codec::encode(self);

@@ -1,4 +1,5 @@
-//! Changes of many callers as few commands: one log entry, one write to disk and one round for all that wait.
+//! Batches schedule changes from concurrent callers into commands. All changes in a batch share one log entry, one disk
+//! write and one replication round.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -16,27 +17,27 @@ use crate::{
     propose::{Proposer, stopped},
 };
 
-/// Changes that wait for a batch before callers wait in turn.
+/// The capacity of the change queue. When the queue is full, callers have to wait.
 const QUEUE: usize = 8_192;
-/// Changes of one command. A command is applied in one go, and holds up renewals of leases meanwhile.
+/// The maximum number of changes in one command. Applying a command blocks lease renewals, so it must be quick.
 const BATCH_CHANGES: usize = 1_024;
-/// Bytes of one command and of its answer together, about.
+/// The approximate maximum size of one command and its reply together, in bytes.
 const BATCH_BYTES: usize = 2 * 1024 * 1024;
-/// Commands on their way at a time.
+/// The maximum number of commands in flight.
 const IN_FLIGHT: usize = 4;
 
-/// Takes changes. Cheap to clone.
+/// A handle for submitting schedule changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Batcher(mpsc::Sender<Wish>);
 
-/// One change on its way, and who waits for what comes of it.
+/// A queued change and the channel for its result.
 #[derive(Debug)]
 struct Wish {
     change: Change,
     done: oneshot::Sender<ChangeResult>,
 }
 
-/// Makes commands of changes.
+/// The task that groups queued changes into commands and proposes them.
 pub(crate) struct Batches {
     queue: mpsc::Receiver<Wish>,
     proposer: Proposer,
@@ -48,7 +49,7 @@ impl Batcher {
         (Self(sender), Batches { queue, proposer })
     }
 
-    /// Has a change agreed on, and waits until this node's schedules show it.
+    /// Commits a change and waits until this node's schedules include it.
     pub(crate) async fn change(&self, change: Change) -> ChangeResult {
         let (done, result) = oneshot::channel();
         self.0.send(Wish { change, done }).await.map_err(|_| stopped())?;
@@ -57,7 +58,7 @@ impl Batcher {
 }
 
 impl Batches {
-    /// Runs until every [`Batcher`] is gone.
+    /// Runs until every [`Batcher`] is dropped.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let (mut in_flight, mut waiting) = (FuturesUnordered::new(), Vec::new());
         loop {
@@ -80,7 +81,7 @@ impl Batches {
     }
 }
 
-/// Cuts what waits into batches that fit a command.
+/// Splits the queued changes into batches that each fit in one command.
 fn cut(waiting: Vec<Wish>) -> Vec<Vec<Wish>> {
     let (mut batches, mut bytes) = (vec![Vec::new()], 0);
     for wish in waiting {
@@ -95,7 +96,7 @@ fn cut(waiting: Vec<Wish>) -> Vec<Vec<Wish>> {
     batches
 }
 
-/// Has changes agreed on, and waits until this node's schedules show them and all earlier ones.
+/// Commits changes as one command, and waits until this node's schedules include them and all earlier changes.
 pub(super) async fn agree(
     proposer: &Proposer,
     changes: Vec<Change>,
@@ -117,7 +118,7 @@ async fn propose(proposer: Proposer, wishes: Vec<Wish>) {
         Err(error) => Box::new(std::iter::repeat_n(Err::<_, CallError>(error), count)),
     };
     for (waiting, result) in waiting.into_iter().zip(results) {
-        // Whoever asked may have given up.
+        // The caller may have stopped waiting.
         let _ = waiting.send(result);
     }
 }

@@ -1,11 +1,12 @@
-//! What a schedule must be like to be taken.
+//! Validates schedule names and specs.
 
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, access::PRINCIPAL_ENTRY, limits};
 
 use super::times::{LAST, Times};
 use crate::machine::schedules::{Spec, When};
 
-/// Largest argument of a scheduled call, in bytes: every node holds it in memory for as long as the schedule lives.
+/// The maximum size of a scheduled call's argument, in bytes. Every node keeps the argument in memory for as long as
+/// the schedule exists.
 pub(crate) const ARGUMENT_BYTES_MAX: usize = 16 * 1024;
 /// Shortest interval, in milliseconds.
 pub(crate) const INTERVAL_MIN_MS: u64 = 100;
@@ -25,7 +26,7 @@ pub(crate) fn name(name: &str) -> Result<(), CallError> {
         return Ok(());
     }
     wrong(format!(
-        "a schedule's name has 1 to {} bytes and no control characters",
+        "a schedule name must have 1 to {} bytes and no control characters",
         limits::NAME_BYTES_MAX
     ))
 }
@@ -35,18 +36,18 @@ pub(crate) fn request_id(id: &str) -> Result<(), CallError> {
     if id.len() <= limits::REQUEST_ID_BYTES_MAX {
         return Ok(());
     }
-    wrong(format!("a request id has at most {} bytes", limits::REQUEST_ID_BYTES_MAX))
+    wrong(format!("a request id must have at most {} bytes", limits::REQUEST_ID_BYTES_MAX))
 }
 
-/// Checks everything about a spec that does not depend on the time.
+/// Runs every check on a spec that does not depend on the current time.
 pub(crate) fn spec(spec: &Spec) -> Result<(), CallError> {
     call(spec)?;
     if spec.action.starts_with('$') {
-        return wrong("actions that begin with $ are Callboard's own".into());
+        return wrong("action names that begin with $ are reserved for Callboard".into());
     }
     let is_ours = |name: &str| name.starts_with("callboard-") && name != PRINCIPAL_ENTRY;
     if spec.metadata.iter().any(|(name, _)| is_ours(name)) {
-        return wrong("metadata names that begin with callboard- are Callboard's own".into());
+        return wrong("metadata names that begin with callboard- are reserved for Callboard".into());
     }
     when(spec)
 }
@@ -57,7 +58,7 @@ pub(crate) fn once(spec: &Spec) -> Result<(), CallError> {
     instant(&spec.when)
 }
 
-/// Checks the call.
+/// Checks the target, action, argument and metadata of the scheduled call.
 fn call(spec: &Spec) -> Result<(), CallError> {
     let system = if spec.system.is_empty() { "default" } else { &spec.system };
     ActorId::parse(system, &spec.actor_type, &spec.key)?;
@@ -65,15 +66,15 @@ fn call(spec: &Spec) -> Result<(), CallError> {
     let fits = (1..=limits::ACTION_BYTES_MAX).contains(&action.len());
     if !fits || action.chars().any(char::is_control) {
         return wrong(format!(
-            "an action's name has 1 to {} bytes and no control characters",
+            "an action name must have 1 to {} bytes and no control characters",
             limits::ACTION_BYTES_MAX
         ));
     }
     let argument = &spec.argument;
     if argument.data.len() > ARGUMENT_BYTES_MAX {
         let text = format!(
-            "the argument of a scheduled call has at most {ARGUMENT_BYTES_MAX} bytes; this one has {}. Store it \
-             elsewhere, and schedule a call that names it",
+            "the argument of a scheduled call must have at most {ARGUMENT_BYTES_MAX} bytes; this one has {}. \
+                 Store the data elsewhere, and pass a reference to it",
             argument.data.len()
         );
         return Err(CallError::new(ErrorKind::PayloadTooLarge, text));
@@ -83,7 +84,7 @@ fn call(spec: &Spec) -> Result<(), CallError> {
     let bytes = metadata.sum::<usize>() + names;
     if bytes > limits::METADATA_BYTES_MAX || spec.metadata.len() > limits::METADATA_ENTRIES_MAX {
         let text = format!(
-            "metadata has at most {} entries and {} bytes",
+            "metadata must have at most {} entries and {} bytes",
             limits::METADATA_ENTRIES_MAX,
             limits::METADATA_BYTES_MAX
         );
@@ -92,22 +93,22 @@ fn call(spec: &Spec) -> Result<(), CallError> {
     Ok(())
 }
 
-/// Checks the times.
+/// Checks the timing fields of a spec.
 pub(crate) fn when(spec: &Spec) -> Result<(), CallError> {
     match &spec.when {
         When::Every(interval) if !(INTERVAL_MIN_MS..=INTERVAL_MAX_MS).contains(interval) => {
             return wrong(format!(
-                "an interval has {INTERVAL_MIN_MS} ms to a hundred years; {interval} ms it cannot be"
+                "an interval must be between {INTERVAL_MIN_MS} ms and a hundred years; got {interval} ms"
             ));
         }
         When::Months { count, .. } if !(1..=MONTHS_MAX).contains(count) => {
-            return wrong("an interval has 1 month to a hundred years".into());
+            return wrong("an interval must be between 1 month and a hundred years".into());
         }
         When::Months { zone, .. } if zone.len() > LINE_BYTES_MAX => {
-            return wrong(format!("the name of a zone has at most {LINE_BYTES_MAX} bytes"));
+            return wrong(format!("a time zone name must have at most {LINE_BYTES_MAX} bytes"));
         }
         When::Cron { line, zone } if line.len() > LINE_BYTES_MAX || zone.len() > LINE_BYTES_MAX => {
-            return wrong(format!("a cron line has at most {LINE_BYTES_MAX} bytes"));
+            return wrong(format!("a cron line and its time zone name must each have at most {LINE_BYTES_MAX} bytes"));
         }
         when => instant(when)?,
     }
@@ -120,13 +121,13 @@ pub(crate) fn when(spec: &Spec) -> Result<(), CallError> {
         return wrong("the schedule ends before it starts".into());
     }
     if u64::from(spec.jitter_ms) > JITTER_MAX_MS {
-        return wrong(format!("jitter_ms is at most {JITTER_MAX_MS}, a day"));
+        return wrong(format!("jitter_ms must be at most {JITTER_MAX_MS} (one day)"));
     }
-    // Whether the line and the zone can be read.
+    // Check that the cron line and the time zone can be parsed.
     Times::of("", "", spec, Millis(0)).map(|_| ())
 }
 
-/// Refuses a time that no calendar here reaches.
+/// Rejects a time outside the years 1970 to 9999. `what` names the field in the error.
 pub(crate) fn moment(what: &str, time: Millis) -> Result<(), CallError> {
     if (Millis(0)..=LAST).contains(&time) {
         return Ok(());
@@ -134,25 +135,25 @@ pub(crate) fn moment(what: &str, time: Millis) -> Result<(), CallError> {
     wrong(format!("{what} is not within the years 1970 to 9999"))
 }
 
-/// Checks a single time.
+/// Checks the time or delay of a one-shot schedule.
 fn instant(when: &When) -> Result<(), CallError> {
     match when {
         When::At(at) if *at <= Millis(0) || *at > LAST => {
             wrong("the time is not within the years 1970 to 9999".into())
         }
         When::After(delay) if *delay > INTERVAL_MAX_MS => {
-            wrong("a delay is at most a hundred years".into())
+            wrong("a delay must be at most a hundred years".into())
         }
         _ => Ok(()),
     }
 }
 
-/// Refuses a single time that would be missed as soon as it was made.
+/// Rejects a one-shot time whose catch-up window has already passed.
 pub(crate) fn future(spec: &Spec, now: Millis) -> Result<(), CallError> {
     let window = spec.window();
     match spec.when {
         When::At(at) if at.plus(window) < now => wrong(format!(
-            "the time is {} ms ago, which is more than the catch-up window of {} ms; name a later one",
+            "the time is {} ms in the past, which is more than the catch-up window of {} ms; specify a later time",
             now.0 - at.0,
             window
         )),
@@ -160,15 +161,15 @@ pub(crate) fn future(spec: &Spec, now: Millis) -> Result<(), CallError> {
     }
 }
 
-/// A spec without any time.
+/// Returns the error for a spec that would never fire.
 pub(crate) fn never(spec: &Spec) -> CallError {
     let text = match &spec.when {
         When::Cron { line, .. } => format!(
-            "\"{}\" never fires within the schedule's bounds: no such day exists, or it ends first; \
-             `callboard schedule preview` shows the times of a line",
+            "\"{}\" never fires within the schedule's bounds: no such day exists, or the schedule ends \
+                 first; `callboard schedule preview` shows the times of a cron line",
             line.escape_debug()
         ),
-        _ => "the schedule would never fire: it starts after its time, or ends before it".into(),
+        _ => "the schedule would never fire: its due time is before its start or after its end".into(),
     };
     CallError::new(ErrorKind::InvalidArgument, text)
 }

@@ -1,4 +1,4 @@
-//! Turns the end of a firing into the change that the cluster agrees on.
+//! Converts the result of a firing into the schedule change that records it.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use callboard_types::{Millis, OccurrenceEnd};
 use super::{ERROR_BYTES_MAX, times};
 use crate::machine::schedules::{Schedule, change::Ended};
 
-/// The result of a firing, with the next time of its schedule.
+/// Builds the change that records a firing's result and the schedule's next due time.
 pub(super) fn change(end: &OccurrenceEnd, schedule: &Arc<Schedule>, now: Millis) -> Ended {
     let step = times::after_end(schedule, end.number, now);
     let mut error = end.error.as_ref().map(ToString::to_string).unwrap_or_default();

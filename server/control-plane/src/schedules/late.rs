@@ -1,11 +1,12 @@
-//! Occurrences that nobody fired in time: they are counted, and what comes next takes their place.
+//! Finds occurrences that were not fired in time, counts them as missed, and advances their schedules.
 //!
-//! Only the node that would have fired an occurrence knows whether it did: a call may well run for longer than the
-//! catch-up window. So every node looks after the occurrences whose targets it owns, and the leader after those whose
-//! targets nobody owns. What a node handed out in time is not late, however long it takes.
+//! A call can run for longer than the catch-up window, so only the node responsible for firing an occurrence can
+//! determine whether it was missed. Each node therefore checks the occurrences whose targets it owns, and the leader
+//! checks those whose targets have no owner. An occurrence that was dispatched in time is never late, however long its
+//! call takes.
 //!
-//! The leader also looks after what became late by itself: when the clock is set back, times that were computed by it lie
-//! too far ahead; and when a government changes its clocks, those that were computed by the rules of before are wrong.
+//! The leader also corrects stored due times that have become wrong. After the clock is set back, times computed
+//! earlier lie too far in the future. After time zone rules change, times computed with the old rules may be wrong.
 
 use std::{collections::HashSet, convert::Infallible, sync::Arc, time::Duration};
 
@@ -25,23 +26,24 @@ use crate::{
     view::Publisher,
 };
 
-/// How often late occurrences are looked for.
+/// The interval between scans for late occurrences.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Occurrences that one look proposes about.
+/// The number of late occurrences after which a scan stops.
 const LOOK_MAX: usize = 4_096;
-/// Occurrences that one look judges. The next look goes on from there.
+/// The maximum number of occurrences that one scan checks. The next scan continues from there.
 const JUDGED_MAX: usize = 16 * STRIDE;
-/// Occurrences that are looked at under one lock.
+/// The number of occurrences read each time the lock is taken.
 const STRIDE: usize = 1_024;
-/// How often the machine is asked for newer rules of time zones, in milliseconds.
+/// The interval between checks for updated time zone rules on this machine, in milliseconds.
 const ZONES_MS: u64 = 10 * 60_000;
 
-/// The occurrences that this node handed out and that have not ended, as (schedule, number). Cheap to clone.
+/// The occurrences that this node dispatched and that have not completed, as (schedule, number). Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handed(Arc<Mutex<HashSet<(u64, u64)>>>);
 
 impl Handed {
-    /// True if an occurrence is in time, or was when it was handed out. Notes it if this node is to fire it.
+    /// Returns true if an occurrence is not late, or was dispatched before it became late. Records the occurrence as
+    /// dispatched if this node owns its target.
     pub(super) fn may_fire(
         &self,
         node: NodeId,
@@ -72,18 +74,19 @@ impl Handed {
     }
 }
 
-/// Looks for late occurrences.
+/// The task that scans for late occurrences.
 pub(crate) struct Latecomers(pub(crate) Schedules);
 
 impl Latecomers {
-    /// Runs until it is dropped.
+    /// Scans periodically until the future is dropped.
     pub(crate) async fn run(self) -> Result<(), Infallible> {
         metrics::time_zones(zones::version(), true);
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut after, mut led) = (DueCursor::default(), false);
         let mut scans = SetBackScans::default();
-        // Up to which schedule times were compared with the rules of today; None once all were.
+        // `compared` is the number of the last schedule checked against the current time zone rules, or `None` once all
+        // are checked.
         let (mut compared, mut zones_after) = (None, Tick::now().plus_millis(ZONES_MS));
         loop {
             ticks.tick().await;
@@ -118,13 +121,13 @@ impl Latecomers {
             match agreed.into_iter().find_map(Result::err) {
                 None => metrics::schedules_late(missed),
                 Some(error) => {
-                    tracing::warn!(%error, "late occurrences are not counted yet; trying again");
+                    tracing::warn!(%error, "failed to commit missed schedule occurrences; retrying");
                 }
             }
         }
     }
 
-    /// Forgets what was handed out and is not pending any more.
+    /// Removes occurrences that are no longer pending from the dispatched set.
     fn tidy(&self) {
         let state = self.0.proposer.replicated.read();
         let all = state.machine.schedules();
@@ -134,8 +137,8 @@ impl Latecomers {
         });
     }
 
-    /// What is to be proposed about occurrences that are late at `now`, from above `after` on, which is moved on; back to
-    /// the start once all were looked at.
+    /// Returns the changes to propose for occurrences that are late at `now`. Starts at the cursor `after` and advances
+    /// it. Resets the cursor once every occurrence has been checked.
     async fn look(&self, after: &mut DueCursor, now: Millis) -> Vec<Missed> {
         let (mut found, mut judged) = (Vec::new(), 0);
         while found.len() < LOOK_MAX && judged < JUDGED_MAX {
@@ -159,7 +162,7 @@ impl Latecomers {
         found
     }
 
-    /// What is to be proposed about occurrences that lie too far ahead, since the clock was set back to `now`.
+    /// Returns corrections for due times that lie too far in the future because the clock was set back to `now`.
     async fn set_back(&self, now: Millis) -> Vec<Missed> {
         let (mut found, mut after) = (Vec::new(), 0);
         loop {
@@ -179,7 +182,8 @@ impl Latecomers {
         }
     }
 
-    /// Compares the times of some schedules, from above a number on, with the rules of their zones. Returns where to go on.
+    /// Checks one page of schedules, numbered above `above`, against the current time zone rules, and appends
+    /// corrections to `changes`. Returns the number to continue from, or `None` at the end.
     fn compare(&self, above: u64, now: Millis, changes: &mut Vec<Missed>) -> Option<u64> {
         let page: Vec<Arc<Schedule>> = {
             let state = self.0.proposer.replicated.read();
@@ -195,7 +199,7 @@ impl Latecomers {
     fn judge(&self, one: &DueOccurrence, now: Millis) -> Option<Missed> {
         let schedule = &one.schedule;
         let number = one.due.number;
-        // The cheap questions first: most of what is due is not late, and a cron line takes long to read.
+        // Run the cheap checks first. Most due occurrences are not late, and parsing a cron line is slow.
         if one.due.triggered || self.0.handed().contains(schedule.number(), number) {
             return None;
         }
@@ -224,27 +228,28 @@ impl Latecomers {
     }
 }
 
-/// Takes newer rules of time zones, if the machine has some by now.
+/// Reloads the system's time zone rules. Returns true if they changed.
 fn look_for_zones() -> bool {
     let before = zones::version();
     let has_news = zones::look_again();
     if has_news {
         let version = zones::version();
-        tracing::info!(before, version, "this machine has other rules of time zones by now");
+        tracing::info!(before, version, "reloaded updated time zone rules");
         metrics::time_zones(before, false);
         metrics::time_zones(version, true);
     }
     has_news
 }
 
-/// The change that moves a schedule's next time earlier, if the clock was set back to `now` after that time was computed.
+/// Returns a change that moves a schedule's next time earlier, if the clock was set back to `now` after that time was
+/// computed.
 pub(super) fn set_back_correction(schedule: &Schedule, now: Millis) -> Option<Missed> {
     let next =
         times::was_set_back(schedule, now).then(|| times::after_set_back(schedule, now))??;
     Some(moved(schedule, next))
 }
 
-/// Another time for what comes next of a schedule. Nothing was missed.
+/// Returns a change that moves a schedule's next occurrence to `next` without counting a miss.
 fn moved(schedule: &Schedule, next: Next) -> Missed {
     Missed {
         schedule: schedule.number(),
@@ -255,14 +260,14 @@ fn moved(schedule: &Schedule, next: Next) -> Missed {
     }
 }
 
-/// True if an occurrence is past its catch-up window. Whoever triggers one waits for it, however late.
+/// Returns true if an occurrence is past its catch-up window. A manually triggered occurrence is never late.
 fn is_late(one: &DueOccurrence, spec: &Spec, now: Millis) -> bool {
     !one.due.triggered
         && one.due.due.plus(spec.window()) < now
         && (spec.window_ms != UNTIL_NEXT || times::is_followed(&one.schedule, now))
 }
 
-/// The live owner of a schedule's target.
+/// Returns the node that owns a schedule's target, unless that node is down.
 fn owner(publisher: &Publisher, schedule: &Schedule, spec: &Spec) -> Option<NodeId> {
     let view = publisher.current();
     let system = if spec.system.is_empty() { schedule.system() } else { spec.system.as_str() };
@@ -272,8 +277,8 @@ fn owner(publisher: &Publisher, schedule: &Schedule, spec: &Spec) -> Option<Node
     live.then_some(owner)
 }
 
-/// The shard that a schedule's calls go to. Those of a pool have no key: its schedules are dealt out by their numbers, as
-/// the data plane does it.
+/// Returns the shard that receives a schedule's calls. Calls to a pooled type have no key, so its schedules are
+/// distributed by schedule number, as in the data plane.
 fn shard(target: &TypeView, schedule: u64, key: &str) -> Option<usize> {
     let shard = match target.definition.kind {
         Kind::Pooled => schedule.checked_rem(target.shards.len() as u64)?,

@@ -15,14 +15,14 @@ const SCAN_PERIOD_MS: u64 = 2 * 1_000 * PROPOSAL_TIMEOUT.as_secs();
 #[derive(Debug, Default)]
 pub(super) struct SetBackScans {
     last_seen: Millis,
-    /// When the clock was set back and when the next scan for that is due, until the last of those scans.
+    /// The time at which the clock was set back, and the time of the next repeat scan. `None` after the last repeat.
     repeating: Option<(Tick, Tick)>,
     /// True if this node's latest scan as the leader found nothing to correct.
     clean: bool,
 }
 
 impl SetBackScans {
-    /// Takes the cluster's time and the monotonic time. True if this node must scan now.
+    /// Returns true if this node must scan now. `now` is the cluster time and `tick` is the monotonic time.
     pub(super) fn is_due(&mut self, now: Millis, tick: Tick, leads: bool) -> bool {
         if now < std::mem::replace(&mut self.last_seen, now) {
             self.repeating = Some((tick, tick));
@@ -33,7 +33,7 @@ impl SetBackScans {
             self.repeating = (elapsed < SCAN_PERIOD_MS).then(|| (since, tick.plus_millis(elapsed)));
             self.clean = false;
         }
-        // A new leader does not know what the previous one corrected.
+        // A new leader has no record of the previous leader's corrections, so it must scan.
         self.clean &= leads;
         leads && !self.clean
     }

@@ -1,4 +1,4 @@
-//! When a schedule is to fire: pure functions of its spec.
+//! Computes the times at which a schedule fires, as pure functions of its spec.
 
 mod cron;
 mod months;
@@ -17,16 +17,18 @@ use crate::machine::schedules::{Next, Overlap, Schedule, Spec, UNTIL_NEXT, When}
 
 /// The last instant of the year 9999. Nothing is due later.
 pub(crate) const LAST: Millis = Millis(253_402_300_799_999);
-/// Occurrences that are counted one by one. Of more, the rest is passed over without being counted.
+/// The maximum number of missed occurrences that are counted one by one. Further occurrences are skipped without being
+/// counted.
 const COUNTED_MAX: u64 = 10_000;
-/// A schedule that saw a time by more than this later than now was there when the clock was set back, in milliseconds.
+/// The threshold for detecting that the clock was set back, in milliseconds. A schedule is affected if its last
+/// recorded time is more than this far in the future.
 const SET_BACK_MS: i64 = 10_000;
 
-/// The times of one schedule.
+/// The calculator for the due times of one schedule.
 #[derive(Debug)]
 pub(crate) struct Times {
     rule: Rule,
-    /// The first occurrence is at this time or later.
+    /// The earliest allowed time for the first occurrence.
     from: Millis,
     ends_at: Millis,
     jitter_ms: u32,
@@ -41,20 +43,20 @@ enum Rule {
     Cron { line: Box<cron::Line>, zone: Zone },
 }
 
-/// What follows an occurrence.
+/// The result of advancing a schedule past an occurrence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// What comes next.
+    /// The next occurrence, if any.
     pub(crate) next: Option<Next>,
-    /// How many were passed over.
+    /// The number of occurrences that were skipped.
     pub(crate) missed: u64,
 }
 
 impl Times {
-    /// The times of a spec of a schedule of this name, which was given the spec at `since`.
+    /// Creates the calculator for a spec that was set at `since`. `system` and `name` seed the jitter.
     ///
     /// # Errors
-    /// `InvalidArgument` says what is wrong with the cron line or its time zone.
+    /// `InvalidArgument` if the cron line or the time zone is invalid.
     pub(crate) fn of(
         system: &str,
         name: &str,
@@ -67,7 +69,7 @@ impl Times {
             When::After(delay) => Rule::Once(since.plus(i64::try_from(*delay).unwrap_or(i64::MAX))),
             When::Every(interval) => {
                 let interval = i64::try_from(*interval).unwrap_or(i64::MAX).max(1);
-                // Without a start the first one is an interval away.
+                // Without a start time, the first occurrence is one interval after `since`.
                 let base = spec.starts_at.unwrap_or_else(|| since.plus(interval));
                 Rule::Every { base, interval }
             }
@@ -86,13 +88,14 @@ impl Times {
         Ok(Self { rule, from, ends_at, jitter_ms: spec.jitter_ms, seed })
     }
 
-    /// The times of a schedule that is there: its spec was checked when it was made.
+    /// Returns the spec and the calculator of an existing schedule. The spec was validated when the schedule was
+    /// created.
     pub(crate) fn of_schedule(schedule: &Schedule) -> Option<(Spec, Self)> {
         let spec = schedule.spec();
         let mut times =
             Self::of(schedule.system(), schedule.name(), &spec, schedule.since()).ok()?;
-        // The first time was computed before the schedule was agreed on: what counts from then on goes by it, or it
-        // would come twice.
+        // The first time was computed shortly before the schedule was committed. Align the rule with the stored time,
+        // or that occurrence would fire twice.
         match (&mut times.rule, schedule.next()) {
             (Rule::Once(time) | Rule::Every { base: time, .. }, Some(next)) => *time = next.nominal,
             (Rule::Months(months), Some(next)) if spec.starts_at.is_none() => {
@@ -103,7 +106,7 @@ impl Times {
         Some((spec, times))
     }
 
-    /// The first time of a schedule that is made now.
+    /// Returns the first occurrence of a schedule that is created at `now`.
     pub(crate) fn first(&self, now: Millis) -> Option<Next> {
         let first = match self.rule {
             Rule::Once(at) => Some(at).filter(|at| *at >= self.from && *at <= self.ends_at),
@@ -112,7 +115,7 @@ impl Times {
         first.map(|nominal| self.put_off(nominal))
     }
 
-    /// The first time of a schedule that repeats which is later than `after`, without jitter.
+    /// Returns the first nominal time (without jitter) that is later than `after`.
     pub(crate) fn after(&self, after: Millis) -> Option<Millis> {
         let after = after.max(self.from.plus(-1));
         let next = match &self.rule {
@@ -128,7 +131,7 @@ impl Times {
         next.filter(|next| *next <= self.ends_at)
     }
 
-    /// Puts an occurrence off, by as much at every attempt.
+    /// Adds jitter to a nominal time. The jitter is deterministic, so every attempt gets the same result.
     fn put_off(&self, nominal: Millis) -> Next {
         let jitter_ms = if self.jitter_ms == 0 {
             0
@@ -139,7 +142,7 @@ impl Times {
         Next { nominal, jitter_ms }
     }
 
-    /// What follows an occurrence that ended at `now`.
+    /// Advances past an occurrence that completed at `now`.
     pub(crate) fn after_end(&self, overlap: Overlap, nominal: Millis, now: Millis) -> Step {
         if overlap == Overlap::Allow {
             let next = self.after(nominal).map(|next| self.put_off(next));
@@ -152,9 +155,11 @@ impl Times {
         }
     }
 
-    /// What follows an occurrence that nobody fired, if at `now` everything that is older than the spec's window is too
-    /// late. The occurrence is counted. Of those that are late and not too late, the latest is made up for; with
-    /// [`Overlap::Allow`] all of them. The latest of all is not too late before the next one is due, if the spec says so.
+    /// Advances past an occurrence that was not fired in time, and counts it as missed.
+    ///
+    /// Occurrences older than the spec's catch-up window are missed too. Of the overdue occurrences within the window,
+    /// only the latest fires, or all of them with [`Overlap::Allow`]. If the window is [`UNTIL_NEXT`], the latest
+    /// overdue occurrence fires as long as the next one is not due yet.
     pub(crate) fn after_miss(&self, spec: &Spec, nominal: Millis, now: Millis) -> Step {
         let (passed, latest, next) = self.pass(nominal, now.plus(-spec.window()).plus(-1));
         let missed = passed + 1;
@@ -171,7 +176,8 @@ impl Times {
         Step { next: Some(latest.unwrap_or(first)), missed: missed + passed }
     }
 
-    /// What follows a pause that ends at `now`, if the occurrence was not due when it began.
+    /// Advances past a pause that ends at `now`. `nominal` is the pending occurrence, which was not yet due when the
+    /// pause began.
     pub(crate) fn after_pause(&self, nominal: Millis, now: Millis) -> Step {
         if due(self.put_off(nominal)) > now {
             return Step { next: Some(self.put_off(nominal)), missed: 0 };
@@ -180,8 +186,8 @@ impl Times {
         Step { next, missed: passed + 1 }
     }
 
-    /// The time that takes the place of one that lies farther ahead than it can, now that the clock was set back. Nobody
-    /// is to wait for longer than twice as long as usual.
+    /// Returns an earlier time to replace `nominal` after the clock was set back. Returns `None` unless the wait for
+    /// `nominal` would exceed twice the usual interval.
     fn again_after(&self, spec: &Spec, nominal: Millis, now: Millis) -> Option<Millis> {
         let next = match (&self.rule, &spec.when) {
             (Rule::Once(_), When::After(delay)) => {
@@ -201,10 +207,12 @@ impl Times {
         (next < nominal && nominal.0 - now.0 > usual.saturating_mul(2)).then_some(next)
     }
 
-    /// How many follow `nominal` that are due at `now` or before, the latest of them, and the first that is not.
+    /// Skips the occurrences after `nominal` that are due by `now`. Returns their number, the latest of them, and the
+    /// first occurrence that is not due yet.
     fn pass(&self, nominal: Millis, now: Millis) -> (u64, Option<Next>, Option<Next>) {
         let (mut passed, mut latest, mut at) = (0, None, nominal);
-        // Intervals are counted without walking them; those whose jitter may matter are left to the walk.
+        // Count fixed intervals by division. The loop below handles the occurrences close enough to `now` for jitter to
+        // matter.
         if let Rule::Every { interval, .. } = self.rule {
             let until = now.0.saturating_sub(self.jitter_ms.into()).min(self.ends_at.0);
             let steps = (until.saturating_sub(at.0) / interval).max(0);
@@ -228,15 +236,15 @@ impl Times {
     }
 }
 
-/// When an occurrence is due.
+/// Returns the due time of an occurrence, including its jitter.
 fn due(next: Next) -> Millis {
     next.nominal.plus(next.jitter_ms.into())
 }
 
-/// When a spec would fire.
+/// Returns up to `count` times after `after` at which a spec would fire.
 ///
 /// # Errors
-/// As [`Times::of`].
+/// The same as [`Times::of`].
 pub(crate) fn preview(spec: &Spec, after: Millis, count: usize) -> Result<Vec<Millis>, CallError> {
     let times = Times::of("", "", spec, after)?;
     let count =
@@ -250,7 +258,7 @@ pub(crate) fn preview(spec: &Spec, after: Millis, count: usize) -> Result<Vec<Mi
     Ok(found)
 }
 
-/// True if another occurrence is due by now beside the one that comes next.
+/// Returns true if the occurrence after the pending one is also due by `now`.
 pub(crate) fn is_followed(schedule: &Schedule, now: Millis) -> bool {
     let (Some(next), Some((spec, times))) = (schedule.next(), Times::of_schedule(schedule)) else {
         return false;
@@ -259,35 +267,38 @@ pub(crate) fn is_followed(schedule: &Schedule, now: Millis) -> bool {
     !spec.is_one_shot() && following().is_some_and(|following| due(following) <= now)
 }
 
-/// True if the clock was set back to `now` after something happened to a schedule.
+/// Returns true if the clock was set back to `now` after the schedule last changed or fired.
 pub(crate) fn was_set_back(schedule: &Schedule, now: Millis) -> bool {
     schedule.seen() > now.plus(SET_BACK_MS)
 }
 
-/// What comes next of a schedule that was there when the clock was set back to `now`; None if that stays as it is.
+/// Returns a schedule's corrected next occurrence after the clock was set back to `now`, or `None` if no correction is
+/// needed.
 pub(crate) fn after_set_back(schedule: &Schedule, now: Millis) -> Option<Next> {
-    // An earlier time would lie before the pause began, and so would fire. It is corrected when the schedule resumes.
+    // Skip paused schedules. An earlier time would precede the start of the pause, so it would fire. They are corrected
+    // on resume.
     let pending =
         schedule.next().filter(|next| next.due() > now && schedule.paused_at().is_none())?;
     let (spec, times) = Times::of_schedule(schedule)?;
     times.again_after(&spec, pending.nominal, now).map(|next| times.put_off(next))
 }
 
-/// What comes next of a schedule that goes by the clocks of a zone, if its rules are others by now than when that was
-/// computed; None if nothing changes.
+/// Returns a schedule's corrected next occurrence if its time zone's rules changed after that occurrence was computed,
+/// or `None` if no correction is needed.
 pub(crate) fn after_new_rules(schedule: &Schedule, now: Millis) -> Option<Next> {
-    // A time before the last change or firing was corrected after the clock was set back, and must stay.
+    // A time before the last change or firing is a correction for a clock that was set back. It must not be changed.
     let pending = schedule.next().filter(|next| next.nominal > now.max(schedule.seen()))?;
     let (_, times) = Times::of_schedule(schedule)?;
     if !matches!(times.rule, Rule::Months(_) | Rule::Cron { .. }) {
         return None;
     }
-    // What fired already does not fire again, whatever the clock does.
+    // Never repeat an occurrence that has already fired, even if the clock went back.
     let next = times.after(now.max(schedule.seen()))?;
     (next != pending.nominal).then(|| times.put_off(next))
 }
 
-/// What the end of an own occurrence leads to.
+/// Advances a schedule past its completed occurrence `number`. Returns no next occurrence if `number` is not the
+/// pending scheduled occurrence, as with a manual trigger.
 pub(crate) fn after_end(schedule: &Arc<Schedule>, number: u64, now: Millis) -> Step {
     let none = Step { next: None, missed: 0 };
     let own = schedule.next().filter(|next| next.number == number);
@@ -298,7 +309,7 @@ pub(crate) fn after_end(schedule: &Arc<Schedule>, number: u64, now: Millis) -> S
         return none;
     }
     let step = times.after_end(spec.overlap, own.nominal, now);
-    // If the clock was set back during a long call, the leader's scans may be over by now.
+    // If the clock was set back during a long call, the leader's correction scans may already have finished.
     let ahead = step.next.filter(|_| own.nominal > now.plus(SET_BACK_MS));
     let earlier = ahead.and_then(|next| times.again_after(&spec, next.nominal, now));
     Step { next: earlier.map(|next| times.put_off(next)).or(step.next), ..step }

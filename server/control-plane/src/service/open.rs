@@ -1,4 +1,4 @@
-//! Opens the data folder's files. Runs on a thread that may block.
+//! Opens the control plane's files in the data directory. Runs on a blocking thread.
 
 use std::{
     io,
@@ -14,17 +14,17 @@ use crate::{
     recover,
 };
 
-/// What a node writes while it runs.
+/// The files that a node writes while it runs.
 pub(super) struct Files {
     pub(super) lives: Lives,
     pub(super) log: LogStore,
     pub(super) snapshots: SnapshotStore,
 }
 
-/// Opens the folder. Returns the node's name if it has one, the folder's, and the files.
+/// Opens the directory. Returns the node's identity if it has one, the directory's id, and the files.
 ///
-/// The node's name comes last at the first start and first ever after: a node that has one and lost its log must not
-/// vote again, because it no longer knows whom it voted for and what it acknowledged.
+/// The identity is written last on the first start, and read first on every later start. A node that has an identity
+/// but no log has lost the record of its votes and acknowledgements, so it must not vote again.
 pub(super) fn open(
     folder: &Path,
     options: &Options,
@@ -56,12 +56,13 @@ pub(super) fn open(
     Ok((known, folder_id, Files { lives, log, snapshots }))
 }
 
-/// What a node says whose log or snapshot cannot be read.
+/// Returns the error for a log or snapshot that cannot be read.
 pub(super) fn damaged(folder: &Path, what: &str) -> Error {
     Error::Damaged { path: folder.into(), what: what.into() }
 }
 
-/// Opens one file. What a first start left half made when it was cut off is made again: nothing was agreed on then.
+/// Opens one file. If an interrupted first start left the file incomplete, recreates it. This is safe, because nothing
+/// was committed yet.
 fn open_file<T>(
     path: PathBuf,
     is_new: bool,

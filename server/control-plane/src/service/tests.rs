@@ -1,5 +1,6 @@
-//! Goal: one node is ready at once, keeps everything over restarts, and nothing assumes that it is alone. Method: real
-//! files, real sockets, one process; a node of a cluster has a runtime of its own, so that it can be killed.
+//! Tests that a single node is ready at once, that state survives restarts, and that the same code works in a cluster.
+//! The tests use real files and sockets in one process. Each node of a cluster has its own runtime, so that it can be
+//! killed.
 
 mod access;
 mod cluster;

@@ -1,17 +1,17 @@
-//! Which nodes are down, and for how long, as far as this node saw. Pure.
+//! Tracks how long each node has been down, as observed by this node. Performs no I/O.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use callboard_types::{NodeId, NodeState, NodeView, Tick};
 
-/// Since when each node that is down has been so.
+/// The time at which each down node was first observed to be down.
 #[derive(Debug, Default)]
 pub(super) struct Absences(BTreeMap<NodeId, Tick>);
 
-// === impl Absences ===
+// === impl DownNodes ===
 
 impl Absences {
-    /// Takes in what is agreed about the nodes now.
+    /// Updates the tracker from the committed node states.
     pub(super) fn seen(&mut self, nodes: &[NodeView], now: Tick) {
         let is_down =
             |id: &NodeId| nodes.iter().any(|node| node.id == *id && node.state == NodeState::Down);
@@ -21,19 +21,20 @@ impl Absences {
         }
     }
 
-    /// True if the node has been down for as long as `patience`.
+    /// Returns true if the node has been down for at least `timeout`.
     pub(super) fn lasts(&self, node: NodeId, patience: Duration, now: Tick) -> bool {
         let patience = u64::try_from(patience.as_micros()).unwrap_or(u64::MAX);
         self.0.get(&node).is_some_and(|since| now.micros_since(*since) >= patience)
     }
 
-    /// A node that has been down for as long as `patience`.
+    /// Returns a node that has been down for at least `timeout`, if any.
     pub(super) fn longest(&self, patience: Duration, now: Tick) -> Option<NodeId> {
         self.0.keys().copied().find(|node| self.lasts(*node, patience, now))
     }
 
-    /// A node that will not come back, and the one that took its place: it was let in later, and is up where the other
-    /// one was. What still votes is not given up, because only its substitute in the consensus group makes it dispensable.
+    /// Returns a node that has been down for at least `timeout`, and its successor: a running node that joined later
+    /// and has the same peer address. Never returns a voter, because a voter can be removed only after another node has
+    /// taken its vote.
     pub(super) fn succeeded(
         &self,
         nodes: &[NodeView],
@@ -75,7 +76,7 @@ mod tests {
         assert_eq!(absences.longest(PATIENCE, at(100)), Some(NodeId(3)));
         absences.seen(&[up], at(100));
         absences.seen(&[down], at(101));
-        assert!(!absences.lasts(NodeId(3), PATIENCE, at(200)), "it begins anew");
+        assert!(!absences.lasts(NodeId(3), PATIENCE, at(200)), "the timer restarts");
     }
 
     #[test]

@@ -1,52 +1,59 @@
-//! Who should vote: the next change of the consensus group, decided from what is agreed and what is so. Pure.
+//! Chooses the next change of the Raft membership, by comparing it with the committed cluster members. Performs no I/O.
 //!
-//! One change at a time, in the order of urgency: who left goes first, addresses follow, newcomers learn, learners that
-//! have caught up vote in the place of voters that stay away, and then as many more as keep the count odd. A voter that
-//! is away and has no substitute stays one: it may come back, and without it the same number must agree.
+//! Changes happen one at a time, in this order of priority:
 //!
-//! What a voter promised is lost with its folder, so a node that comes back without one is never the voter that it was:
-//! it has another number, learns first, and the old number loses its vote in the same change that gives the new one its.
+//! 1. Remove nodes that left the cluster.
+//! 2. Update changed addresses, and add new nodes as learners.
+//! 3. Replace absent voters with learners that have caught up.
+//! 4. Promote more learners, keeping the number of voters odd.
+//!
+//! An absent voter without a replacement stays a voter. It may return, and removing it would not make the quorum
+//! smaller.
+//!
+//! A voter's votes and acknowledgements are lost with its data directory, so a node that returns with an empty one is a
+//! new node. It gets a new id and starts as a learner. A single change then moves the vote from the old id to the new
+//! one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is so in the consensus group.
+/// The current Raft membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Group {
-    /// Everybody in it, voters and learners, with their addresses.
+    /// The addresses of all voters and learners, by node id.
     pub(crate) addresses: BTreeMap<u64, String>,
-    /// Who votes.
+    /// The ids of the voters.
     pub(crate) voters: BTreeSet<u64>,
 }
 
-/// What the cluster agreed on about one node, and what the leader knows of it.
+/// The desired state of one node, from the cluster metadata and the leader's observations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted {
-    /// Where it is. Empty on a node that was always alone.
+    /// The node's peer address. Empty for a node that has only ever run as a single node.
     pub(crate) address: String,
-    /// True if it may be asked to vote: it is up, stays, and has nearly the whole log.
+    /// True if the node can become a voter: it is up, is not draining, and has nearly the whole log.
     pub(crate) ready: bool,
-    /// True if it has been down for so long that somebody else should vote in its place.
+    /// True if the node has been down for so long that another node should take its vote.
     pub(crate) absent: bool,
 }
 
-/// The next change.
+/// A change of the Raft membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Voters that are no longer members vote no more; a leader among them lets another one lead first.
+    /// Demotes voters that are no longer cluster members. If the leader is one of them, it transfers leadership first.
     Demote(BTreeSet<u64>),
-    /// Learners that are no longer members leave.
+    /// Removes learners that are no longer cluster members.
     Remove(BTreeSet<u64>),
-    /// A node is elsewhere.
+    /// Updates a node's address.
     Move(u64, String),
-    /// A node begins to learn what was agreed.
+    /// Adds a node as a learner.
     Learn(u64, String),
-    /// Learners vote from now on.
+    /// Promotes learners to voters.
     Promote(BTreeSet<u64>),
-    /// These are the voters from now on, as many as before; the others learn.
+    /// Replaces the set of voters with a set of the same size. Voters that are not in the new set become learners.
     Elect(BTreeSet<u64>),
 }
 
-/// The next change, if there is anything to change.
+/// Returns the next membership change, or `None` if none is needed.
 pub(crate) fn next(
     group: &Group,
     wanted: &BTreeMap<u64, Wanted>,
@@ -54,7 +61,8 @@ pub(crate) fn next(
 ) -> Option<Change> {
     let gone: BTreeSet<u64> =
         group.addresses.keys().filter(|node| !wanted.contains_key(node)).copied().collect();
-    // A group in which nobody is left has not been told of its members yet.
+    // If no node of the group is a cluster member, the members have not been committed yet. Remove no node in that
+    // case.
     if !gone.is_empty() && gone.len() < group.addresses.len() {
         let voters: BTreeSet<u64> = gone.intersection(&group.voters).copied().collect();
         if voters.is_empty() {
@@ -85,7 +93,7 @@ pub(crate) fn next(
     substitutes.or_else(|| promotion(group, ready, voters_max).map(Change::Promote))
 }
 
-/// The voters after those that are ready took the places of absent ones, one for one.
+/// Returns the voters after each absent voter is replaced with a ready learner, or `None` if no voter is replaced.
 fn substitution(
     group: &Group,
     wanted: &BTreeMap<u64, Wanted>,
@@ -100,7 +108,8 @@ fn substitution(
     (voters != group.voters).then_some(voters)
 }
 
-/// The learners that vote next: as many as are ready, fit, and leave an odd number of voters.
+/// Returns the learners to promote: as many ready ones as possible, while the number of voters stays odd and within
+/// `voters_max`.
 fn promotion(group: &Group, ready: Vec<u64>, voters_max: usize) -> Option<BTreeSet<u64>> {
     let most = (group.voters.len() + ready.len()).min(voters_max);
     let count = if most.is_multiple_of(2) { most.saturating_sub(1) } else { most };
@@ -135,7 +144,7 @@ mod tests {
             next(&group(&[1], &learners), &wanted(ready, &[]), 5)
         };
         assert_eq!(promote(&[1]), None);
-        assert_eq!(promote(&[1, 2]), None, "two voters would survive no more than one");
+        assert_eq!(promote(&[1, 2]), None, "two voters tolerate no more failures than one");
         assert_eq!(promote(&[1, 2, 3]), Some(Change::Promote([2, 3].into())));
         assert_eq!(promote(&[1, 2, 3, 4]), Some(Change::Promote([2, 3].into())));
         assert_eq!(promote(&[1, 2, 3, 4, 5, 6, 7]), Some(Change::Promote([2, 3, 4, 5].into())));
@@ -161,7 +170,7 @@ mod tests {
         all.get_mut(&3).expect("there").absent = true;
         let elect = next(&group(&[1, 2, 3], &[4]), &all, 5);
         assert_eq!(elect, Some(Change::Elect([1, 2, 4].into())));
-        assert_eq!(next(&group(&[1, 2, 4], &[3]), &all, 5), None, "and 3 learns when it is back");
+        assert_eq!(next(&group(&[1, 2, 4], &[3]), &all, 5), None, "3 remains a learner");
         assert_eq!(next(&group(&[1, 2, 3], &[]), &all, 5), Some(learn(4)));
         all.get_mut(&4).expect("there").ready = false;
         assert_eq!(next(&group(&[1, 2, 3], &[4]), &all, 5), None, "4 has not caught up");
@@ -179,7 +188,7 @@ mod tests {
         assert_eq!(change, Some(Change::Move(2, "elsewhere:1".into())));
     }
 
-    /// What the change makes of the group.
+    /// Applies a change to the group.
     fn apply(group: &mut Group, change: Change) {
         match change {
             Change::Demote(gone) => group.voters.retain(|node| !gone.contains(node)),

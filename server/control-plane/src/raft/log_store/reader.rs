@@ -1,4 +1,4 @@
-//! Reads the log for replication and for applying.
+//! Reads log entries to replicate or apply them.
 
 use std::{
     collections::BTreeMap,
@@ -14,10 +14,10 @@ use redb::ReadableDatabase;
 use super::{LOG, Shared, decode};
 use crate::raft::types::{Entry, TypeConfig, Vote};
 
-/// Bytes of entries that one message to a peer carries; always at least one entry.
+/// The maximum total size of the entries in one message to a peer. A message always has at least one entry.
 const BATCH_BYTES: usize = 1024 * 1024;
 
-/// Sees every entry from the moment it was appended.
+/// A log reader. It sees every entry as soon as the entry is appended, even before it is on disk.
 pub(crate) struct LogReader {
     shared: Arc<Shared>,
 }
@@ -27,7 +27,8 @@ impl LogReader {
         Self { shared }
     }
 
-    /// Entries of the range in order, until `bytes_max` is passed.
+    /// Returns the entries in `range` in order, up to a total of `bytes_max` bytes. The first entry is returned
+    /// regardless of its size.
     fn read(
         &self,
         range: impl RangeBounds<u64> + Clone,
@@ -36,7 +37,7 @@ impl LogReader {
         if is_empty(&range) {
             return Ok(Vec::new());
         }
-        // First the tail, then the disk: an entry that leaves the tail in between is on disk by then.
+        // Read the tail before the disk. An entry that leaves the tail between the two reads is on disk by then.
         let tail: BTreeMap<u64, Arc<[u8]>> = {
             let memory = self.shared.memory.lock();
             memory.tail.range(range.clone()).map(|(at, bytes)| (*at, Arc::clone(bytes))).collect()
@@ -47,7 +48,7 @@ impl LogReader {
         let mut bytes_read = 0;
         for row in log.range(range).map_err(io::Error::other)? {
             let (index, bytes) = row.map_err(io::Error::other)?;
-            // The tail is newer: a rewritten entry may still stand on disk under its old content.
+            // The tail takes precedence: the disk may still have the old content of an overwritten entry.
             if tail.first_key_value().is_some_and(|(first, _)| index.value() >= *first) {
                 break;
             }
@@ -68,7 +69,7 @@ impl LogReader {
     }
 }
 
-/// Map ranges panic on what openraft may well ask for.
+/// Returns true if the range is empty. openraft may request an inverted range, on which `BTreeMap::range` panics.
 fn is_empty(range: &impl RangeBounds<u64>) -> bool {
     let start = match range.start_bound() {
         Bound::Included(at) => *at,

@@ -1,5 +1,5 @@
-//! Goal: what openraft was told is on disk is there after a power cut, and a failing disk is never passed over. Method:
-//! a disk in memory that keeps unsynced writes apart, loses any part of them when the power goes, and fails on demand.
+//! Tests that acknowledged writes survive a power cut and that disk errors are never ignored. The tests use an
+//! in-memory disk that tracks unsynced writes, can lose any subset of them in a power cut, and fails on demand.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +18,7 @@ use redb::StorageBackend;
 
 use super::*;
 
-/// A disk. Clones are the same disk.
+/// An in-memory disk. Clones share the same contents.
 #[derive(Clone, Debug, Default)]
 struct Disk(Arc<DiskState>);
 
@@ -30,16 +30,16 @@ struct DiskState {
 
 #[derive(Clone, Debug, Default)]
 struct Content {
-    /// What programs read.
+    /// The contents that reads return.
     now: Vec<u8>,
-    /// What is left when the power goes.
+    /// The contents that survive a power cut.
     synced: Vec<u8>,
-    /// Writes since, as (offset, bytes).
+    /// The writes since the last sync, as (offset, bytes).
     unsynced: Vec<(usize, Vec<u8>)>,
 }
 
 impl Disk {
-    /// The disk after a power cut: of the unsynced writes it kept those that `kept` says.
+    /// Returns the disk as it is after a power cut. `kept` selects the unsynced writes that survive.
     fn after_power_cut(&self, kept: impl Fn(usize) -> bool) -> Self {
         let before = self.0.content.lock().clone();
         let mut left = before.synced;
@@ -120,7 +120,7 @@ async fn indexes(log: &mut LogStore) -> BTreeSet<u64> {
     entries.iter().map(|entry| entry.log_id.index).collect()
 }
 
-/// What openraft asks of a log.
+/// An operation that openraft performs on the log.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Append(u64),
@@ -140,7 +140,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What must be there after every step that was confirmed.
+/// The expected contents of the log after each acknowledged step.
 #[derive(Clone, Debug, Default)]
 struct Model {
     entries: BTreeSet<u64>,
@@ -219,7 +219,7 @@ fn entries_are_readable_before_they_are_on_disk() {
         let disk = Disk::default();
         let mut log = disk.open();
         {
-            // The writer cannot be done while the disk is held.
+            // The writer cannot finish while this test holds the disk's lock.
             let _held = disk.0.content.lock();
             let appending = log.append([entry(0)], IOFlushed::noop());
             appending.now_or_never().expect("it does not wait for the disk").expect("queued");
@@ -238,7 +238,7 @@ fn a_failing_disk_is_reported_and_nothing_is_written_after_it() {
         log.blocking_append([entry(0)]).await.expect("appended");
         disk.0.broken.store(true, Ordering::SeqCst);
         log.blocking_append([entry(1)]).await.expect_err("the disk is full");
-        // There is room again, but nobody knows what the failed sync left behind.
+        // The disk has space again, but its contents are unknown after the failed sync.
         disk.0.broken.store(false, Ordering::SeqCst);
         log.blocking_append([entry(2)]).await.expect_err("the log stopped");
         log.save_vote(&Vote::new(3, 1)).await.expect_err("the log stopped");
@@ -259,8 +259,8 @@ fn a_peer_that_lags_gets_entries_in_messages_of_bounded_size() {
         log.blocking_append((0..10).map(large)).await.expect("appended");
         let mut reader = log.get_log_reader().await;
         let first = reader.limited_get_log_entries(0, 10).await.expect("readable");
-        assert_eq!(first.len(), 3, "300 kB each, and 1 MiB is the bound");
+        assert_eq!(first.len(), 3, "each entry is 300 kB, and the limit is 1 MiB");
         let all = reader.try_get_log_entries(0..10).await.expect("readable");
-        assert_eq!(all.len(), 10, "applying takes what it asks for");
+        assert_eq!(all.len(), 10, "reads for applying have no size limit");
     });
 }

@@ -12,10 +12,11 @@ use crate::{
     raft::{codec, types::TypeConfig},
 };
 
-/// Writes that one transaction takes at most: more would only delay the first one's answer.
+/// The maximum number of writes in one transaction. A larger batch would only delay the acknowledgement of the first
+/// write.
 const WRITES_MAX: usize = 256;
 
-/// Who is told about a write.
+/// The recipient of a write's result.
 enum Waiting {
     Callback(IOFlushed<TypeConfig>),
     Done(oneshot::Sender<io::Result<()>>),
@@ -38,7 +39,7 @@ pub(super) fn run(shared: &Arc<Shared>, mut writes: mpsc::Receiver<Write>) {
             waiting.tell(written.as_ref());
         }
         if let Err(error) = written {
-            tracing::error!(%error, "the control plane's log cannot be written; the node must stop");
+            tracing::error!(%error, "failed to write the control plane's log; the node must stop");
             return;
         }
     }
@@ -55,11 +56,11 @@ fn write(
     let mut must_last = false;
     let mut first_error = None;
     for write in batch {
-        // The committed index only spares work after a restart: losing its newest value is harmless.
+        // The committed index only saves work after a restart, so losing its latest value is harmless.
         if !matches!(write, Write::Committed { .. }) {
             must_last = true;
         }
-        // After an error the rest is still taken out of the batch, so that everybody is told.
+        // Drain the rest of the batch after an error, so that every waiter is notified.
         if let Err(error) = put(&transaction, write, waiting, flushed) {
             first_error.get_or_insert(error);
         }
@@ -120,7 +121,7 @@ impl Waiting {
             written.copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
         match self {
             Self::Callback(callback) => callback.io_completed(result),
-            // Whoever asked may be gone: the write stands.
+            // The receiver may have been dropped. That does not affect the write.
             Self::Done(done) => drop(done.send(result)),
         }
     }

@@ -12,7 +12,7 @@ use crate::machine::{
 
 mod frozen;
 
-/// The snapshot that the version before settings made at view version 7: of two nodes and the type Cart.
+/// A format 2 snapshot, which predates type settings. It has view version 7, two nodes and the type Cart.
 const PLAIN: &[u8] = &[
     2, 7, 1, 99, 1, 2, 1, 3, 97, 58, 49, 0, 0, 0, 1, 0, 1, 1, 2, 3, 98, 58, 49, 0, 0, 0, 1, 0, 1,
     1, 3, 1, 1, 7, 100, 101, 102, 97, 117, 108, 116, 1, 0, 4, 67, 97, 114, 116, 1, 0, 0, 0, 0, 224,
@@ -20,7 +20,7 @@ const PLAIN: &[u8] = &[
     102, 105, 108, 101, 115, 185, 208, 91, 15, 94, 171, 214, 114,
 ];
 
-/// The machine in [`PLAIN`].
+/// Returns the state machine stored in [`PLAIN`].
 fn plain() -> Machine {
     Machine::from(read(PLAIN).expect("readable").machine)
 }
@@ -28,7 +28,7 @@ fn plain() -> Machine {
 #[test]
 fn a_snapshot_of_this_version_comes_back_and_one_of_a_newer_version_is_refused() {
     let state = State { machine: plain(), version: 7, ..State::default() };
-    assert_eq!(state.sealed(), PLAIN, "nodes of the version before read it");
+    assert_eq!(state.sealed(), PLAIN, "nodes of the previous version must be able to read it");
     let nodes: Vec<_> = state.machine.nodes().map(|(id, address)| (id.0, &**address)).collect();
     assert_eq!(nodes, [(1, "a:1"), (2, "b:1")]);
     let cart = state.machine.types().next().expect("registered");
@@ -47,7 +47,7 @@ async fn a_snapshot_that_is_built_late_does_not_replace_a_newer_one_from_the_lea
         let log_id = LogId::new(crate::raft::types::LeaderId { term: 1, node_id: 1 }, index);
         State::rebuilt(plain(), Membership::default(), log_id)
     };
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("snapshot.redb");
     let snapshots = SnapshotStore::open(&path, callboard_types::NoCipher::shared()).expect("open");
     let state = Arc::new(RwLock::new(state_at(10)));

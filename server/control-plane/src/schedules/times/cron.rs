@@ -1,8 +1,12 @@
-//! Cron lines against the wall clocks of their zones.
+//! Evaluates cron lines in the local time of a time zone, including daylight saving transitions.
 //!
-//! A time that a change of clocks skips stands for the first instant after the gap, and one that is repeated for the
-//! first of the two. A line that goes on hour by hour, as `*/15 * * * *` does, neither fires for the gap nor pauses in
-//! the repetition; nor does one with a wildcard or a step among its minutes or hours, as `*/15 1-2 * * *`.
+//! A local time that is skipped fires at the first instant after the gap. A local time that occurs twice fires only the
+//! first time. There are two exceptions:
+//!
+//! - A line that matches hour after hour, such as `*/15 * * * *`, does not fire an extra time for the gap, and keeps
+//!   firing during the repeated hour.
+//! - A line with a wildcard or a step in its minute or hour field, such as `*/15 1-2 * * *`, also keeps firing during
+//!   the repeated hour.
 
 use callboard_types::{CallError, ErrorKind, Millis};
 use chrono::{DateTime, MappedLocalTime, NaiveDateTime, TimeDelta, TimeZone, Utc};
@@ -13,19 +17,19 @@ use croner::{
 
 use crate::schedules::zones::Zone;
 
-/// The longest gap or repetition of any zone's clocks: islands have skipped whole days.
+/// An upper bound on any time zone's clock change. Some islands have skipped a whole day.
 const CLOCK_CHANGE_MAX: TimeDelta = TimeDelta::hours(48);
 const NICKNAMES: [&str; 6] = ["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@hourly"];
 
-/// A cron line that was read.
+/// A parsed cron line.
 #[derive(Debug)]
 pub(super) struct Line {
     cron: Cron,
-    /// It has a wildcard or a step among its minutes or hours.
+    /// True if the minute or hour field has a wildcard or a step.
     strides: bool,
 }
 
-/// Reads a cron line: five or six fields, or a nickname.
+/// Parses a cron line: five or six fields, or a nickname such as `@daily`.
 pub(super) fn parse(line: &str) -> Result<Line, CallError> {
     let fields = line.split_whitespace().count();
     let nickname = line.trim_start().starts_with('@');
@@ -41,7 +45,7 @@ pub(super) fn parse(line: &str) -> Result<Line, CallError> {
     }
     let parser = CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).build();
     let cron = parser.parse(line).map_err(|error| {
-        let text = format!("the cron line \"{}\" is wrong: {error}", shown(line));
+        let text = format!("the cron line \"{}\" is invalid: {error}", shown(line));
         CallError::new(ErrorKind::InvalidArgument, text)
     })?;
     let mut times = line.split_whitespace().skip(fields.saturating_sub(5)).take(2);
@@ -52,13 +56,13 @@ fn shown(text: &str) -> String {
     text.chars().take(100).flat_map(char::escape_debug).collect()
 }
 
-/// The first instant later than `after` at which the zone's wall clock matches.
+/// Returns the first instant after `after` at which the zone's local time matches the line.
 pub(super) fn next_match(line: &Line, zone: &Zone, after: Millis) -> Option<Millis> {
     let after = DateTime::from_timestamp_millis(after.0)?;
     let wall = zone.shown_at(after.naive_utc());
     let found = match zone.instants(wall) {
         MappedLocalTime::Ambiguous(first, second) if first == after => {
-            // The clock is about to be set back. What it shows until then comes first.
+            // The clock is about to be set back. Matches before that change come first.
             let (found, at) = walk(line, zone, wall, after, Pass::First)?;
             match zone.instants(at) {
                 MappedLocalTime::Ambiguous(..) => (found, at),
@@ -71,14 +75,15 @@ pub(super) fn next_match(line: &Line, zone: &Zone, after: Millis) -> Option<Mill
     Some(Millis(found.0.timestamp_millis()))
 }
 
-/// Which of two instants a repeated time stands for.
+/// Selects one of the two instants at which a repeated local time occurs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
     First,
     Second,
 }
 
-/// The first match later than `after`, looked for from a wall clock time on, and what the clock shows then.
+/// Searches forward from the local time `wall` for the first match after `after`. Returns the instant of the match and
+/// its local time.
 fn walk(
     line: &Line,
     zone: &Zone,
@@ -87,7 +92,7 @@ fn walk(
     pass: Pass,
 ) -> Option<(DateTime<Utc>, NaiveDateTime)> {
     loop {
-        // The wall clock as if it were UTC's, which has neither gaps nor repetitions.
+        // Treat the local time as UTC, which has no gaps or repeated times.
         let found = line.cron.find_next_occurrence(&Utc.from_utc_datetime(&wall), false).ok()?;
         wall = found.naive_utc();
         let instant = match zone.instants(wall) {
@@ -113,10 +118,10 @@ fn matches(line: &Line, wall: NaiveDateTime) -> bool {
     line.cron.is_time_matching(&Utc.from_utc_datetime(&wall)).unwrap_or(false)
 }
 
-/// The first instant after the gap in which the wall clock never shows `wall`, and by how much the clock is put forward.
+/// Returns the first instant after the gap that skips the local time `wall`, and the length of that gap.
 pub(super) fn end_of_gap(zone: &Zone, wall: NaiveDateTime) -> Option<(DateTime<Utc>, TimeDelta)> {
     let shown = |instant: NaiveDateTime| zone.shown_at(instant);
-    // Seconds since `low`: the clock is before the gap at 0 and past it at the end.
+    // Binary search in seconds since `low`. The local time is before the gap at `before`, and after it at `past`.
     let low = wall.checked_sub_signed(CLOCK_CHANGE_MAX)?;
     let (mut before, mut past) = (0, 2 * CLOCK_CHANGE_MAX.num_seconds());
     while past - before > 1 {

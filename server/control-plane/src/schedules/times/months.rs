@@ -1,5 +1,5 @@
-//! Intervals of calendar months: the same day and time each month, by the clocks of a zone. A month without that day has its
-//! last one, so that the 31st of January is followed by the 28th of February and the 31st of March.
+//! Computes intervals of calendar months: the same day and local time each month, in a time zone. A month that lacks
+//! the day uses its last day, so 31 January is followed by 28 February and then 31 March.
 
 use callboard_types::Millis;
 use chrono::{DateTime, Datelike, MappedLocalTime, Months as Span, NaiveDateTime, TimeDelta};
@@ -7,29 +7,30 @@ use chrono::{DateTime, Datelike, MappedLocalTime, Months as Span, NaiveDateTime,
 use super::cron::end_of_gap;
 use crate::schedules::zones::Zone;
 
-/// A schedule is agreed on no later than this after its first time was computed, in milliseconds.
+/// The maximum delay between computing a schedule's first time and committing the schedule, in milliseconds.
 const AGREED_WITHIN_MS: i64 = 60_000;
 
-/// The times of such a schedule.
+/// The calculator for the times of a schedule that repeats by calendar months.
 #[derive(Debug)]
 pub(super) struct Months {
-    /// What the zone's clocks show when the counting begins.
+    /// The local time from which months are counted.
     start: NaiveDateTime,
-    /// So many months lie between two times.
+    /// The number of months between two occurrences.
     every: u32,
-    /// The number of the first time: 0 if that is the start itself.
+    /// The index of the first occurrence: 0 if it is at `start` itself, and 1 otherwise.
     first: u32,
     zone: Zone,
 }
 
 impl Months {
-    /// Counts from `start`, which is the first time itself if `at_start`. None for times that no calendar reaches.
+    /// Creates a calculator that counts months from `start`. If `at_start` is true, `start` is itself the first
+    /// occurrence. Returns `None` if `start` is outside the supported date range.
     pub(super) fn new(start: Millis, at_start: bool, every: u32, zone: Zone) -> Option<Self> {
         let start = zone.shown_at(DateTime::from_timestamp_millis(start.0)?.naive_utc());
         Some(Self { start, every: every.max(1), first: u32::from(!at_start), zone })
     }
 
-    /// The first time that is later than `after`.
+    /// Returns the first occurrence after `after`.
     pub(super) fn after(&self, after: Millis) -> Option<Millis> {
         let mut number = self.number_before(after)?;
         loop {
@@ -41,7 +42,8 @@ impl Months {
         }
     }
 
-    /// Has one of the times be `known`, which was computed a moment before or after the start was agreed on.
+    /// Shifts the start so that one occurrence falls exactly on `known`. That time was computed from a start that
+    /// differs slightly from the committed one.
     pub(super) fn align(&mut self, known: Millis) {
         let Some(before) = self.number_before(known) else { return };
         let off = (before..before + 3)
@@ -50,11 +52,12 @@ impl Months {
         self.start += TimeDelta::milliseconds(off.unwrap_or(0));
     }
 
-    /// The number of a time that is not later than `time`, or that of the first.
+    /// Returns the index of an occurrence that is not later than `time`, or the index of the first occurrence if there
+    /// is none.
     fn number_before(&self, time: Millis) -> Option<u32> {
         let shown = self.zone.shown_at(DateTime::from_timestamp_millis(time.0)?.naive_utc());
         let months = |of: NaiveDateTime| i64::from(of.year()) * 12 + i64::from(of.month0());
-        // A month less: the day may not have come yet.
+        // Subtract one month, because the day of the month may not have been reached yet.
         let passed = (months(shown) - months(self.start) - 1) / i64::from(self.every);
         Some(u32::try_from(passed).unwrap_or(0).max(self.first))
     }

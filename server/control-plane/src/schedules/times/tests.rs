@@ -49,14 +49,14 @@ fn next(line: &str, zone: &str, after: &str, count: usize) -> Vec<String> {
     shown.collect()
 }
 
-/// A machine with one schedule.
+/// A state machine with one schedule.
 struct Kept {
     machine: Machine,
     batch: u128,
 }
 
 impl Kept {
-    /// The schedule was asked for at one time and agreed on at another.
+    /// Creates a schedule that was requested at `asked` and committed at `committed`.
     fn new(spec: Spec, asked: Millis, agreed: Millis) -> Self {
         let mut machine = Machine::default();
         machine.apply(Command::CreateSystem(CreateSystem { name: DEFAULT_SYSTEM.into() }));
@@ -79,10 +79,10 @@ impl Kept {
         Arc::clone(self.machine.schedules().get(DEFAULT_SYSTEM, "a").expect("there"))
     }
 
-    /// What comes next has fired in time.
+    /// Records that the pending occurrence fired on time.
     fn end(&mut self, next: Option<Next>) {
         let schedule = self.schedule();
-        let pending = schedule.next().expect("it goes on");
+        let pending = schedule.next().expect("a next occurrence");
         let ended = Ended {
             schedule: schedule.number(),
             generation: schedule.generation(),
@@ -98,7 +98,8 @@ impl Kept {
 
 #[test]
 fn a_time_that_a_change_of_clocks_skips_fires_right_after_the_gap() {
-    // Berlin: 02:00 to 03:00 on 29 March 2026; New York: 8 March; Lord Howe by half an hour on 4 October.
+    // Berlin skips from 02:00 to 03:00 on 29 March 2026, and New York on 8 March. Lord Howe skips half an hour on 4
+    // October.
     assert_eq!(
         next("30 2 * * *", "Europe/Berlin", "2026-03-27T12:00:00Z", 3),
         ["2026-03-28T01:30:00Z", "2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]
@@ -111,7 +112,7 @@ fn a_time_that_a_change_of_clocks_skips_fires_right_after_the_gap() {
         next("10 2 * * *", "Australia/Lord_Howe", "2026-10-03T00:00:00Z", 2),
         ["2026-10-03T15:30:00Z", "2026-10-04T15:10:00Z"]
     );
-    // Many times of one gap are one instant.
+    // Several matches within one gap fire only once.
     assert_eq!(
         next("*/20 2,3 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z", 3),
         ["2026-03-29T01:00:00Z", "2026-03-29T01:20:00Z", "2026-03-29T01:40:00Z"]
@@ -133,7 +134,7 @@ fn a_time_that_a_change_of_clocks_repeats_fires_the_first_time_only() {
         next("45 1 * * *", "Australia/Lord_Howe", "2026-04-04T00:00:00Z", 2),
         ["2026-04-04T14:45:00Z", "2026-04-05T15:15:00Z"]
     );
-    // From within the second of the two hours.
+    // Start within the second occurrence of the repeated hour.
     assert_eq!(
         next("*/30 * * * *", "Europe/Berlin", "2026-10-25T01:10:00Z", 2),
         ["2026-10-25T01:30:00Z", "2026-10-25T02:00:00Z"]
@@ -142,7 +143,7 @@ fn a_time_that_a_change_of_clocks_repeats_fires_the_first_time_only() {
 
 #[test]
 fn a_line_that_goes_on_hour_by_hour_does_so_whatever_the_clocks_do() {
-    // Every quarter of an hour for four hours around both changes of a year.
+    // Each line must fire every 15 minutes across both clock changes of a year.
     let lines = ["*/15 * * * *", "0,15,30,45 * * * *", "*/15 1-6 * * *", "0 */15 * * * *"];
     for (line, start) in lines
         .iter()
@@ -160,7 +161,7 @@ fn a_line_that_goes_on_hour_by_hour_does_so_whatever_the_clocks_do() {
     assert_eq!(
         next("0 2,14 * * *", "Europe/Berlin", "2027-10-30T22:30:00Z", 2),
         ["2027-10-31T00:00:00Z", "2027-10-31T13:00:00Z"],
-        "times of a day are not repeated"
+        "fixed times of day are not repeated"
     );
 }
 
@@ -183,7 +184,7 @@ fn wildcards_and_steps_go_on_through_the_hour_that_is_repeated() {
     assert_eq!(
         next("*/30 30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 3),
         ["2026-10-25T00:30:00Z", "2026-10-25T00:30:30Z", "2026-10-26T01:30:00Z"],
-        "a minute is fixed whatever its seconds are"
+        "a wildcard in the seconds field does not repeat a fixed minute"
     );
 }
 
@@ -210,7 +211,7 @@ fn months_keep_their_day_and_hour_and_the_31st_is_the_last_day_of_shorter_ones()
         days(&monthly(12, ""), "2028-02-29T08:00:00Z", 4),
         ["2029-02-28T08:00Z", "2030-02-28T08:00Z", "2031-02-28T08:00Z", "2032-02-29T08:00Z"]
     );
-    // In the clocks of the zone, also across a time that one of them skips: 02:30 of 28 March 2027.
+    // Months use the zone's local time, even when that time is skipped, as 02:30 is on 28 March 2027.
     let starts_at = Some(utc("2027-01-28T01:30:00Z"));
     let started = Spec { starts_at, ..monthly(1, "Europe/Berlin") };
     assert_eq!(
@@ -222,11 +223,11 @@ fn months_keep_their_day_and_hour_and_the_31st_is_the_last_day_of_shorter_ones()
 
 #[test]
 fn months_are_counted_from_the_start_and_not_from_one_another() {
-    // It was agreed on a moment after its first time was computed, and on the other side of midnight.
+    // The schedule is committed just after its first time was computed, with midnight in between.
     let (asked, agreed) = (utc("2027-01-31T23:59:59Z"), utc("2027-02-01T00:00:01Z"));
     let mut kept = Kept::new(monthly(1, ""), asked, agreed);
     for expected in ["2027-02-28T23:59:59Z", "2027-03-31T23:59:59Z", "2027-04-30T23:59:59Z"] {
-        let next = kept.schedule().next().expect("it goes on");
+        let next = kept.schedule().next().expect("a next occurrence");
         assert_eq!(next.nominal, utc(expected));
         kept.end(after_end(&kept.schedule(), next.number, next.nominal.plus(20)).next);
     }
@@ -237,7 +238,7 @@ fn the_latest_occurrence_is_made_up_for_until_the_next_one_is_due() {
     let statement = Spec { window_ms: UNTIL_NEXT, ..monthly(1, "") };
     let since = utc("2027-01-31T08:00:00Z");
     let made = Kept::new(statement.clone(), since, since).schedule();
-    assert!(!is_followed(&made, utc("2027-03-31T07:59:00Z")), "a month late is in time");
+    assert!(!is_followed(&made, utc("2027-03-31T07:59:00Z")), "a month late is still within the window");
     assert!(is_followed(&made, utc("2027-03-31T08:00:00Z")));
     let times = Times::of("", "", &statement, since).expect("fine");
     let step =
@@ -257,18 +258,18 @@ fn times_are_computed_anew_when_a_government_changes_its_clocks() {
     let daily = cron("0 9 * * *", "America/Vancouver");
     let mut kept = Kept::new(daily, now, now);
     assert_eq!(after_new_rules(&kept.schedule(), now), None);
-    let next = kept.schedule().next().expect("it goes on");
+    let next = kept.schedule().next().expect("a next occurrence");
     let off = Some(Next { nominal: next.nominal.plus(3_600_000), jitter_ms: 0 });
     let (generation, number) = (1, next.number);
     let wrong = Missed { schedule: 1, generation, number, missed: 0, next: off };
     kept.change(now, Change::Missed(wrong));
     let corrected = after_new_rules(&kept.schedule(), now).expect("an hour off");
     assert_eq!(corrected.nominal, next.nominal);
-    // It fired an hour late, and the next one is an hour off as well.
+    // The schedule fired an hour late, and its next time is also wrong by an hour.
     let day = 86_400_000;
     kept.end(off.map(|off| Next { nominal: off.nominal.plus(day), ..off }));
     let corrected = after_new_rules(&kept.schedule(), now).expect("an hour off");
-    assert_eq!(corrected.nominal, next.nominal.plus(day), "what fired does not fire again");
+    assert_eq!(corrected.nominal, next.nominal.plus(day), "a fired occurrence is not repeated");
 }
 
 #[test]
@@ -332,9 +333,9 @@ fn what_came_due_meanwhile_is_missed_queued_or_allowed() {
         let spec = Spec { overlap, window_ms, ..spec(When::Every(1_000)) };
         times.after_miss(&spec, Millis(1_000), Millis(now))
     };
-    assert_eq!(late(Overlap::Queue, 2_500, 9_700), step(9_000, 8), "one is made up for");
-    assert_eq!(late(Overlap::Allow, 2_500, 9_700), step(8_000, 7), "all in the window are");
-    assert_eq!(late(Overlap::Skip, 100, 9_700), step(10_000, 9), "none is");
+    assert_eq!(late(Overlap::Queue, 2_500, 9_700), step(9_000, 8), "only the latest fires");
+    assert_eq!(late(Overlap::Allow, 2_500, 9_700), step(8_000, 7), "all occurrences in the window fire");
+    assert_eq!(late(Overlap::Skip, 100, 9_700), step(10_000, 9), "no overdue occurrence fires");
     assert_eq!(times.after_pause(Millis(1_000), Millis(3_500)), step(4_000, 3));
     assert_eq!(times.after_pause(Millis(1_000), Millis(500)), step(1_000, 0));
 }

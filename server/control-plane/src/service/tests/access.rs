@@ -1,4 +1,4 @@
-//! API keys and rules, through the service that people change them by.
+//! Tests API keys and access rules through the gRPC service that manages them.
 
 use callboard_proto::{
     control::v1::{
@@ -26,7 +26,7 @@ fn ended<T>(answer: Result<Response<T>, Status>) -> Result<T, CallError> {
     answer.map(Response::into_inner).map_err(|status| from_status(&status))
 }
 
-/// A request that somebody makes who was let through the door.
+/// Builds a request that is authenticated as `caller`.
 fn by<T>(caller: &Caller, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs);
@@ -59,7 +59,7 @@ fn rules(node: &Node) -> Vec<Rule> {
     ended(answer).expect("answered").rules
 }
 
-/// Whether `key:web` may call an action of an actor.
+/// Asks the node whether `key:web` may call the action `withdraw` of an actor.
 fn may_call(node: &Node, actor_type: &str, key: &str) -> ExplainAccessResponse {
     let request = ExplainAccessRequest {
         principal: "key:web".into(),
@@ -184,7 +184,7 @@ fn the_only_actor_of_a_type_is_meant_by_its_type_alone() {
         ..ExplainAccessRequest::default()
     };
     let answer = ended(node.run(service(&node).explain_access(trusted(question))));
-    assert!(answer.expect("answered").allowed, "the key of the settings opens everything");
+    assert!(answer.expect("answered").allowed, "the admin key from the settings has every permission");
 }
 
 #[test]

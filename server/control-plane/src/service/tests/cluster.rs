@@ -5,7 +5,7 @@ use callboard_types::NodeId;
 
 use super::fixture::{Node, PATIENCE, calm, cluster, counter};
 
-/// The owners of Counter's shards, as the node sees them.
+/// Returns the nodes that own Counter's shards, according to the node's cluster view.
 fn owners(node: &Node) -> BTreeSet<u64> {
     let view = node.view("Counter", |view| view.type_of("default", "Counter").is_some());
     let counter = view.type_of("default", "Counter").expect("waited for it");
@@ -26,17 +26,18 @@ fn has_system(node: &Node, name: &str) {
 fn three_nodes_agree_survive_their_leader_and_take_it_back() {
     let mut nodes = cluster(3, |_| {});
 
-    // A host at a follower registers: the follower asks the leader and has the type in its own view.
+    // A host registers at a follower. The follower forwards the command to the leader, and returns once its own view
+    // has the type.
     let register = nodes[2].handle.register_types("default", vec![counter()], Bytes::new());
     nodes[2].run(register).expect("registered through the leader");
     for node in &nodes {
         assert_eq!(owners(node), BTreeSet::from([3]), "the node with the host owns the shards");
     }
     let version = nodes[2].handle.view().borrow().version;
-    assert_eq!(nodes[0].handle.view().borrow().version, version, "versions mean the same anywhere");
+    assert_eq!(nodes[0].handle.view().borrow().version, version, "view versions are the same on every node");
 
     nodes[1].stop();
-    nodes[0].run(nodes[0].handle.create_system("while-away")).expect("two of three agree");
+    nodes[0].run(nodes[0].handle.create_system("while-away")).expect("committed by two of three nodes");
     nodes[1].restart();
     has_system(&nodes[1], "while-away");
 
@@ -44,7 +45,7 @@ fn three_nodes_agree_survive_their_leader_and_take_it_back() {
     for node in &nodes[1..] {
         node.view("another leader", |view| view.leader.is_some_and(|leader| leader != NodeId(1)));
     }
-    nodes[1].run(nodes[1].handle.create_system("after")).expect("agreed without the old leader");
+    nodes[1].run(nodes[1].handle.create_system("after")).expect("committed without the old leader");
     nodes[2].run(nodes[2].handle.create_system("after-too")).expect("from either node");
 
     nodes[0].restart();
@@ -66,7 +67,7 @@ fn a_node_that_was_away_for_longer_than_the_log_comes_back_by_snapshot() {
         }
         let purged = handle.proposer.raft.wait(Some(PATIENCE));
         let purged = purged.metrics(|m| m.purged.is_some_and(|id| id.index > 100), "cut");
-        purged.await.expect("the log is cut");
+        purged.await.expect("the log is purged");
     });
     nodes[2].restart();
     has_system(&nodes[2], "s599");
@@ -81,11 +82,11 @@ fn a_node_that_cannot_win_does_not_unseat_the_leader() {
     nodes[0].kill();
     nodes[1].kill();
     let term = nodes[2].handle.view().borrow().term;
-    // Nobody answers it. Two seconds are at least three election timeouts of at most 600 ms.
+    // The remaining node gets no responses. Two seconds cover at least three election timeouts of at most 600 ms.
     nodes[2].run(async { tokio::time::sleep(Duration::from_secs(2)).await });
     let waited = nodes[2].handle.proposer.raft.metrics();
     let after = openraft::async_runtime::watch::WatchReceiver::borrow_watched(&waited).current_term;
-    assert_eq!(after, term, "it only asked whether it would be elected");
+    assert_eq!(after, term, "pre-votes do not raise the term");
     nodes[0].restart();
     nodes[0].view("a leader", |view| view.leader.is_some());
     nodes[0].run(nodes[0].handle.create_system("again")).expect("a majority is back");
@@ -137,18 +138,18 @@ fn shards_spread_by_planned_moves_and_follow_the_hosts_after_the_grace_period() 
         });
     };
     settled("an even spread over the nodes with hosts", [32, 32, 0]);
-    assert_eq!(nodes[2].run(nodes[2].handle.rebalance()), Ok(0), "it is even");
-    // Asked of the node whose view was waited for: the others may be a moment behind.
-    assert_eq!(epochs(&nodes[2]), [1, 2].into(), "who stayed kept its epoch");
+    assert_eq!(nodes[2].run(nodes[2].handle.rebalance()), Ok(0), "the shards are already balanced");
+    // Check the node whose view was awaited, because the other nodes may lag slightly.
+    assert_eq!(epochs(&nodes[2]), [1, 2].into(), "shards that did not move kept their epoch");
 
     hosted(&nodes[0], false);
     settled("every shard where the host is", [0, 64, 0]);
     hosted(&nodes[1], false);
-    // Nobody is left: it stays where it is however long it takes.
+    // No node has a host, so the shards must stay in place, even after the grace period.
     nodes[1].run(async { tokio::time::sleep(Duration::from_millis(900)).await });
-    settled("they stay", [0, 64, 0]);
+    settled("the shards stay in place", [0, 64, 0]);
     hosted(&nodes[2], true);
-    settled("they go to a host that is there", [0, 0, 64]);
+    settled("the shards move to the node with a host", [0, 0, 64]);
 }
 
 #[test]
@@ -162,7 +163,7 @@ fn what_is_agreed_is_in_every_view_without_waiting_for_a_timer() {
     });
     for (number, asked) in nodes.iter().cycle().take(12).enumerate() {
         let name = format!("system-{number}");
-        asked.run(asked.handle.create_system(&name)).expect("agreed");
+        asked.run(asked.handle.create_system(&name)).expect("committed");
         for node in &nodes {
             has_system(node, &name);
         }

@@ -1,4 +1,4 @@
-//! Goal: a copy of a node's folder never takes the node's place once the node went on.
+//! Tests that a stale copy of a node's data directory can never replace the node.
 
 use std::{fs, path::PathBuf};
 
@@ -21,7 +21,7 @@ fn refusal(started: Result<Node, Error>) -> String {
 fn all_go_on(nodes: &[Node], name: &str) {
     for node in nodes {
         node.until_lease(true);
-        node.run(node.handle.create_system(name)).expect("agreed");
+        node.run(node.handle.create_system(name)).expect("committed");
         node.view(name, |view| view.has_system(name));
     }
 }
@@ -37,12 +37,12 @@ fn an_old_copy_of_a_folder_is_refused_and_disturbs_nobody() {
     let copied = nodes[2].copied();
     nodes[2].restart();
     nodes[2].until_lease(true);
-    nodes[2].run(nodes[2].handle.create_system("later")).expect("agreed");
+    nodes[2].run(nodes[2].handle.create_system("later")).expect("committed");
     nodes[2].view("it", |view| view.has_system("later"));
 
     refusal(Node::on_copy(copied, among(&[&nodes[0]])));
     for node in &nodes {
-        node.run(node.handle.create_system("undisturbed")).expect("agreed");
+        node.run(node.handle.create_system("undisturbed")).expect("committed");
         node.until_lease(true);
     }
 }
@@ -53,7 +53,8 @@ fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
     let id = nodes[2].id();
     nodes[2].stop();
     let copied = nodes[2].copied();
-    // Whoever greets the others does not find the node itself, which leads: only it knows how far its log was.
+    // Move the node and make it the leader, so that the copy's greetings reach only followers. Only the leader has a
+    // record of how much of the log each node acknowledged.
     nodes[2].relocate();
     let seeds = among(&[&nodes[0]]);
     seeds(&mut nodes[2].options);
@@ -68,7 +69,8 @@ fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
     }
 
     refusal(Node::on_copy(copied, seeds));
-    // If either took the copy for the node, the node would hear nothing of what it decides as the leader.
+    // If a follower mistook the copy for the node, it would replicate to the copy once it is the leader, and the node
+    // would receive nothing.
     for node in &nodes[..2] {
         node.run(node.handle.transfer_leader(node.id())).expect("it leads");
         all_go_on(&nodes, &format!("led-by-{}", node.id()));
@@ -101,7 +103,7 @@ fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() 
     all_go_on(&nodes, "later");
     let life = life_of(&nodes[2]);
 
-    // It finds nobody, so that nobody can tell it what it is. Then a leader takes it for the node.
+    // The copy reaches no peer, so it cannot detect that it is stale. A leader is then made to mistake it for the node.
     let copy = Node::on_copy(copied, |_| {}).expect("it waits for others");
     let leader = nodes[..2].iter().find(|node| node.handle.is_leader());
     let leader = leader.unwrap_or_else(|| {
@@ -115,9 +117,9 @@ fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() 
     let text = fatal.expect("told").to_string();
     assert!(text.contains("an old copy"), "{text}");
     // A peer's greeting can end the copy before it has applied the log.
-    leader.run(leader.handle.create_system("last")).expect("agreed");
+    leader.run(leader.handle.create_system("last")).expect("committed");
     copy.view("the whole log", |view| view.has_system("last"));
-    assert_eq!([life_of(&copy), life_of(leader)], [life; 2], "nobody took the node's place");
+    assert_eq!([life_of(&copy), life_of(leader)], [life; 2], "the copy did not replace the node");
 }
 
 #[test]
@@ -130,7 +132,7 @@ fn processes_that_ended_before_the_cluster_heard_of_them_leave_the_node_as_it_wa
     }
     nodes.iter_mut().for_each(Node::restart);
     all_go_on(&nodes, "again");
-    // Written down, and never agreed on: the node's next process has it among its own.
+    // Record an incarnation that was never committed. The node's next process must accept it as one of its own.
     nodes[2].stop();
     let record = fs::read_to_string(record_of(&nodes[2])).expect("there");
     fs::write(record_of(&nodes[2]), record.replace("]}", ",7]}")).expect("written");
@@ -148,7 +150,7 @@ fn a_folder_of_an_older_version_gets_its_record_with_the_next_life() {
     nodes.iter_mut().for_each(Node::restart);
     all_go_on(&nodes, "newer");
     for node in &nodes {
-        assert!(record_of(node).exists(), "its life is agreed on");
+        assert!(record_of(node).exists(), "its incarnation is committed");
     }
     nodes[2].stop();
     let copied = nodes[2].copied();

@@ -1,4 +1,4 @@
-//! Policies and rollouts: who may change them, and who sees them.
+//! Tests the permissions to change and view compatibility policies and rollouts.
 
 use std::sync::Arc;
 

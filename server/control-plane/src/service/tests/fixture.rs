@@ -1,4 +1,4 @@
-//! Nodes that talk over real sockets and can be killed.
+//! Test nodes that communicate over real sockets and can be killed.
 
 use std::{
     fs,
@@ -23,16 +23,16 @@ use tonic::transport::Server;
 use super::lossy::Lossy;
 use crate::{ControlPlane, Error, FirstStart, Handle, Options, Seeds};
 
-/// Longer than any election on a busy machine.
+/// The timeout for test waits. It is longer than any election on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Shows a figure with `--nocapture`.
-#[expect(clippy::print_stdout, reason = "figures are for whoever runs the test")]
+/// Prints a measurement, which is visible with `--nocapture`.
+#[expect(clippy::print_stdout, reason = "prints measurements for the person who runs the test")]
 pub(super) fn measured(text: &str) {
     println!("measured: {text}");
 }
 
-/// The secret of every cluster here.
+/// The cluster secret of every test cluster.
 pub(super) const SECRET: &str = "the secret of a cluster of tests";
 
 pub(super) fn counter() -> TypeDefinition {
@@ -41,7 +41,7 @@ pub(super) fn counter() -> TypeDefinition {
     definition
 }
 
-/// One node of a cluster with its folder, which outlives the node.
+/// One node of a test cluster. Its data directory is preserved across restarts.
 pub(super) struct Node {
     pub(super) options: Options,
     pub(super) peer_address: SocketAddr,
@@ -56,7 +56,7 @@ impl Node {
         Self::new(FirstStart::Bootstrap, change)
     }
 
-    /// Starts a further node, and waits until it is a member.
+    /// Starts another node, and waits until it is a member.
     pub(super) fn join(member: &Self, change: impl FnOnce(&mut Options)) -> Self {
         let seeds = Seeds::fixed([member.options.peer_address.clone()]);
         Self::new(FirstStart::Join { seeds }, change)
@@ -68,7 +68,7 @@ impl Node {
         Self { options, peer_address, handle, running: Some((runtime, plane)), _folder: folder }
     }
 
-    /// Starts a node on a copy of a folder.
+    /// Starts a node on a copy of a data directory.
     pub(super) fn on_copy(
         folder: TempDir,
         change: impl FnOnce(&mut Options),
@@ -80,10 +80,10 @@ impl Node {
         Ok(Self { options, peer_address, handle, running, _folder: folder })
     }
 
-    /// Copies the folder, which must not be in use.
+    /// Copies the node's data directory. The node must be stopped.
     pub(super) fn copied(&self) -> TempDir {
         assert!(self.running.is_none(), "stop it first");
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         copy(&self.options.data_dir, folder.path());
         folder
     }
@@ -97,7 +97,7 @@ impl Node {
         self.running.as_ref().expect("the node runs").0.block_on(future)
     }
 
-    /// Waits for a view.
+    /// Waits until the node's cluster view satisfies `fits`, and returns that view.
     pub(super) fn view(&self, what: &str, fits: impl FnMut(&ClusterView) -> bool) -> ClusterView {
         let mut view = self.handle.view();
         let mut fits = fits;
@@ -113,7 +113,7 @@ impl Node {
         ClusterView::clone(&found)
     }
 
-    /// Waits until the node may serve, or may no longer.
+    /// Waits until the node's lease is valid or, if `holds` is false, has expired.
     pub(super) fn until_lease(&self, holds: bool) {
         let lease = self.handle.lease();
         self.run(async {
@@ -126,7 +126,7 @@ impl Node {
         });
     }
 
-    /// Ends every task of the node where it stands, without a word to anybody.
+    /// Simulates a crash: aborts every task of the node without notifying its peers.
     pub(super) fn kill(&mut self) {
         if let Some((runtime, plane)) = self.running.take() {
             runtime.shutdown_timeout(PATIENCE);
@@ -134,7 +134,7 @@ impl Node {
         }
     }
 
-    /// Ends the node in order.
+    /// Shuts the node down gracefully.
     pub(super) fn stop(&mut self) {
         let (runtime, plane) = self.running.take().expect("the node runs");
         runtime.block_on(plane.shutdown());
@@ -147,7 +147,7 @@ impl Node {
         (self.running, self.handle) = (Some((runtime, plane)), handle);
     }
 
-    /// Gives the node another place, for its next start.
+    /// Assigns the node new addresses for its next start.
     pub(super) fn relocate(&mut self) {
         assert!(self.running.is_none(), "stop it first");
         self.peer_address = free_address();
@@ -162,7 +162,7 @@ impl Drop for Node {
     }
 }
 
-/// A cluster of `count` nodes.
+/// Starts a cluster of `count` nodes.
 pub(super) fn cluster(count: u64, change: impl Fn(&mut Options)) -> Vec<Node> {
     let first = Node::bootstrap(&change);
     let mut nodes = vec![first];
@@ -181,24 +181,24 @@ pub(super) fn cluster(count: u64, change: impl Fn(&mut Options)) -> Vec<Node> {
     nodes
 }
 
-/// For tests that kill nobody: a machine that stalls causes no election and costs no lease.
+/// Sets long timeouts, so that a stalled machine causes no election and no lease expiry. For tests that kill no node.
 pub(super) fn calm(options: &mut Options) {
     options.election = (Duration::from_secs(4), Duration::from_secs(6));
     options.lease = Duration::from_secs(20);
 }
 
-/// The place of the node that leads, once one does.
+/// Waits for a leader, and returns its index in `nodes`.
 pub(super) fn leading(nodes: &[Node]) -> usize {
     let view = nodes[0].view("a leader", |view| view.leader.is_some());
     nodes.iter().position(|node| Some(node.id()) == view.leader).expect("it is one of them")
 }
 
-/// The settings of a node that was not started yet, with its place and its folder.
+/// Returns the options, peer address and data directory for a node that is not started yet.
 pub(super) fn prepare(
     first_start: FirstStart,
     change: impl FnOnce(&mut Options),
 ) -> (Options, SocketAddr, TempDir) {
-    in_folder(tempfile::tempdir().expect("a folder"), first_start, change)
+    in_folder(tempfile::tempdir().expect("a temporary directory"), first_start, change)
 }
 
 fn in_folder(
@@ -215,7 +215,7 @@ fn in_folder(
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a folder");
+    fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("readable") {
         let entry = entry.expect("readable");
         if entry.file_type().expect("known").is_dir() {
@@ -226,8 +226,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// An address that no other node here gets: one must be found at the same place after a restart. Below the ports that the
-/// system gives to connections; the UDP port of the same number keeps others away.
+/// Returns an address that no other test node gets, so that a node can bind it again after a restart. The port is below
+/// the ephemeral range. Binding the UDP port with the same number reserves it against other tests.
 fn free_address() -> SocketAddr {
     static TAKEN: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     loop {
@@ -242,7 +242,7 @@ fn free_address() -> SocketAddr {
     }
 }
 
-/// Starts nodes that begin a cluster together, in any order.
+/// Concurrently starts nodes that form a cluster together.
 pub(super) fn together(prepared: Vec<(Options, SocketAddr, TempDir)>) -> Vec<Node> {
     let starting: Vec<_> = prepared
         .into_iter()
@@ -270,13 +270,13 @@ fn try_launch(
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.expect("a runtime");
-    // An identity is settled once; a process that starts has a new one.
+    // A peer identity can be initialized only once, so each start needs a new one.
     let options = Options { peer: PeerIdentity::new(SECRET), ..options.clone() };
     let started = runtime.block_on(async {
         let opened = loop {
             match ControlPlane::open(options.clone()).await {
                 Ok(opened) => break opened,
-                // The log's thread of the node that was killed still closes its file.
+                // The killed node's log thread is still closing its file.
                 Err(Error::InUse { .. }) => tokio::task::yield_now().await,
                 Err(error) => panic!("{error}"),
             }
@@ -285,7 +285,7 @@ fn try_launch(
         let limits = accept::Options { tls, ..accept::Options::default() };
         let (acceptor, mut lanes) = accept::listen(peer_address, limits, 1).expect("bind");
         tokio::spawn(acceptor.run(CancellationToken::new()));
-        let lane = lanes.pop().expect("one lane");
+        let lane = lanes.pop().expect("one connection stream");
         let serving = server::configure(Server::builder())
             .layer(PeerGuard::new(options.peer.clone()))
             .add_service(options.peer.handshake_service())
@@ -303,7 +303,7 @@ fn try_launch(
     (runtime, started)
 }
 
-/// What a data plane without calls does: it lets go of every shard that is to move.
+/// Acts as an idle data plane: releases every shard that is planned to move.
 async fn release_what_moves(handle: Handle) {
     let mut view = handle.view();
     loop {

@@ -10,7 +10,7 @@ use super::{
     stopwatch::Stopwatch,
 };
 
-/// Lets Counter live on the nodes.
+/// Registers Counter on the nodes and marks it as hosted there.
 fn host(nodes: &[&Node]) {
     for node in nodes {
         let types = vec![(Arc::from("default"), Arc::from("Counter"))];
@@ -20,13 +20,13 @@ fn host(nodes: &[&Node]) {
     }
 }
 
-/// True if no shard of Counter is owned by `gone`.
+/// Returns true if no shard of Counter is owned by `gone`.
 fn is_taken_over(view: &ClusterView, gone: NodeId) -> bool {
     let counter = view.type_of("default", "Counter").expect("registered");
     counter.shards.iter().all(|owner| owner.node != gone)
 }
 
-/// Lets Counter live on two nodes, and waits until its shards have settled on both.
+/// Hosts Counter on two nodes, and waits until both own shards and none is moving.
 fn share(owner: &Node, other: &Node) {
     host(&[owner, other]);
     other.view("shards at rest on both nodes", |view| {
@@ -48,7 +48,7 @@ fn a_killed_followers_shards_are_elsewhere_within_its_lease_and_a_second_and_not
     let mut stopwatch = Stopwatch::start();
     nodes[gone].kill();
     let took = stopwatch.until(&nodes[stays], "a takeover", |view| is_taken_over(view, gone_id));
-    assert!(!lease.holds_at(Tick::now()), "nobody takes over while the owner may serve");
+    assert!(!lease.holds_at(Tick::now()), "no takeover while the owner's lease is valid");
     measured(&format!("a killed follower's shards were taken over after {took} ms"));
     assert!(took <= 2_000 + 1_000, "the takeover took {took} ms");
 
@@ -126,5 +126,5 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
     );
     assert_eq!(after.definition, before.definition);
     let risen = before.shards.iter().zip(after.shards.iter()).all(|(b, a)| a.epoch > b.epoch);
-    assert!(risen, "nothing of the earlier life can commit");
+    assert!(risen, "the earlier incarnation must be fenced");
 }

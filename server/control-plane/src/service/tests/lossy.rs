@@ -22,7 +22,8 @@ use tonic::{
 /// The nodes that lose their next transfer, by peer address. No two nodes of this process have the same address.
 static LOSING: Mutex<Vec<(SocketAddr, oneshot::Sender<()>)>> = Mutex::new(Vec::new());
 
-/// Makes the node at `address` lose the next transfer that it is sent. The receiver completes when it has.
+/// Makes the node at `address` drop the next leadership transfer that it receives. The returned receiver completes when
+/// that happens.
 pub(super) fn lose_next_transfer(address: SocketAddr) -> oneshot::Receiver<()> {
     let (sender, lost) = oneshot::channel();
     LOSING.lock().push((address, sender));

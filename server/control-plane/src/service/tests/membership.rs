@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, through starts, moves, copies and removals.
+//! Tests cluster membership when nodes start, change address, are copied and are removed.
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
@@ -15,7 +15,7 @@ fn voters(view: &ClusterView) -> BTreeSet<u64> {
     view.nodes.iter().filter(|node| node.voter).map(|node| node.id.0).collect()
 }
 
-/// Settings for nodes that expect each other, all of them among the seeds of each.
+/// Returns the options for `count` nodes that form a cluster together. Each node has all of them as seeds.
 fn expecting(count: usize) -> Vec<(Options, std::net::SocketAddr, tempfile::TempDir)> {
     let mut prepared: Vec<_> = (0..count).map(|_| prepare(FirstStart::Bootstrap, |_| {})).collect();
     let addresses: Vec<String> = prepared.iter().map(|(_, at, _)| at.to_string()).collect();
@@ -39,7 +39,7 @@ fn nodes_that_expect_each_other_begin_one_cluster_and_find_it_again() {
         nodes.iter().map(|node| node.handle.view().borrow().cluster_id.clone()).collect();
     assert_eq!(names.len(), 1, "one cluster");
 
-    // A fourth one that expects three others finds a cluster, and joins it.
+    // A fourth node that expects a cluster of three finds the existing cluster and joins it.
     let addresses: Vec<_> = nodes.iter().map(|node| node.options.peer_address.clone()).collect();
     let (mut late, at, folder) = prepare(FirstStart::Bootstrap, |_| {});
     late.first_start = FirstStart::Expect { count: 3, seeds: Seeds::fixed(addresses) };
@@ -53,16 +53,16 @@ fn nodes_that_expect_each_other_begin_one_cluster_and_find_it_again() {
     for node in &mut nodes {
         node.restart();
     }
-    assert_eq!(nodes.iter().map(Node::id).collect::<Vec<_>>(), before, "they keep their numbers");
+    assert_eq!(nodes.iter().map(Node::id).collect::<Vec<_>>(), before, "the nodes keep their ids");
     nodes[0].until_lease(true);
-    nodes[0].run(nodes[0].handle.create_system("again")).expect("they agree");
+    nodes[0].run(nodes[0].handle.create_system("again")).expect("committed");
 }
 
 #[test]
 fn up_to_five_nodes_vote_and_one_that_was_removed_is_replaced_and_learns_of_it() {
     let mut nodes = cluster(6, |_| {});
     let view = nodes[0].view("five voters", |view| voters(view).len() == 5);
-    let learner = view.nodes.iter().find(|node| !node.voter).expect("one learns").id;
+    let learner = view.nodes.iter().find(|node| !node.voter).expect("one learner").id;
     let gone = nodes.iter().position(|node| node.id() != learner && !node.handle.is_leader());
     let mut gone = nodes.remove(gone.expect("a voter that does not lead"));
     let asked = &nodes[0];
@@ -74,7 +74,7 @@ fn up_to_five_nodes_vote_and_one_that_was_removed_is_replaced_and_learns_of_it()
     let text = fatal.expect("told").to_string();
     assert!(text.contains("was removed") && text.contains("empty its data folder"), "{text}");
 
-    // And again when it is started anew, by whoever it asks.
+    // After a restart, the peers that the node contacts report its removal again.
     gone.stop();
     gone.restart();
     let fatal = gone.run(async { tokio::time::timeout(PATIENCE, gone.handle.fatal()).await });
@@ -88,7 +88,7 @@ fn nodes_are_found_at_new_addresses_even_if_all_of_them_moved_at_once() {
     nodes[2].relocate();
     nodes[2].restart();
     let there = nodes[2].options.peer_address.clone();
-    nodes[0].view("its new place", |view| {
+    nodes[0].view("its new address", |view| {
         view.node_of(NodeId(3)).is_some_and(|node| node.peer_address == there)
     });
     nodes[2].until_lease(true);
@@ -104,7 +104,7 @@ fn nodes_are_found_at_new_addresses_even_if_all_of_them_moved_at_once() {
     }
     for node in &nodes {
         node.until_lease(true);
-        node.view("everybody's new place", |view| {
+        node.view("the new address of every node", |view| {
             view.nodes.iter().all(|node| addresses.contains(&node.peer_address))
         });
     }
@@ -114,7 +114,7 @@ fn nodes_are_found_at_new_addresses_even_if_all_of_them_moved_at_once() {
 fn the_older_of_two_processes_of_one_node_ends_and_says_why() {
     let nodes = cluster(3, |_| {});
     let older = &nodes[2];
-    // What the process of a copied folder does when it starts.
+    // Propose the command that a process on a copied data directory would propose at startup.
     let life = older.run(async {
         let state = older.handle.proposer.replicated.read();
         state.machine.member(older.id()).expect("a member").life()
@@ -129,7 +129,7 @@ fn the_older_of_two_processes_of_one_node_ends_and_says_why() {
         commands_max: COMMAND_VERSIONS.1,
     };
     let newer = Command::NodeStarted(newer);
-    nodes[0].run(nodes[0].handle.proposer.propose(&newer)).expect("agreed");
+    nodes[0].run(nodes[0].handle.proposer.propose(&newer)).expect("committed");
     let fatal = older.run(async { tokio::time::timeout(PATIENCE, older.handle.fatal()).await });
     let text = fatal.expect("told").to_string();
     assert!(text.contains("another process was started as node 3"), "{text}");
@@ -148,12 +148,12 @@ fn a_node_waits_for_its_cluster_and_a_wrong_secret_lets_nobody_in() {
     });
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let first = together(vec![(first, at, folder)]);
-    let joined = waiting.join().expect("let in");
+    let joined = waiting.join().expect("admitted");
     assert_eq!(joined[0].id(), NodeId(2));
     runtime.block_on(async {
         let start = ControlPlane::start(stranger.0.clone());
         let start = tokio::time::timeout(Duration::from_secs(2), start);
-        start.await.expect_err("it asks for ever");
+        start.await.expect_err("it retries indefinitely");
     });
     assert_eq!(first[0].handle.view().borrow().nodes.len(), 2);
     assert_ne!(SECRET, "another secret of another cluster");
@@ -172,7 +172,7 @@ fn the_last_node_stays_and_an_unknown_one_cannot_be_drained() {
 #[test]
 fn a_damaged_node_says_how_it_is_rebuilt_and_that_works() {
     let mut nodes = cluster(3, |_| {});
-    nodes[2].run(nodes[2].handle.create_system("shop")).expect("agreed");
+    nodes[2].run(nodes[2].handle.create_system("shop")).expect("committed");
     let mut damaged = nodes.pop().expect("three");
     damaged.stop();
     let id = damaged.id();
@@ -189,7 +189,7 @@ fn a_damaged_node_says_how_it_is_rebuilt_and_that_works() {
 
     nodes[0].run(nodes[0].handle.remove_node(id, PATIENCE)).expect("removed, once it is down");
     let rebuilt = Node::join(&nodes[0], |_| {});
-    assert_ne!(rebuilt.id(), id, "numbers are never used again");
+    assert_ne!(rebuilt.id(), id, "node ids are never reused");
     rebuilt.view("everything", |view| view.has_system("shop") && voters(view).len() == 3);
 }
 
@@ -206,7 +206,7 @@ fn a_node_that_stays_down_is_removed_by_the_policy() {
 
 #[tokio::test]
 async fn a_node_of_a_cluster_needs_an_address_for_its_peers() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let mut options = Options::new(folder.path(), "a:1");
     options.first_start = FirstStart::Join { seeds: Seeds::fixed(["b:1"]) };
     let error = ControlPlane::start(options).await.expect_err("refused");

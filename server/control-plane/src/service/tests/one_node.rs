@@ -18,18 +18,18 @@ async fn start(options: Options) -> (ControlPlane, Handle) {
 
 #[tokio::test]
 async fn a_fresh_node_is_ready_without_waiting_for_an_election_or_a_lease() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (election, lease) = ((PATIENCE * 2, PATIENCE * 4), PATIENCE * 20);
     let started = start(Options { election, lease, ..options(&folder) });
     let (plane, handle) =
         tokio::time::timeout(PATIENCE, started).await.expect("it waits for neither");
-    assert!(handle.view().borrow().has_system("default"), "ready means ready");
+    assert!(handle.view().borrow().has_system("default"), "the view is complete when start returns");
     plane.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_first_registration_owns_its_shards_when_it_returns() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (plane, handle) = start(options(&folder)).await;
     let version = handle
         .register_types("default", vec![counter()], Bytes::from_static(b"files"))
@@ -47,7 +47,7 @@ async fn the_first_registration_owns_its_shards_when_it_returns() {
 
 #[tokio::test]
 async fn everything_agreed_on_survives_a_restart() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (plane, handle) = start(options(&folder)).await;
     handle.create_system("shop").await.expect("created");
     handle.register_types("shop", vec![counter()], Bytes::new()).await.expect("registered");
@@ -62,7 +62,7 @@ async fn everything_agreed_on_survives_a_restart() {
     let risen = was.shards.iter().zip(is.shards.iter());
     assert!(
         { risen }.all(|(was, is)| was.node == is.node && is.epoch == was.epoch.next()),
-        "the same owner in a new life"
+        "the same owner with a new epoch"
     );
     assert!(after.has_system("shop"));
     assert!(after.version >= before.version, "versions never go back");
@@ -71,7 +71,7 @@ async fn everything_agreed_on_survives_a_restart() {
 
 #[tokio::test]
 async fn registering_again_costs_nothing_and_a_conflict_changes_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (plane, handle) = start(options(&folder)).await;
     let register = |types| handle.register_types("default", types, Bytes::new());
     let first = register(vec![counter()]).await.expect("registered");
@@ -90,7 +90,7 @@ async fn registering_again_costs_nothing_and_a_conflict_changes_nothing() {
 
 #[tokio::test]
 async fn a_second_process_cannot_use_the_folder() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (plane, _) = start(options(&folder)).await;
     let error = ControlPlane::start(options(&folder)).await.expect_err("in use");
     assert!(matches!(error, Error::InUse { .. }), "{error}");
@@ -99,8 +99,8 @@ async fn a_second_process_cannot_use_the_folder() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_returns_only_after_the_files_are_closed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    // Which of openraft's tasks holds a file last is a race.
+    let folder = tempfile::tempdir().expect("a directory");
+    // Repeat, because the openraft task that releases a file last varies from run to run.
     for round in 0..20 {
         let (plane, _handle) = start(options(&folder)).await;
         plane.shutdown().await;
@@ -114,7 +114,7 @@ async fn shutdown_returns_only_after_the_files_are_closed() {
 
 #[tokio::test]
 async fn the_log_stays_bounded_and_a_snapshot_brings_everything_back() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let short = Options { snapshot_entries: 50, ..options(&folder) };
     let (plane, handle) = start(short.clone()).await;
     let names: Vec<String> = (0..400).map(|number| format!("s{number}")).collect();
@@ -125,7 +125,7 @@ async fn the_log_stays_bounded_and_a_snapshot_brings_everything_back() {
     let raft = handle.proposer.raft.clone();
     let purged = raft.wait(Some(Duration::from_secs(30)));
     let purged = purged.metrics(|metrics| metrics.purged.is_some(), "old entries are gone").await;
-    purged.expect("the log is cut");
+    purged.expect("the log is purged");
     plane.shutdown().await;
 
     let (plane, handle) = start(short).await;
@@ -136,27 +136,27 @@ async fn the_log_stays_bounded_and_a_snapshot_brings_everything_back() {
 
 #[tokio::test]
 async fn an_unknown_command_stops_the_node_now_and_at_every_restart() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (plane, handle) = start(options(&folder)).await;
     let fatal = handle.fatal();
     let of_a_newer_version = Proposal::from_bytes(vec![1, 250, 0]);
     handle.proposer.raft.client_write(of_a_newer_version).await.expect_err("it stops");
     let error = tokio::time::timeout(Duration::from_secs(30), fatal).await.expect("told");
     assert!(error.to_string().contains("Restart the node"), "{error}");
-    handle.create_system("late").await.expect_err("nothing is agreed on any more");
+    handle.create_system("late").await.expect_err("no further command is committed");
     plane.shutdown().await;
 
-    let error = ControlPlane::start(options(&folder)).await.expect_err("never passed over");
+    let error = ControlPlane::start(options(&folder)).await.expect_err("an unknown command is never skipped");
     assert!(matches!(error, Error::Damaged { .. }), "{error}");
     assert!(error.to_string().contains("newer version"), "{error}");
     let error = ControlPlane::start(options(&folder)).await.expect_err("still not");
-    assert!(matches!(error, Error::Damaged { .. }), "a failed start lets go of its files: {error}");
+    assert!(matches!(error, Error::Damaged { .. }), "a failed start closes its files: {error}");
 }
 
 #[tokio::test]
 async fn a_node_that_lost_its_log_refuses_to_start_over() {
     for file in ["log.redb", "snapshot.redb"] {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let (plane, _) = start(options(&folder)).await;
         plane.shutdown().await;
         std::fs::remove_file(folder.path().join("control").join(file)).expect("removed");
@@ -167,9 +167,9 @@ async fn a_node_that_lost_its_log_refuses_to_start_over() {
 
 #[tokio::test]
 async fn a_start_that_was_cut_off_before_it_had_a_name_begins_again() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let control = folder.path().join("control");
-    std::fs::create_dir(&control).expect("a folder");
+    std::fs::create_dir(&control).expect("a directory");
     for file in ["identity.json.new", "log.redb", "snapshot.redb"] {
         std::fs::write(control.join(file), "half a file").expect("written");
     }
@@ -181,21 +181,21 @@ async fn a_start_that_was_cut_off_before_it_had_a_name_begins_again() {
 #[tokio::test]
 async fn a_damaged_file_of_a_member_is_reported_and_left_as_it_is() {
     for file in ["log.redb", "snapshot.redb"] {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let (plane, _) = start(options(&folder)).await;
         plane.shutdown().await;
         let path = folder.path().join("control").join(file);
         std::fs::write(&path, "half a file").expect("written");
         let error = ControlPlane::start(options(&folder)).await.expect_err("damaged");
         assert!(matches!(error, Error::Damaged { .. }), "{error}");
-        assert!(error.to_string().contains("let it join again"), "it says what to do: {error}");
+        assert!(error.to_string().contains("let it join again"), "the error gives the remedy: {error}");
         assert_eq!(std::fs::read_to_string(&path).expect("there"), "half a file");
     }
 }
 
 #[tokio::test]
 async fn a_node_is_found_at_its_new_address_after_a_restart() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (plane, _) = start(options(&folder)).await;
     plane.shutdown().await;
     let moved = Options { address: "elsewhere:7070".into(), ..options(&folder) };
@@ -208,7 +208,7 @@ async fn a_node_is_found_at_its_new_address_after_a_restart() {
 
 #[tokio::test]
 async fn hosts_that_leave_for_good_are_not_waited_for() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let grace = Duration::from_secs(3_600);
     let (plane, handle) = start(Options { host_grace: grace, ..options(&folder) }).await;
     let types = || vec![(Arc::from("default"), Arc::from("Counter"))];
@@ -225,7 +225,7 @@ async fn hosts_that_leave_for_good_are_not_waited_for() {
 
 #[tokio::test]
 async fn hosts_that_come_back_within_the_grace_period_cost_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let grace = Duration::from_millis(100);
     let (plane, handle) = start(Options { host_grace: grace, ..options(&folder) }).await;
     let hosted = |hosted| {
@@ -236,7 +236,7 @@ async fn hosts_that_come_back_within_the_grace_period_cost_nothing() {
         let state = handle.proposer.replicated.read();
         state.machine.hosted_by(handle.node()).next().is_some()
     };
-    // Said before anybody registered it: remembered.
+    // A hosted flag that is set before the type is registered must be remembered.
     hosted(true).await;
     let registered = handle.register_types("default", vec![counter()], Bytes::new()).await;
     let version = registered.expect("registered");
@@ -255,7 +255,7 @@ async fn hosts_that_come_back_within_the_grace_period_cost_nothing() {
     let counter = view.type_of("default", "Counter").expect("registered");
     assert!(counter.shards.iter().all(|owner| owner.node == view.node), "the shards stay");
 
-    // What an earlier life left behind goes as well, after the same grace.
+    // Eligibility left over from an earlier incarnation also expires after the grace period.
     hosted(true).await;
     let mut view = handle.view();
     let version = view.borrow().version;

@@ -1,4 +1,4 @@
-//! What operators ask for, of any node.
+//! Tests operator requests, sent to any node of the cluster.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ fn the_leadership_goes_where_it_is_sent_asked_of_any_node() {
     let moved = follower.run(follower.handle.transfer_leader(follower.id()));
     measured(&format!("the leadership moved in {} us", Tick::now().micros_since(since)));
     assert_eq!(moved.map(|(leader, _)| leader), Ok(follower.id()));
-    let moved = follower.run(follower.handle.transfer_leader(NodeId::ZERO)).expect("to anybody");
+    let moved = follower.run(follower.handle.transfer_leader(NodeId::ZERO)).expect("transferred to any voter");
     assert_ne!(moved.0, follower.id());
     let error = follower.run(follower.handle.transfer_leader(NodeId(9))).expect_err("nobody");
     assert!(error.message.contains("cluster status"), "{error}");
@@ -76,7 +76,7 @@ fn every_node_tells_the_status_with_leases_and_watchers_hear_what_happens() {
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, asking).await.expect("the leader tells of fresh leases")
+        tokio::time::timeout(PATIENCE, asking).await.expect("the leader reports fresh leases")
     });
     assert_eq!(status.cluster_version, COMMAND_VERSIONS.1);
     for node in &status.nodes {
@@ -133,7 +133,7 @@ fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
     nodes[1].run(nodes[1].handle.create_system("shop")).expect("created");
     let rule = Rule::parse(Effect::Allow, "group:ops", Role::Admin, [""; 4]).expect("a rule");
     let allowed = nodes[1].handle.change_access(vec![AccessChange::AddRule(rule.clone())]);
-    nodes[1].run(allowed).expect("agreed");
+    nodes[1].run(allowed).expect("committed");
     let follower = nodes.iter().find(|node| !node.handle.is_leader()).expect("others follow");
     let backup: Arc<[u8]> = follower.run(follower.handle.backup()).expect("made").into();
     let lost = nodes[0].handle.view().borrow().cluster_id.clone();
@@ -154,19 +154,19 @@ fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
     };
     let recovered = together(vec![prepare(recover, |_| {})]);
     let view = recovered[0].handle.view().borrow().clone();
-    assert_eq!(view.cluster_id, lost, "the store knows it by this name");
+    assert_eq!(view.cluster_id, lost, "the state store records this cluster id");
     assert!(view.has_system("shop"));
-    assert!(view.access.rules().any(|known| **known == rule), "nobody is locked out");
+    assert!(view.access.rules().any(|known| **known == rule), "access rules are restored");
     assert_eq!(view.nodes.len(), 1);
     let shards = &view.type_of("default", "Counter").expect("registered").shards;
     assert!(shards.iter().all(|owner| owner.node == recovered[0].id()));
     assert!(shards[0].epoch > Epoch(70) && shards[1].epoch > Epoch(1));
     recovered[0].until_lease(true);
 
-    // Others join it as they join any cluster, and a node of the lost one does not belong to it any more.
+    // New nodes join the recovered cluster as usual. A node of the lost cluster is not a member.
     let second = Node::join(&recovered[0], |_| {});
     second.until_lease(true);
-    // With the default timeouts, so that it stands for election as soon as a real node would.
+    // Use the default timeouts, so that the old node starts an election as soon as a real node would.
     survivor.options.election = recovered[0].options.election;
     survivor.restart();
     recovered[0].run(recovered[0].handle.create_system("on-we-go")).expect("undisturbed");
@@ -182,7 +182,7 @@ fn a_control_plane_without_a_backup_comes_back_empty_under_its_name() {
     };
     let mut nodes = together(vec![prepare(recover("a-lost-one"), |_| {})]);
     assert_eq!(nodes[0].handle.view().borrow().cluster_id, "a-lost-one");
-    // The store refuses the first claim; the cluster raises above what it has.
+    // Simulate the state store rejecting the first claim. The cluster must raise the epoch above the stored one.
     let register = nodes[0].handle.register_types("default", vec![counter()], Bytes::new());
     nodes[0].run(register).expect("registered");
     let shard = ShardId { system: "default".into(), actor_type: "Counter".into(), number: 3 };
@@ -224,7 +224,7 @@ fn a_lease_can_return_until_most_voters_are_gone() {
     let leader = leading(&nodes);
     let (asking, other) = ((leader + 1) % 3, (leader + 2) % 3);
     nodes[leader].kill();
-    assert!(answers(&nodes[asking]), "two of three answer, although neither leads yet");
+    assert!(answers(&nodes[asking]), "two of three nodes respond, although neither is the leader yet");
     nodes[other].kill();
     assert!(!answers(&nodes[asking]));
 }

@@ -1,4 +1,4 @@
-//! Goal: whoever reaches the peer port without belonging to the cluster changes nothing.
+//! Tests that requests to the peer port from outside the cluster have no effect.
 
 use bytes::Bytes;
 use callboard_proto::peer::v1::{
@@ -21,7 +21,7 @@ use crate::raft::{
 
 type Client = RaftServiceClient<PeerChannel>;
 
-/// A client in the name of node 9, which knows the secret.
+/// Returns a client that identifies as node 9 and has the cluster secret.
 fn client(node: &Node) -> Client {
     let identity = PeerIdentity::new(SECRET);
     identity.settle(node.handle.view().borrow().cluster_id.clone(), NodeId(9));
@@ -29,7 +29,7 @@ fn client(node: &Node) -> Client {
     RaftServiceClient::new(channel).max_encoding_message_size(usize::MAX)
 }
 
-/// What a node of the cluster would write.
+/// Returns a valid envelope, as a node of the cluster would send it.
 fn envelope(node: &Node) -> Envelope {
     Envelope {
         cluster_id: node.handle.view().borrow().cluster_id.clone(),
@@ -40,7 +40,7 @@ fn envelope(node: &Node) -> Envelope {
     }
 }
 
-/// A vote of the highest term there is.
+/// Returns a vote with the highest possible term.
 fn highest_vote() -> Vote {
     Vote { leader_id: LeaderId { term: u64::MAX, node_id: 9 }, committed: true }
 }
@@ -84,7 +84,7 @@ fn a_foreign_cluster_group_node_or_format_is_refused_and_the_term_stays() {
             let pieces = futures::stream::iter([piece]);
             assert_eq!(refused(client.install_snapshot(pieces).await), kind);
         }
-        node.handle.create_system("still-here").await.expect("the node serves on");
+        node.handle.create_system("still-here").await.expect("the node keeps serving");
     });
     assert_eq!(node.handle.view().borrow().term, term);
 }
@@ -121,7 +121,7 @@ fn garbage_and_damaged_snapshots_are_refused_and_nothing_is_lost() {
             let answer = client.install_snapshot(futures::stream::iter([first, rest])).await;
             assert_eq!(refused(answer), ErrorKind::InvalidArgument);
         }
-        node.handle.create_system("still-here").await.expect("the node serves on");
+        node.handle.create_system("still-here").await.expect("the node keeps serving");
     });
     assert!(node.handle.view().borrow().has_system("default"));
 }
@@ -141,7 +141,7 @@ fn a_term_that_no_election_can_have_reached_is_refused_and_the_node_serves_on() 
             assert_eq!(error.kind, ErrorKind::InvalidArgument);
             assert!(error.message.contains("empty its data folder"), "{error}");
         }
-        node.handle.create_system("still-here").await.expect("the node serves on");
+        node.handle.create_system("still-here").await.expect("the node keeps serving");
     });
     assert_eq!(node.handle.view().borrow().term, term);
 }

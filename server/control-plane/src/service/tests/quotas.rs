@@ -1,4 +1,4 @@
-//! Quotas of systems: who may change them, who sees them, and what the log is told.
+//! Tests the permissions to change and view system quotas, and the audit log entries for changes.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -49,7 +49,7 @@ fn who_answers_for_one_system_sees_its_quota_and_cannot_change_it() {
             let request = by(&ops, set(system));
             let visitor = Visitor::of(&request);
             quotas.set_quota(request).await.expect("set");
-            assert_eq!(visitor.audited(), format!("quota of {system}"), "for the log");
+            assert_eq!(visitor.audited(), format!("quota of {system}"), "the subject in the audit log");
         }
         let delete = DeleteQuotaRequest { system: "shop".into() };
         let refused = [
@@ -57,7 +57,7 @@ fn who_answers_for_one_system_sees_its_quota_and_cannot_change_it() {
             quotas.delete_quota(by(&shop, delete)).await.map(drop),
         ];
         for refused in refused {
-            let error = from_status(&refused.expect_err("it protects the others"));
+            let error = from_status(&refused.expect_err("a quota protects other systems"));
             assert_eq!(error.kind, ErrorKind::PermissionDenied, "{error}");
         }
         let listed = quotas.list_quotas(by(&shop, ListQuotasRequest {})).await.expect("listed");

@@ -1,4 +1,4 @@
-//! Attempts whose answers were lost, through the service that callers use.
+//! Tests retries of schedule requests whose replies were lost, through the public gRPC service.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use super::{
 };
 use crate::grpc::{schedules::Schedules, trusted};
 
-/// Longer than a busy machine takes to make a schedule: what is later is never handed out.
+/// The catch-up window. It is longer than a busy machine takes to create a schedule, because an occurrence past its
+/// window is never dispatched.
 const WINDOW_MS: u32 = 5_000;
 
 fn request(name: &str, request_id: &str, when: When) -> CreateScheduleRequest {
@@ -53,10 +54,10 @@ fn delete(node: &Node, name: &str, request_id: &str) {
     node.run(service.delete_schedule(trusted(request))).expect("deleted");
 }
 
-/// Has everything fire that is due, and says so.
+/// Waits until occurrences are due, and records them as fired.
 fn fire(node: &Node) {
     let due = until_due(node, 1);
-    node.run(node.handle.schedules().ended(due.iter().map(end).collect())).expect("agreed");
+    node.run(node.handle.schedules().ended(due.iter().map(end).collect())).expect("committed");
 }
 
 #[test]
@@ -67,12 +68,12 @@ fn what_somebody_deleted_meanwhile_is_not_made_again_by_any_node() {
     assert!(!made.gone && made.schedule.expect("shown").next_ms > 0);
     delete(&nodes[1], "s", "d");
     let late = create(&nodes[2], request("s", "r", hourly.clone())).expect("known");
-    let shown = late.schedule.expect("as it was asked for");
+    let shown = late.schedule.expect("the requested schedule");
     assert!(late.gone);
     assert_eq!((shown.name.as_str(), shown.next_ms), ("s", 0));
     assert_eq!(shown.spec.expect("shown").action, "Add");
     assert!(nodes[2].handle.schedules().get("default", "s").is_none());
-    // A new request makes it, and the deletion is not repeated.
+    // A new request id creates the schedule again, and a retry of the deletion does not remove it.
     let made = create(&nodes[2], request("s", "another", hourly)).expect("made");
     assert!(!made.gone);
     delete(&nodes[0], "s", "d");
@@ -136,8 +137,8 @@ fn a_reminder_is_set_whatever_was_set_before() {
         std::hint::spin_loop();
     }
     let from_now = due(set("4", 60_000));
-    assert!(from_now > in_a_minute, "the same delay counts from now");
-    assert_eq!(due(set("4", 60_000)), from_now, "an attempt that is repeated sets nothing");
+    assert!(from_now > in_a_minute, "the same delay restarts from now");
+    assert_eq!(due(set("4", 60_000)), from_now, "a retry changes nothing");
     node.run(node.handle.schedules().pause("default", "reminder")).expect("paused");
     set("5", 20);
     fire(node);

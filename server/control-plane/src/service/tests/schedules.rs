@@ -1,4 +1,4 @@
-//! Schedules over real nodes: agreed by all, fired by nobody twice, and quick to make.
+//! Tests on real nodes that schedules are replicated, never fire twice, and are quick to create.
 
 use std::{sync::Arc, time::Duration};
 
@@ -40,7 +40,7 @@ pub(super) fn spec(when: When) -> Spec {
     }
 }
 
-/// Waits until something is due at the node, and returns it.
+/// Waits until at least `count` occurrences are due on the node, and returns them.
 pub(super) fn until_due(node: &Node, count: usize) -> Vec<Occurrence> {
     let schedules = node.handle.schedules();
     node.run(async {
@@ -95,7 +95,7 @@ fn the_leader_dies_between_due_and_ended_and_no_occurrence_is_lost_or_ends_twice
     let survivor = &nodes[other];
     survivor.run(async {
         let schedules = survivor.handle.schedules();
-        // Somebody else leads by then; it is said as often as it takes.
+        // Retry until a new leader is elected.
         while schedules.ended(ends.clone()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -120,7 +120,7 @@ fn the_leader_dies_between_due_and_ended_and_no_occurrence_is_lost_or_ends_twice
                 changed.changed().await.expect("alive");
             }
         };
-        tokio::time::timeout(PATIENCE, caught_up).await.expect("it learns what was agreed");
+        tokio::time::timeout(PATIENCE, caught_up).await.expect("the restarted node catches up");
     });
 }
 
@@ -129,7 +129,7 @@ fn what_nobody_fired_in_time_is_counted_and_the_next_takes_its_place() {
     let nodes = cluster(1, |_| {});
     let node = &nodes[0];
     let schedules = node.handle.schedules().clone();
-    // Nobody hosts the type: the leader counts.
+    // No node hosts the type, so the leader counts the missed occurrences.
     let mut short = spec(When::Every(200));
     short.window_ms = 1;
     node.run(schedules.create("default", "short", short, false, "")).expect("made");
@@ -149,7 +149,7 @@ fn what_nobody_fired_in_time_is_counted_and_the_next_takes_its_place() {
         };
         tokio::time::timeout(PATIENCE, counted).await.expect("counted");
     });
-    let single = schedules.get("default", "single").expect("it is not dropped in silence");
+    let single = schedules.get("default", "single").expect("a missed one-shot schedule is retained");
     assert_eq!(single.next(), None);
     let counters = schedules.get("default", "short").expect("there").counters();
     assert_eq!((counters.fired, counters.failed), (0, 0));
@@ -165,10 +165,10 @@ fn a_call_that_runs_for_longer_than_the_window_is_not_late() {
     long.window_ms = 5_000;
     node.run(schedules.create("default", "long", long, false, "")).expect("made");
     let due = until_due(node, 1);
-    // As if it was handed out long ago.
+    // Query an hour ahead, as if the occurrence had been dispatched long ago.
     let later = Millis::now().plus(3_600_000);
     assert_eq!(schedules.due(DueCursor::default(), later, 10), due, "it still runs");
-    node.run(schedules.ended(vec![end(&due[0])])).expect("agreed");
+    node.run(schedules.ended(vec![end(&due[0])])).expect("committed");
     let next = until_due(node, 1);
     assert_eq!((next[0].number, next[0].at.schedule), (2, due[0].at.schedule));
     assert_ne!(next[0].request_id(), due[0].request_id());
@@ -183,7 +183,7 @@ fn pause_resume_update_and_trigger_are_agreed_through_any_node() {
     node.run(async {
         let made = schedules.create("shop", "nightly", cron("0 3 * * *"), true, "").await;
         assert!(made.expect("made").expect("there").paused_at().is_some());
-        assert!(node.handle.view().borrow().has_system("shop"), "it is made with the schedule");
+        assert!(node.handle.view().borrow().has_system("shop"), "the system is created with the schedule");
         let resumed = schedules.resume("shop", "nightly").await.expect("resumed");
         assert!(resumed.paused_at().is_none());
         let update = schedules.update("shop", "nightly", cron("0 4 * * *"), 7).await;
@@ -230,23 +230,23 @@ fn a_delayed_call_is_made_once_for_its_request_id() {
         assert_eq!(name, again);
         let other =
             schedules.once("r-1", &call(soon, "Remove"), 0).await.expect_err("another call");
-        assert_eq!(other.kind, ErrorKind::RequestIdReused, "as if it had been called at once");
+        assert_eq!(other.kind, ErrorKind::RequestIdReused, "the same error as for an immediate call");
         let later = soon + 60_000;
         let delayed = schedules.once("r-3", &call(later, "Add"), 60_000).await.expect("accepted");
         let delayed = schedules.get("default", &delayed).expect("there");
         assert_eq!(delayed.next().map(|next| next.due()), Some(Millis(later)));
-        assert_eq!(delayed.spec().when, When::After(60_000), "a clock that is set back moves it");
+        assert_eq!(delayed.spec().when, When::After(60_000), "stored as a delay, which is corrected if the clock is set back");
         let mut large = call(soon, "Add");
         large.argument.2 = vec![0; limits::PAYLOAD_BYTES_MAX].into();
-        let large = schedules.once("r-2", &large, 0).await.expect_err("too large to be kept");
+        let large = schedules.once("r-2", &large, 0).await.expect_err("too large to store");
         assert_eq!(large.kind, ErrorKind::PayloadTooLarge);
     });
     let due = until_due(node, 1);
     assert_eq!((due.len(), due[0].at.due, due[0].accept_only), (1, Millis(soon), true));
     assert_eq!(due[0].argument, call(soon, "Add").argument);
-    assert_eq!(due[0].request_id(), "r-1", "so that the same call made at once is known");
+    assert_eq!(due[0].request_id(), "r-1", "the request id is preserved for deduplication");
     node.run(async {
-        schedules.ended(vec![end(&due[0])]).await.expect("agreed");
+        schedules.ended(vec![end(&due[0])]).await.expect("committed");
         schedules.once("r-1", &call(soon, "Add"), 0).await.expect("it was made");
         let mut spaced = call(soon, "Add");
         spaced.argument.2 = Bytes::from_static(b" 7.0 ");
@@ -351,8 +351,8 @@ fn the_service_reads_and_writes_what_the_proto_says() {
             let made = made.into_inner().schedule.expect("there");
             assert!(!made.name.is_empty() && made.next_ms > Millis::now().0);
             let kept = made.spec.expect("shown");
-            assert_eq!(kept.target.expect("whom").key, "Counter", "a NAMED actor's");
-            let Some(PbArgument::Payload(payload)) = kept.argument else { panic!("as it is kept") };
+            assert_eq!(kept.target.expect("whom").key, "Counter", "a named actor's key is its type");
+            let Some(PbArgument::Payload(payload)) = kept.argument else { panic!("the argument is stored as a payload") };
             assert_eq!(
                 (payload.content_type.as_str(), &payload.data[..]),
                 ("application/json", &b"7"[..])
@@ -379,7 +379,7 @@ fn the_service_reads_and_writes_what_the_proto_says() {
     });
 }
 
-/// Fails only if registrations stop to travel together: each would then cost a write to disk.
+/// Fails only if concurrent creations are not batched, in which case each would cost a disk write.
 #[test]
 fn registrations_travel_together() {
     // Each test node has one thread, which applying a batch blocks. Elections would repeat batches and add log entries.
@@ -407,8 +407,8 @@ fn registrations_travel_together() {
     assert!(entries < 100, "{entries} entries");
 }
 
-/// A figure for people: `cargo test --release … a_million -- --ignored --nocapture`. CALLBOARD_SCHEDULES names another
-/// number.
+/// A benchmark. Run it with `cargo test --release … a_million -- --ignored --nocapture`. CALLBOARD_SCHEDULES overrides
+/// the number of schedules.
 #[test]
 #[ignore = "takes minutes in a debug build"]
 fn a_million_pending_schedules_fit_one_node_and_come_back() {
@@ -453,7 +453,7 @@ fn a_million_pending_schedules_fit_one_node_and_come_back() {
     measured(&format!("restarted in {} ms", Tick::now().micros_since(began) / 1_000));
 }
 
-/// The process's memory in bytes.
+/// Returns the resident memory of this process, in bytes.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/statm").expect("Linux");
     let pages = status.split_whitespace().nth(1).and_then(|pages| pages.parse::<u64>().ok());
@@ -467,7 +467,7 @@ fn an_alarm_that_is_set_again_while_it_rings_rings_again() {
     let alarm = || spec(When::After(20));
     let schedules = node.handle.schedules();
     node.run(schedules.create("default", "alarm", alarm(), false, "first")).expect("made");
-    // The second one is set by an update, the third by its maker, who knows no better.
+    // Set the alarm again while it is due: first with an update, then with another create request.
     for again in [true, false] {
         let rings = until_due(node, 1).remove(0);
         let set = if again {
@@ -476,17 +476,17 @@ fn an_alarm_that_is_set_again_while_it_rings_rings_again() {
             let made = node.run(schedules.create("default", "alarm", alarm(), false, "third"));
             made.expect("made").expect("there")
         };
-        let next = set.next().expect("it is to ring");
+        let next = set.next().expect("a next occurrence");
         assert!(next.due() > rings.at.due && set.generation() > rings.generation);
-        node.run(schedules.ended(vec![end(&rings)])).expect("agreed");
+        node.run(schedules.ended(vec![end(&rings)])).expect("committed");
         assert_eq!(schedules.get("default", "alarm").and_then(|alarm| alarm.next()), Some(next));
     }
     let rings = until_due(node, 1).remove(0);
     node.run(schedules.create("default", "alarm", alarm(), false, "third")).expect("repeated");
-    node.run(schedules.ended(vec![end(&rings)])).expect("agreed");
+    node.run(schedules.ended(vec![end(&rings)])).expect("committed");
     assert!(
         schedules.get("default", "alarm").is_none(),
-        "an attempt that is repeated sets nothing"
+        "a retry changes nothing"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Schedules on a real node after the clock was set back.
+//! Tests schedules on a real node after the clock was set back.
 
 use bytes::Bytes;
 use callboard_types::Millis;
@@ -20,7 +20,7 @@ fn a_schedule_that_was_paused_under_the_wrong_clock_resumes_by_the_right_one() {
     node.until_lease(true);
     node.run(node.handle.register_types("default", vec![counter()], Bytes::new()))
         .expect("registered");
-    // Create the schedule as a node does whose clock is a day ahead. The current time is halfway between two firings.
+    // Create the schedule as if on a node whose clock is a day ahead. The current time is halfway between two firings.
     let expected = Millis::now().plus(INTERVAL / 2);
     let wrong = expected.plus(86_400_000);
     let create = Change::Create(Create {
@@ -34,7 +34,7 @@ fn a_schedule_that_was_paused_under_the_wrong_clock_resumes_by_the_right_one() {
     });
     let changes = ChangeSchedules { id: 1, now: wrong, changes: vec![create] };
     node.run(node.handle.proposer.propose_changes(&Command::ChangeSchedules(changes)))
-        .expect("agreed");
+        .expect("committed");
 
     let resumed = node.run(node.handle.schedules().resume("default", "report")).expect("resumed");
     assert_eq!(resumed.paused_at(), None);

@@ -1,4 +1,4 @@
-//! How often the state is written down.
+//! Tests how often snapshots are written.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use super::{
 };
 use crate::machine::schedules::When;
 
-/// The index up to which the newest snapshot holds everything.
+/// Returns the last log index that the latest snapshot includes.
 fn snapshot(node: &Node) -> Option<u64> {
     let metrics = node.handle.proposer.raft.metrics();
     metrics.borrow_watched().snapshot.map(|log_id| log_id.index)
 }
 
-/// Makes so many entries, each a change of one schedule.
+/// Appends `entries` log entries, each of which changes one schedule.
 fn change(node: &Node, entries: usize) {
     let schedules = node.handle.schedules();
     node.run(async {
@@ -27,7 +27,7 @@ fn change(node: &Node, entries: usize) {
             } else {
                 schedules.resume("default", "s0").await
             };
-            done.expect("agreed");
+            done.expect("committed");
         }
     });
 }

@@ -1,7 +1,7 @@
-//! A stopwatch for upper bounds on the control plane's timers that hold on a busy machine.
+//! A stopwatch for asserting upper bounds on the control plane's timers, even on a busy machine.
 //!
-//! By design, a stall of the leader or a new election gives every node a full lease again. A bound on wall-clock time is
-//! therefore only true for a machine that never stalls. This stopwatch counts ticks, and restarts after a stall.
+//! By design, a stall of the leader or a new election gives every node a full lease again. A bound on wall-clock time
+//! is therefore only true for a machine that never stalls. This stopwatch counts ticks, and restarts after a stall.
 
 use std::{fs::File, io::Write as _, time::Duration};
 
@@ -28,7 +28,7 @@ impl Stopwatch {
         Self { ticks: 0, last_tick: Tick::now(), probe }
     }
 
-    /// Waits until the node's view fits. Returns the milliseconds since the start or the last stall.
+    /// Waits until the node's view satisfies `fits`. Returns the milliseconds since the start or the last stall.
     pub(super) fn until(
         &mut self,
         node: &Node,

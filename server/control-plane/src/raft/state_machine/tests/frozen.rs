@@ -1,4 +1,4 @@
-//! The bytes of snapshots with schedules, as they stand in data folders: they never change.
+//! Pins the encoding of snapshots that contain schedules. These bytes exist in data directories and must never change.
 
 use callboard_types::{
     Amounts, CallError, ErrorKind, Millis, TypeSettings,
@@ -15,7 +15,7 @@ use crate::machine::command::{
     TypesEvolved,
 };
 
-/// The snapshot of [`scheduled`] at view version 7 and version 9 of the schedules.
+/// The snapshot of [`scheduled`] at view version 7 and schedules version 9.
 const SCHEDULED: &[u8] = &[
     3, 7, 9, 1, 99, 1, 2, 1, 3, 97, 58, 49, 0, 0, 0, 1, 0, 1, 1, 2, 3, 98, 58, 49, 0, 0, 0, 1, 0,
     1, 1, 3, 2, 1, 7, 100, 101, 102, 97, 117, 108, 116, 2, 1, 4, 66, 101, 108, 108, 1, 0, 1, 1, 97,
@@ -34,7 +34,7 @@ const SCHEDULED: &[u8] = &[
     3, 157, 145, 76, 128, 21, 41, 101, 253,
 ];
 
-/// The same after [`requested`].
+/// The snapshot of the same state after [`requested`] is applied.
 const REQUESTED: &[u8] = &[
     4, 7, 9, 1, 99, 1, 2, 1, 3, 97, 58, 49, 0, 0, 0, 1, 0, 1, 1, 2, 3, 98, 58, 49, 0, 0, 0, 1, 0,
     1, 1, 3, 2, 1, 7, 100, 101, 102, 97, 117, 108, 116, 2, 1, 4, 66, 101, 108, 108, 1, 0, 1, 1, 97,
@@ -56,20 +56,21 @@ const REQUESTED: &[u8] = &[
     130, 167, 2, 234, 135, 97, 240, 128, 192, 142, 137,
 ];
 
-/// What format 5 has behind the machine of format 4: an API key `k`, and a rule that lets it call `T` in `s`.
+/// The bytes that format 5 appends to format 4: an API key `k`, and a rule that lets it call type `T` in system `s`.
 const ACCESS: &[u8] = &[
     1, 1, 107, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9,
     9, 9, 9, 9, 20, 0, 1, 0, 5, 107, 101, 121, 58, 107, 0, 1, 115, 1, 84, 1, 42, 1, 42,
 ];
 
-/// What format 6 has behind the machine of format 5: the quota of `s`, 300 calls per second and 5 streams.
+/// The bytes that format 6 appends to format 5: a quota of 300 calls per second and 5 streams for system `s`.
 const QUOTAS: &[u8] = &[1, 1, 115, 1, 172, 2, 0, 0, 0, 0, 1, 5];
 
-/// What format 7 has behind the machine of format 6: type 0 with two buckets for `v`, and the prefix `k` pinned to it.
+/// The bytes that format 7 appends to format 6: type 0 with two buckets for version `v`, and the key prefix `k` pinned
+/// to that version.
 const EVOLUTIONS: &[u8] =
     &[1, 0, 1, 1, 1, 118, 2, 0, 1, 1, 1, 107, 1, 1, 118, 0, 0, 0, 0, 0, 0, 0, 0];
 
-/// A refused change by its place.
+/// A rejected change: its index in the batch, and the error.
 const REFUSAL: &[u8] = &[1, 7, 34, 1, 109, 1, 1, 107, 1, 118, 0, 0];
 
 fn create(name: &str, when: When, first: i64) -> Create {
@@ -102,7 +103,8 @@ fn batch(id: u128, changes: Vec<Change>) -> Command {
     Command::ChangeSchedules(ChangeSchedules { id, now: Millis(50), changes })
 }
 
-/// A type with settings; schedules that are as they were made, paused, triggered, failed and gone.
+/// Returns a state that has a type with settings, and one schedule in each condition: new, paused and triggered,
+/// failed, and completed.
 fn scheduled() -> State {
     let of = |name: &str| Named { system: "default".into(), name: name.into() };
     let mut bell = TypeDefinition::new("Bell");
@@ -185,7 +187,7 @@ fn check_frozen(state: &State, format: u8, bytes: &[u8]) {
 
 #[test]
 fn snapshots_with_schedules_are_frozen() {
-    // Nodes of the version before requests read it.
+    // Nodes that predate request ids on schedules must be able to read this snapshot.
     check_frozen(&scheduled(), 3, SCHEDULED);
 }
 
@@ -253,7 +255,8 @@ fn snapshots_with_placeholders_and_annotations_are_frozen() {
     check_frozen(&state, 8, &bytes);
 }
 
-/// Stands in snapshots with the batch in which it was refused. Apart from the others, because a machine's words may change.
+/// Snapshots store the error of a rejected change with its batch. This is a separate test, because the state machine's
+/// error messages may change.
 #[test]
 fn the_encoding_of_a_refusal_is_frozen() {
     let refusal = CallError::new(ErrorKind::ScheduleConflict, "m").with("k", "v");

@@ -1,4 +1,4 @@
-//! Due times after the clock was set back.
+//! Tests the correction of due times after the clock was set back.
 
 use super::*;
 use crate::{machine::schedules::change::Named, schedules::late::set_back_correction};
@@ -19,12 +19,12 @@ fn a_clock_that_is_set_back_stops_no_schedule() {
     assert_eq!(next(spec(When::Every(1_000)), right), Some(1_000));
     assert_eq!(next(spec(When::After(5_000)), right), Some(5_000));
     assert_eq!(next(cron("* * * * *", ""), right), Some(60_000));
-    assert_eq!(next(cron("0 9 * * *", ""), right), None, "it comes when it would have come");
-    assert_eq!(next(spec(When::At(wrong.plus(5_000))), right), None, "a time is a time");
+    assert_eq!(next(cron("0 9 * * *", ""), right), None, "the next time is already correct");
+    assert_eq!(next(spec(When::At(wrong.plus(5_000))), right), None, "an absolute time is never corrected");
     assert_eq!(
         next(spec(When::Every(1_000)), wrong.plus(-1_000)),
         None,
-        "small steps are waited out"
+        "small clock steps are not corrected"
     );
     assert_eq!(next(spec(When::Every(1_000)), wrong.plus(500)), None);
 }
@@ -71,6 +71,6 @@ fn a_call_that_outlasts_the_wrong_hour_is_followed_by_the_right_time() {
     let right = wrong.plus(-3_600_000);
     let schedule = Kept::new(spec(When::Every(1_000)), wrong, wrong).schedule();
     let number = schedule.next().expect("pending").number;
-    let next = after_end(&schedule, number, right).next.expect("it goes on");
+    let next = after_end(&schedule, number, right).next.expect("a next occurrence");
     assert_eq!(next.nominal, right.plus(1_000));
 }
