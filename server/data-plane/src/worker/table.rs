@@ -1,4 +1,4 @@
-//! The activations of one worker, found by type and key or by slot.
+//! Stores one worker's activations, indexed by type and key and by slot.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -16,12 +16,12 @@ use crate::{
     workers::{RoutedCall, Slot},
 };
 
-/// One activation with its name.
+/// An activation and the identity of its actor.
 #[derive(Debug)]
 pub(super) struct Entry {
     /// The actor's type.
     pub type_id: u32,
-    /// The number of its shard.
+    /// The number of the actor's shard.
     pub shard: u32,
     /// The actor's key.
     pub key: Box<str>,
@@ -33,7 +33,7 @@ pub(super) struct Entry {
     pub listed: bool,
     /// True while the slot waits for a session's credit.
     pub queued: bool,
-    /// The machine.
+    /// The activation's state machine.
     pub activation: Activation,
 }
 
@@ -58,19 +58,19 @@ pub(super) fn turn_id(counter: u32, slot: Slot, worker: usize) -> u64 {
 /// All activations of a worker.
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    /// Boxed: a slab copies all that it has when it grows, and never shrinks.
+    /// The entries are boxed, because a slab copies all of its entries when it grows, and never shrinks.
     entries: Slab<Box<Entry>>,
     index: HashTable<u32>,
     generations: u32,
 }
 
 fn mix(type_id: u32, key_hash: u64) -> u64 {
-    // The table takes its bucket from low and high bits, so the type must reach both.
+    // The hash table uses both the low and the high bits of a hash, so the type id must affect both.
     key_hash ^ u64::from(type_id).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 impl Table {
-    /// Finds an actor.
+    /// Returns the slot of an actor's activation, if there is one.
     #[must_use]
     pub(super) fn find(&self, type_id: u32, key: &str, key_hash: u64) -> Option<Slot> {
         let hash = mix(type_id, key_hash);
@@ -81,7 +81,7 @@ impl Table {
         self.index.find(hash, same).map(|at| self.slot_at(*at))
     }
 
-    /// Adds an actor that is not there.
+    /// Inserts an activation. The actor must not be in the table already.
     pub(super) fn insert(
         &mut self,
         (type_id, shard): (u32, u32),
@@ -108,7 +108,7 @@ impl Table {
         self.slot_at(at)
     }
 
-    /// Drops an actor.
+    /// Removes an activation and returns its entry.
     pub(super) fn remove(&mut self, slot: Slot) -> Option<Entry> {
         self.get(slot)?;
         let entry = self.entries.remove(slot.index as usize);
@@ -118,14 +118,14 @@ impl Table {
         Some(*entry)
     }
 
-    /// The entry of a slot, if its activation is still there.
+    /// Returns the entry in a slot, or `None` if that activation has been removed.
     #[must_use]
     pub(super) fn get(&self, slot: Slot) -> Option<&Entry> {
         let entry = self.entries.get(slot.index as usize)?;
         (entry.generation == slot.generation).then_some(entry)
     }
 
-    /// The entry of a slot, if its activation is still there.
+    /// Returns the mutable entry in a slot, or `None` if that activation has been removed.
     pub(super) fn get_mut(&mut self, slot: Slot) -> Option<&mut Entry> {
         let entry = self.entries.get_mut(slot.index as usize)?;
         (entry.generation == slot.generation).then_some(entry)
@@ -154,7 +154,8 @@ impl Table {
         self.entries.contains(index as usize).then(|| self.slot_at(index))
     }
 
-    /// The slots at so many places from one on, and where to go on; after the last place, that is the first.
+    /// Scans `count` table indexes, starting at `from`. Returns the occupied slots and the index at which to continue,
+    /// which wraps to 0 at the end of the table.
     #[must_use]
     pub(super) fn slots_from(&self, from: usize, places: usize) -> (Vec<Slot>, usize) {
         let end = from.saturating_add(places).min(self.entries.capacity());
@@ -163,12 +164,12 @@ impl Table {
         (slots, if end < self.entries.capacity() { end } else { 0 })
     }
 
-    /// How many activations there are.
+    /// Returns the number of activations.
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// All slots.
+    /// Returns the slots of all activations.
     pub(super) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
         self.entries.iter().map(|(at, entry)| Slot {
             index: u32::try_from(at).expect("checked when it was inserted"),

@@ -1,5 +1,5 @@
-//! A worker that a test turns by hand, over a real store with its writer and readers, a scripted catalog and a host whose
-//! frames the test reads.
+//! A test harness that drives a worker one round at a time. It uses an in-memory store with the real writer and
+//! readers, a scripted catalog, and a host session whose frames the test reads.
 
 mod backlog;
 mod deliveries;
@@ -42,19 +42,19 @@ use crate::{
 
 const ME: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
-/// No answer of a store in memory takes that long.
+/// The timeout for test waits. An in-memory store never takes this long.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-// === the store, with a door ===
+// === a store with gates ===
 
-/// A memory store whose claims and commits can be held up.
+/// An in-memory store whose claims and commits can be blocked.
 struct Doors {
     store: MemoryStore,
     claims: Semaphore,
     commits: Semaphore,
-    /// One for each commit that came to the door.
+    /// Gains one permit for each commit that reaches the gate.
     came: Semaphore,
-    /// Set to let the next commit happen and lose its answer.
+    /// If true, the next commit is applied but returns `OutcomeUnknown`.
     lose_answer: Mutex<bool>,
 }
 
@@ -75,7 +75,7 @@ impl Doors {
         door.acquire().await.expect("never closed").forget();
     }
 
-    /// From now on nobody passes until [`open`](Self::open).
+    /// Blocks all operations at this gate until [`open`](Self::open) is called.
     fn shut(door: &Semaphore) {
         door.forget_permits(WIDE_OPEN);
     }
@@ -104,7 +104,7 @@ callboard_statestore::state_store_front!(Doors, store, {
 
 // === the control plane ===
 
-/// Remembers what it was told.
+/// A fake control plane that records the worker's reports.
 #[derive(Debug)]
 struct Script {
     views: watch::Sender<Arc<ClusterView>>,
@@ -140,11 +140,11 @@ impl Directory for Script {
     }
 
     async fn set_hosted(&self, _types: Vec<(String, String)>, _hosting: Hosting) {
-        // The script decides who owns what.
+        // The test decides shard ownership, so hosting has no effect.
     }
 }
 
-// === the stage ===
+// === the harness ===
 
 struct Stage {
     worker: Worker,
@@ -159,7 +159,7 @@ struct Stage {
     definition: TypeDefinition,
     catalog: Arc<Catalog>,
     now: Tick,
-    /// Ends the store's tasks with the stage.
+    /// The store's tasks, which are aborted when the harness is dropped.
     _tasks: Vec<tokio_util::task::AbortOnDropHandle<()>>,
 }
 
@@ -177,7 +177,7 @@ impl Stage {
         Self::over(Doors::new(), u64::MAX, definition)
     }
 
-    /// A stage over a store, whose work may fill so many bytes of memory.
+    /// Creates a harness with the given store and a memory budget of `memory` bytes.
     fn over(doors: Arc<Doors>, memory: u64, definition: TypeDefinition) -> Self {
         let (fatal, _) = watch::channel(None);
         let budget = Budget::new(memory);
@@ -239,7 +239,7 @@ impl Stage {
         }
     }
 
-    /// A stage whose shard is this node's at epoch 1, with a host.
+    /// Creates a harness with a connected host, in which this node owns the shard at epoch 1.
     fn serving(definition: TypeDefinition) -> Self {
         let mut stage = Self::new(definition);
         stage.agree(ShardOwner::new(ME, Epoch(1)));
@@ -253,13 +253,13 @@ impl Stage {
         self.round(vec![Message::Offered { session: Arc::clone(&self.session), types }]);
     }
 
-    /// The cluster agrees on who owns the shard.
+    /// Delivers a cluster view with the given shard owner to the worker.
     fn agree(&mut self, owner: ShardOwner) {
         let news = self.agreed(owner);
         self.round(vec![news]);
     }
 
-    /// The same, for a round of the test's own.
+    /// Builds the message for a cluster view with the given shard owner, without delivering it.
     fn agreed(&mut self, owner: ShardOwner) -> Message {
         let version = self.catalog.view.version + 1;
         let mut view = ClusterView { version, node: ME, ..ClusterView::default() };
@@ -295,15 +295,15 @@ impl Stage {
         self.round(vec![]);
     }
 
-    /// Lets the store's answers in, one a round, until there is what the test looks for.
+    /// Delivers the store's responses to the worker, one per round, until `found` returns a value.
     async fn until<T>(&mut self, what: &str, mut found: impl FnMut(&mut Self) -> Option<T>) -> T {
         loop {
             if let Some(found) = found(self) {
                 return found;
             }
             let message = tokio::time::timeout(PATIENCE, self.worker.inbox.recv()).await;
-            let message = message.unwrap_or_else(|_| panic!("{what} never came"));
-            self.round(vec![message.expect("the stage holds a sender")]);
+            let message = message.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
+            self.round(vec![message.expect("the harness holds a sender")]);
         }
     }
 
@@ -325,7 +325,7 @@ impl Stage {
         waiter
     }
 
-    /// A call for a round of the test's own.
+    /// Builds a routed call, without delivering it.
     fn routed(
         &self,
         id: &str,
@@ -346,7 +346,7 @@ impl Stage {
         RoutedCall { actor_type, key_hash: key_hash(&key), key, shard: 0, call }
     }
 
-    /// A call whose caller is at another node.
+    /// Delivers a call that was forwarded by another node.
     fn call_of_peer(&mut self, id: &str, action: &str, stream_id: u64) {
         let routed = self.routed_of_peer(id, action, stream_id);
         self.round(vec![Message::Calls(vec![routed])]);
@@ -357,7 +357,7 @@ impl Stage {
         self.routed(id, action, to, |_| ())
     }
 
-    /// What the peer was told in one round, by the numbers of its calls.
+    /// Returns the replies that were sent to the peer in one round, sorted by stream id.
     fn peer_answers(&mut self) -> Vec<(u64, Outcome)> {
         let mut batch = self.peer.1.try_recv().unwrap_or_default();
         batch.sort_by_key(|answer| answer.stream_id);
@@ -370,7 +370,7 @@ impl Stage {
         batch.pop()
     }
 
-    /// The request ids of calls that went into custody since this was asked last, in order.
+    /// Returns the request ids of the calls handed to the forwarding queue since the last check, in order.
     fn given_away(&mut self) -> Vec<String> {
         self.calls_given_away().into_iter().map(|routed| routed.call.request_id).collect()
     }
@@ -393,7 +393,7 @@ impl Stage {
         self.seen.pop_front()
     }
 
-    /// The next run that the host gets.
+    /// Waits for the next run that is sent to the host, and returns its turns.
     async fn run(&mut self) -> Vec<Turn> {
         let frame = self.until("a run", Self::frame).await;
         match frame {
@@ -402,13 +402,13 @@ impl Stage {
         }
     }
 
-    /// The host answers a turn and leaves a state.
+    /// Completes a turn as the host would, with a reply and a new state.
     fn answer(&mut self, turn: &Turn, state: &str) {
         let answered = self.answered(turn, state);
         self.round(vec![answered]);
     }
 
-    /// The same, for a round of the test's own.
+    /// Builds the host's result message for a turn, without delivering it.
     fn answered(&mut self, turn: &Turn, state: &str) -> Message {
         let reply = Payload { content_type: "text".into(), ..Payload::default() };
         let state = StateBlob {
@@ -427,10 +427,10 @@ impl Stage {
         Message::Results { session, results: vec![(turn.turn_id, end)] }
     }
 
-    // === what came of it ===
+    // === results ===
 
     async fn outcome(&mut self, waiter: &mut oneshot::Receiver<Outcome>) -> Outcome {
-        self.until("an answer", |_| waiter.try_recv().ok()).await
+        self.until("a reply", |_| waiter.try_recv().ok()).await
     }
 
     fn released(&self) -> Vec<(u32, Epoch)> {
@@ -439,7 +439,7 @@ impl Stage {
 
     async fn row(&self) -> ActorRecord {
         let id = ActorId::parse("default", &self.definition.name, "a").expect("a valid name");
-        let rows = self.doors.store.load(&[id]).await.expect("the store is there");
+        let rows = self.doors.store.load(&[id]).await.expect("the store responds");
         rows.into_iter().next().flatten().unwrap_or_default()
     }
 }

@@ -1,23 +1,23 @@
-//! Which accepted calls of a shard are in the store only.
+//! Tracks the accepted calls of a shard that are in the state store but not in memory.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use callboard_statestore::InboxRow;
 
-/// Rows of one page.
+/// The maximum number of rows in one page.
 const PAGE_ROWS: usize = 64;
-/// About how many bytes they have together.
+/// The approximate maximum size of one page, in bytes.
 const PAGE_BYTES: u64 = 4 * 1_024 * 1_024;
 
-/// The accepted calls of a shard that wait in the store until there is room for them, in the order in which they came.
+/// The accepted calls of a shard that wait in the store until the worker has capacity for them, in arrival order.
 #[derive(Debug, Default)]
 pub(super) struct ShardBacklog {
     rows: BTreeMap<u64, Row>,
-    /// What each actor has among them, by the hash of its key.
+    /// The number of calls per actor, by key hash.
     actors: HashMap<u64, Count>,
-    /// (key, request id) of those whose request id is known, hashed.
+    /// The (key hash, request id hash) of each call whose request id is known.
     ids: HashSet<(u64, u64)>,
-    /// The last place that the page under way can have.
+    /// The last sequence number of the page that is being read, if any.
     reading: Option<u64>,
 }
 
@@ -26,9 +26,10 @@ pub(super) struct ShardBacklog {
 pub(super) struct Row {
     /// The hash of its actor's key.
     pub(super) key_hash: u64,
-    /// The hash of its request id, if that is known: those of an earlier life are not.
+    /// The hash of the call's request id. `None` for calls that an earlier incarnation accepted, whose ids are not in
+    /// memory.
     pub(super) id_hash: Option<u64>,
-    /// Its size.
+    /// The size of the call, in bytes.
     pub(super) bytes: u64,
 }
 
@@ -38,14 +39,14 @@ struct Count {
     nameless: usize,
 }
 
-/// What to read next.
+/// The next range of rows to read from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Page {
-    /// Rows above this place.
+    /// The sequence number after which the page starts.
     pub(super) after: u64,
-    /// At most so many.
+    /// The maximum number of rows to read.
     pub(super) limit: usize,
-    /// About how many bytes they have.
+    /// The approximate total size of the rows, in bytes.
     pub(super) bytes: u64,
 }
 
@@ -63,23 +64,24 @@ impl ShardBacklog {
         }
     }
 
-    /// How many calls of an actor are here.
+    /// Returns the number of an actor's calls in the backlog.
     pub(super) fn of(&self, key_hash: u64) -> usize {
         self.actors.get(&key_hash).map_or(0, |count| count.rows)
     }
 
-    /// True if a call with this request id is surely not among those of its actor.
+    /// Returns true if the backlog definitely has no call with this request id for the actor.
     pub(super) fn is_new(&self, key_hash: u64, id_hash: u64) -> bool {
         let nameless = self.actors.get(&key_hash).map_or(0, |count| count.nameless);
         nameless == 0 && !self.ids.contains(&(key_hash, id_hash))
     }
 
-    /// How many calls are here.
+    /// Returns the number of calls in the backlog.
     pub(super) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// The next page for so much room, and at least one call. `None` if there is nothing to read, or a page is under way.
+    /// Returns the next page that fits in `capacity` bytes. A page always has at least one call. Returns `None` if the
+    /// backlog is empty or a page is already being read.
     pub(super) fn next_page(&mut self, room: u64) -> Option<Page> {
         let first = *self.rows.first_key_value()?.0;
         if self.reading.is_some() {
@@ -97,8 +99,9 @@ impl ShardBacklog {
         Some(page)
     }
 
-    /// Takes what was read out of the backlog and gives back what was in it: the others are in memory already. What should
-    /// have been there and was not has been answered.
+    /// Completes a page read: removes the rows that the page covers, and returns the rows in `found` that were in the
+    /// backlog. The other rows in `found` are already in memory. A backlog row that is missing from `found` has already
+    /// completed.
     pub(super) fn take(&mut self, limit: usize, found: Vec<InboxRow>) -> Vec<InboxRow> {
         let Some(until) = self.reading.take() else { return Vec::new() };
         let last = found.last().filter(|_| found.len() >= limit).map(|row| row.sequence);
@@ -109,7 +112,7 @@ impl ShardBacklog {
             self.forget(row);
         }
         let mut known = |row: &InboxRow| {
-            // One beyond the page may have come with it, because others before it were in memory.
+            // The store may also return rows that are in memory already, or that lie beyond the page.
             read.remove(&row.sequence).is_some()
         };
         found.into_iter().filter(|row| known(row)).collect()
@@ -170,7 +173,7 @@ mod tests {
         let mut backlog = ShardBacklog::default();
         [3, 5, 6].into_iter().for_each(|at| backlog.add(at, row(at, None, 1)));
         assert_eq!(backlog.next_page(100).map(|page| page.limit), Some(3));
-        // 4 is in memory, 5 was answered, and 6 did not fit into the page.
+        // Row 4 is in memory, row 5 has completed, and row 6 did not fit into the page.
         assert_eq!(places(&backlog.take(2, read(&[3, 4]))), [3]);
         assert_eq!(backlog.len(), 2);
         assert_eq!(backlog.next_page(100).map(|page| page.after), Some(4));
@@ -186,6 +189,6 @@ mod tests {
         assert!(backlog.is_new(7, 71) && !backlog.is_new(7, 70));
         backlog.add(2, row(7, None, 1));
         assert!(!backlog.is_new(7, 71));
-        assert!(backlog.is_new(8, 70), "another actor's");
+        assert!(backlog.is_new(8, 70), "the id belongs to another actor");
     }
 }

@@ -1,4 +1,4 @@
-//! Which session gets a run.
+//! Chooses the host session that receives a run.
 
 use std::sync::Arc;
 
@@ -9,44 +9,51 @@ use crate::{
     worker::actor_type::{HostOffer, TypeState},
 };
 
-/// What a session must be able to do to get a run.
+/// The requirements that a run places on a host session.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted<'a> {
     /// The actor's key.
     pub(super) key: &'a str,
     /// The action of the first turn.
     pub(super) action: &'a str,
-    /// The version of the state; 0 for none.
+    /// The version of the actor's state, or 0 if it has none.
     pub(super) state_version: u32,
-    /// The session whose host did not understand a call of this actor.
+    /// The session to avoid, because its host did not understand an earlier call to this actor.
     pub(super) avoided: SessionId,
-    /// How many turns there are.
+    /// The number of turns in the run.
     pub(super) turns: u32,
 }
 
-/// Credits of a session.
+/// The credits reserved on the chosen session.
 #[derive(Debug)]
 pub(super) struct Reserved {
     pub(super) link: Arc<SessionLink>,
     pub(super) credits: u32,
-    /// Set if the host has only some of the type's actions: these.
+    /// The host's own type definition. Set if the host supports only some of the type's actions.
     pub(super) only: Option<Arc<TypeDefinition>>,
 }
 
-/// Why no session takes a run now.
+/// The reason that no session can take a run now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unserved {
-    /// None has the action.
+    /// No host supports the action.
     NoHost,
-    /// Those that could run it have no credit.
+    /// No session that could run the action has credit.
     Full,
-    /// Those of the actor's version have no credit, but other actors may fare better.
+    /// No session of the actor's assigned version has credit. Other sessions do, so other actors may still be
+    /// dispatched.
     VersionFull,
 }
 
-/// Takes credits of the session with the fewest turns in flight that can run the action. If possible, in this order: one
-/// that knows the state's version, not the one that did not understand a call of the actor, one of the version that the
-/// rollout wants. `is_overdue` says if the call has waited too long to wait for that version.
+/// Reserves credits on the session that supports the action and has the fewest turns in flight. These preferences apply
+/// first, in order, each only if a session satisfies it:
+///
+/// 1. The host supports the version of the actor's state.
+/// 2. The session is not the one to avoid.
+/// 3. The host has the version that the rollout assigns to the actor.
+///
+/// `is_overdue` returns true if the call has waited too long for the assigned version. The call may then use another
+/// version, unless the actor is pinned.
 pub(super) fn reserve(
     actor_type: &TypeState,
     wanted: Wanted<'_>,
@@ -75,7 +82,8 @@ pub(super) fn reserve(
     };
     let (fitting, others): (Vec<&HostOffer>, _) = offers.into_iter().partition(|offer| fits(offer));
     if fitting.is_empty() {
-        // If the version only lacks this action, the calls behind it do not go along to another one.
+        // If the assigned version is available but lacks this action, send only this turn to another version. Later
+        // calls stay with the assigned version.
         let lacks = |offer: &HostOffer| {
             fits(offer) && !offer.definition.actions.contains_key(wanted.action)
         };
@@ -95,7 +103,7 @@ fn takes_turns(HostOffer { link, .. }: &HostOffer) -> bool {
     !link.is_draining() && !link.is_closed() && link.credits() > 0
 }
 
-/// Takes credits of the first that has any.
+/// Reserves credits on the first session that has any.
 fn take(offers: &[&HostOffer], turns: u32) -> Result<Reserved, Unserved> {
     let found = offers.iter().find_map(|offer| {
         let credits = offer.link.reserve(turns);
@@ -105,7 +113,7 @@ fn take(offers: &[&HostOffer], turns: u32) -> Result<Reserved, Unserved> {
     found.ok_or(Unserved::Full)
 }
 
-/// Leaves only those of whom something is true, unless that is nobody.
+/// Keeps only the offers that match the predicate. Keeps all offers if none matches.
 fn prefer(offers: &mut Vec<&HostOffer>, is_so: impl Fn(&HostOffer) -> bool) {
     if offers.iter().any(|offer| is_so(offer)) {
         offers.retain(|offer| is_so(offer));

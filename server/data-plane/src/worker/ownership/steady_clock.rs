@@ -1,19 +1,22 @@
-//! A time for marks that never fall: the wall clock, as long as it runs no faster than time does.
+//! A time source for low-water marks, which can never be lowered. It follows the wall clock, but limits the effect of
+//! forward jumps.
 
 use callboard_types::{Millis, Tick};
 
-/// How long a clock is not trusted at first, in milliseconds: a machine may boot with one that is hours ahead, and has it
-/// put right minutes later.
+/// The time after startup for which the wall clock is not trusted, in milliseconds. A machine can boot with a clock
+/// that is hours ahead and is corrected only minutes later.
 const TRUSTED_AFTER_MS: u64 = 10 * 60_000;
 
-/// Follows a clock that shows 0 until it shows the time, and shows 0 itself until that one has run for a while. When the
-/// clock steps forward, this catches up at no more than twice the speed of time, so that a clock that was wrong for a moment
-/// moves no durable mark further than twice that moment.
+/// A clock that follows the wall clock at a limited speed. It reads 0 until the wall clock has been available
+/// (non-zero) for [`TRUSTED_AFTER_MS`].
+///
+/// When the wall clock jumps forward, this clock catches up at no more than twice real time. If the wall clock is wrong
+/// for a short period, a durable mark therefore advances by at most twice that period.
 #[derive(Debug)]
 pub(super) struct SteadyClock {
-    /// When it was last looked at.
+    /// The monotonic time of the last update.
     seen: Tick,
-    /// Since when the clock shows a time.
+    /// The monotonic time at which the wall clock first became available.
     since: Option<Tick>,
     time: Millis,
 }
@@ -23,7 +26,8 @@ impl SteadyClock {
         Self { seen: now, since: None, time: Millis(0) }
     }
 
-    /// The time, never ahead of what the clock shows; 0 as long as that shows 0 or is not trusted.
+    /// Advances the clock and returns its time, which is never ahead of `wall`. Returns 0 until the wall clock is
+    /// available and trusted.
     pub(super) fn follow(&mut self, now: Tick, wall: Millis) -> Millis {
         if wall == Millis(0) {
             return self.time;
@@ -33,7 +37,7 @@ impl SteadyClock {
             return self.time;
         }
         let passed = now.micros_since(self.seen) / 1_000;
-        // What is left of a millisecond counts the next time.
+        // Carry the fraction of a millisecond over to the next update.
         self.seen = self.seen.plus_millis(passed);
         let passed = i64::try_from(passed).unwrap_or(i64::MAX);
         let begins = self.time == Millis(0);
@@ -54,7 +58,7 @@ mod tests {
         clock.follow(START.plus_millis(passed_ms), Millis(BEGIN + wall_ms)).0 - BEGIN
     }
 
-    /// A clock that is trusted from now on.
+    /// Returns a clock that already trusts the wall clock.
     fn trusted() -> SteadyClock {
         SteadyClock { seen: START, since: Some(Tick(0)), time: Millis(BEGIN) }
     }

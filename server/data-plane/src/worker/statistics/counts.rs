@@ -1,4 +1,4 @@
-//! What a worker counts of turns, by type and action, and the failures that it remembers.
+//! A worker's turn statistics by type and action, and its list of recent failures.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -8,10 +8,10 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::insight::{Histogram, OTHER, beginning};
 
-/// What is kept of a reason: it becomes a label of metrics.
+/// The length to which a failure reason is truncated, because the reason becomes a metric label.
 const REASON_BYTES_MAX: usize = 128;
 
-/// The counts of one type.
+/// The turn statistics of one actor type.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     places: hashbrown::HashMap<Box<str>, usize>,
@@ -27,7 +27,8 @@ pub(super) struct ActionCounts {
 }
 
 impl Counts {
-    /// Those of an action. `counted` is how many actions the worker counts in all.
+    /// Returns the statistics of an action, and creates them if necessary. `counted` is the number of actions that the
+    /// worker tracks across all types. Actions beyond the limit share one entry.
     pub(super) fn of(&mut self, action: &str, counted: &mut usize) -> &mut ActionCounts {
         if let Some(place) = self.places.get(action) {
             return &mut self.actions[*place];
@@ -67,7 +68,7 @@ impl ActionCounts {
     }
 }
 
-/// The newest failures, each with a hash of what makes failures alike.
+/// The most recent failures. Each has a hash of its system, type, action and reason, which identifies similar failures.
 #[derive(Debug, Default)]
 pub(super) struct Failures(VecDeque<(u64, Box<EndedTurn>)>);
 

@@ -1,17 +1,17 @@
-//! Accepted calls that are in the store only, and more of them than the memory may know of.
+//! Tests a backlog of accepted calls that is larger than the memory budget can track.
 
 use super::*;
 use crate::budget::Part;
 
-/// So many calls in the store may be known in memory.
+/// The number of stored calls that the memory budget can track.
 const ROOM: usize = 100;
 
-/// A memory with room for them.
+/// Returns a memory budget that can track exactly [`CAPACITY`] stored calls.
 fn memory() -> u64 {
     (ROOM * limits::MEMORY_PER_STORED_CALL_BYTES) as u64 * 100 / limits::MEMORY_BACKLOG_PERCENT
 }
 
-/// Has calls accepted that nobody runs, until one is refused. Returns the ids of the accepted ones.
+/// Submits one-way calls, with no host to run them, until one is rejected. Returns the ids of the accepted calls.
 async fn accepted_until_refused(stage: &mut Stage) -> Vec<String> {
     let mut accepted = Vec::new();
     loop {
@@ -25,7 +25,7 @@ async fn accepted_until_refused(stage: &mut Stage) -> Vec<String> {
                 return accepted;
             }
         }
-        assert!(accepted.len() < 2 * ROOM, "more than the memory may know of");
+        assert!(accepted.len() < 2 * ROOM, "accepted more calls than the budget can track");
         stage.pass(TICK_MS);
     }
 }
@@ -58,8 +58,8 @@ async fn a_backlog_ends_at_its_share_of_the_memory_and_a_node_with_less_memory_w
                 stage.answer(&turn, "one");
                 ran.push(turn.request_id);
             }
-            turns = stage.until("the end of what was read", next).await;
+            turns = stage.until("the end of the loaded page", next).await;
         }
     }
-    assert_eq!(ran, accepted, "in the order in which they came");
+    assert_eq!(ran, accepted, "calls run in arrival order");
 }

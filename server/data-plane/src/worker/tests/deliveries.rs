@@ -1,4 +1,4 @@
-//! Deliveries over a real writer and reader: a crash at each step, and what the next owner finds.
+//! Tests deliveries with the real writer and reader: a crash at each step, and recovery by the next owner.
 
 use super::*;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     workers::{Message, RoutedCall},
 };
 
-/// A counter whose actors tell others, and the answer that makes one effect.
+/// Builds a turn result with one side effect, which calls `add` on the Counter with the key `target`.
 fn telling(stage: &mut Stage, turn: &Turn, target: &str) -> Message {
     let message = stage.answered(turn, "told");
     let Message::Results { session, mut results } = message else { panic!("results") };
@@ -32,7 +32,7 @@ fn telling(stage: &mut Stage, turn: &Turn, target: &str) -> Message {
 }
 
 impl Stage {
-    /// Lets messages and ends of attempts in until there is what the test looks for.
+    /// Passes messages and delivery results to the worker until `found` returns a value.
     async fn go_on<T>(&mut self, what: &str, mut found: impl FnMut(&mut Self) -> Option<T>) -> T {
         for _ in 0..2_000 {
             if let Some(found) = found(self) {
@@ -47,7 +47,7 @@ impl Stage {
             let message = message.await.ok().flatten();
             self.round(message.into_iter().collect());
         }
-        panic!("{what} never came")
+        panic!("timed out waiting for {what}")
     }
 
     async fn rows(&self) -> usize {
@@ -56,7 +56,7 @@ impl Stage {
         self.doors.store.outbox(&shard, early, Millis(i64::MAX), 10).await.expect("read").len()
     }
 
-    /// The next turn of a host, which must be that of an effect.
+    /// Waits for the host's next turn, which must be the side effect's turn on actor `b`.
     async fn effect_turn(&mut self) -> Turn {
         let frame = self.go_on("the effect's turn", Self::frame).await;
         let Frame::Run(run) = frame else { panic!("not a run: {frame:?}") };
@@ -64,31 +64,31 @@ impl Stage {
         run.turns.into_iter().next().expect("one turn")
     }
 
-    /// Runs a turn of actor `a` that tells actor `b`, up to its answer.
+    /// Runs a turn of actor `a` that sends a one-way call to actor `b`, and waits for the reply from `a`.
     async fn tell(&mut self) {
         let mut waiter = self.call("1", "add");
         let turn = self.run().await.remove(0);
         let told = telling(self, &turn, "b");
         self.round(vec![told]);
-        let reply = self.go_on("the answer", |_| waiter.try_recv().ok()).await;
-        assert!(reply.expect("told").durable);
+        let reply = self.go_on("the reply", |_| waiter.try_recv().ok()).await;
+        assert!(reply.expect("a reply").durable);
     }
 
-    /// Runs the turn of the effect, up to the end of its attempt, which the worker does not hear of yet.
+    /// Runs the side effect's turn until the delivery result is ready, but does not pass that result to the worker.
     async fn deliver_unheard(&mut self) {
         let turn = self.effect_turn().await;
         self.answer(&turn, "b");
         let heard = |stage: &mut Self| (!stage.worker.delivery_results.is_empty()).then_some(());
-        self.until("the end of the attempt", heard).await;
+        self.until("the delivery result", heard).await;
     }
 
-    /// Goes on until nothing of any delivery is under way.
+    /// Runs the worker until no delivery is in progress.
     async fn until_idle(&mut self) {
         let idle = |stage: &mut Self| (!stage.worker.executor.deliveries.is_busy()).then_some(());
         self.go_on("the end of all deliveries", idle).await;
     }
 
-    /// The owner dies and comes back: nothing of its memory is left.
+    /// Simulates a crash of the owner: the shard moves away and back, which discards its in-memory state.
     fn crash(&mut self, epoch: u64) {
         self.agree(ShardOwner::new(OTHER, Epoch(epoch)));
         self.agree(ShardOwner::new(ME, Epoch(epoch + 1)));
@@ -110,7 +110,7 @@ async fn a_crash_before_the_first_attempt_leaves_the_row_to_the_next_owner() {
 async fn a_crash_between_delivery_and_acknowledgement_runs_nothing_twice() {
     let mut stage = Stage::serving(counter(Durability::Durable));
     stage.tell().await;
-    // The target's commit is durable; that its row has ended is not.
+    // The target's commit is durable, but the deletion of the outbox row is not.
     stage.deliver_unheard().await;
     stage.crash(2);
     stage.go_on_until_no_rows().await;
@@ -124,7 +124,7 @@ async fn a_row_whose_end_nobody_knows_of_is_let_go_again() {
     stage.deliver_unheard().await;
     *stage.doors.lose_answer.lock() = true;
     stage.go_on_until_no_rows().await;
-    assert!(!*stage.doors.lose_answer.lock(), "the answer was lost");
+    assert!(!*stage.doors.lose_answer.lock(), "the commit result was lost");
     stage.until_idle().await;
 }
 
@@ -141,12 +141,12 @@ impl Stage {
             })
             .await;
         }
-        panic!("the row never goes");
+        panic!("the outbox row was never deleted");
     }
 }
 
 impl Stage {
-    /// True if the stored row of actor `b` says that some delivery's sender may make it again.
+    /// Returns true if the stored row of actor `b` has a delivery marker.
     async fn b_is_marked(&self) -> bool {
         let id = ActorId::parse("default", "Counter", "b").expect("a valid name");
         let row = self.doors.store.load(&[id]).await.expect("read").remove(0).expect("it ran");

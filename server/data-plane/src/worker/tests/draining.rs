@@ -1,4 +1,4 @@
-//! What becomes of calls when the node is asked to stop.
+//! Tests how calls are handled while the node shuts down.
 
 use super::*;
 use crate::workers::Message;
@@ -16,10 +16,10 @@ async fn a_node_that_stops_does_not_wait_for_hosts_that_are_not_there() {
         stage.pass(TICK_MS);
         drained.try_recv().ok()
     };
-    stage.until("the end", ended).await;
+    stage.until("the end of the drain", ended).await;
     let refusal = stage.outcome(&mut waiter).await.expect_err("it was not run");
     assert_eq!(refusal.kind, ErrorKind::ShuttingDown);
     let shard = ShardId { system: "default".into(), actor_type: "Counter".into(), number: 0 };
     let kept = stage.doors.store.inbox(&shard, 0, 10).await.expect("read");
-    assert_eq!(kept.len(), 1, "the next life runs it");
+    assert_eq!(kept.len(), 1, "the call is stored for the next incarnation");
 }

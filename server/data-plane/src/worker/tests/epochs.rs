@@ -1,4 +1,4 @@
-//! Epochs: what belongs to one ends with it.
+//! Tests that state and work from one epoch never carry over into the next.
 
 use callboard_statestore::ActorCommit;
 use callboard_types::Revision;
@@ -9,11 +9,11 @@ use crate::{
     workers::{ClaimedShard, Message},
 };
 
-/// Another node takes the shard at an epoch, in the store only.
+/// Makes another node claim the shard at `epoch` in the store, without updating the cluster view.
 async fn taken_in_the_store(stage: &Stage, epoch: u64) {
     let shard = stage.catalog.types()[0].view.shard_id(0);
     let claims = [ShardClaim { shard, epoch: Epoch(epoch), node: OTHER }];
-    stage.doors.store.claim(&claims).await.expect("the store is there");
+    stage.doors.store.claim(&claims).await.expect("the store responds");
 }
 
 #[tokio::test]
@@ -25,7 +25,7 @@ async fn an_answer_to_a_claim_of_an_earlier_epoch_counts_for_nothing() {
     let mut waiter = stage.call("1", "add");
     stage.agree(ShardOwner::new(ME, Epoch(2)));
     stage.doors.claims.add_permits(1);
-    let message = stage.worker.inbox.recv().await.expect("the first answer");
+    let message = stage.worker.inbox.recv().await.expect("the first claim result");
     assert!(matches!(message, Message::Claimed { .. }));
     stage.round(vec![message]);
     let state =
@@ -58,10 +58,10 @@ async fn an_answer_to_a_claim_that_was_given_up_counts_for_nothing_after_a_secon
     let (inbox, epoch) = (vec![], Epoch(1));
     let shards = vec![ClaimedShard { shard: 0, epoch, claimed, inbox, last_row: 0 }];
     stage.round(vec![Message::Claimed { type_id: 0, number, shards }]);
-    assert_eq!(slot(&stage).0, ClaimState::Claiming, "what was accepted since is not in it");
+    assert_eq!(slot(&stage).0, ClaimState::Claiming, "the stale result lacks calls accepted since");
     Doors::open(&stage.doors.claims);
     let held = |stage: &mut Stage| (slot(stage).0 == ClaimState::Held).then_some(());
-    stage.until("the answer to the second claim", held).await;
+    stage.until("the result of the second claim", held).await;
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn calls_of_a_shard_that_went_away_leave_once_per_waiter_and_those_of_peer
     stage.call_of_peer("1", "add", 8);
     stage.call_of_peer("5", "add", 9);
     stage.agree(ShardOwner::new(OTHER, Epoch(2)));
-    // What was begun may be said to be unrun by nobody.
+    // A call that has started must never be reported as not run.
     let told = stage.peer_answers().into_iter().map(|(id, outcome)| (id, kind(outcome)));
     let told: Vec<_> = told.collect();
     assert_eq!(told, [(8, ErrorKind::LeaseLost), (9, ErrorKind::NotOwner)]);
@@ -150,7 +150,7 @@ async fn a_fence_that_was_lost_is_reported_and_its_calls_wait_until_the_view_kno
     assert_eq!(stage.until("a report", reported).await, (0, Epoch(9)));
     assert!(waiter.try_recv().is_err() && stage.given_away().is_empty());
     stage.pass(1_000);
-    assert_eq!(reported(&mut stage), Some((0, Epoch(9))), "it is said again");
+    assert_eq!(reported(&mut stage), Some((0, Epoch(9))), "the report is repeated");
     stage.agree(ShardOwner::new(OTHER, Epoch(10)));
     assert_eq!(stage.given_away(), ["1"]);
 }
@@ -167,7 +167,7 @@ async fn a_commit_whose_answer_was_lost_is_answered_from_the_row_and_not_run_aga
     stage.answer(&turns[1], "two");
     Doors::open(&stage.doors.commits);
     assert_eq!(stage.outcome(&mut first).await.expect("ok").revision, Revision(1));
-    // What was computed on top of it was discarded with it.
+    // The second turn was computed on top of the uncertain commit, so its result was discarded.
     let again = stage.run().await;
     assert_eq!(again[0].request_id, "2");
     stage.answer(&again[0], "two");
@@ -185,7 +185,7 @@ async fn a_commit_that_nobody_knows_about_is_the_next_owners_to_decide_if_the_fe
     stage.answer(&turns[0], "one");
     let reported = |stage: &mut Stage| stage.script.too_low.lock().pop();
     assert_eq!(stage.until("a report", reported).await, (0, Epoch(9)));
-    assert!(waiter.try_recv().is_err(), "nothing is said about an outcome that is not known");
+    assert!(waiter.try_recv().is_err(), "no reply while the outcome is unknown");
     stage.agree(ShardOwner::new(OTHER, Epoch(10)));
     assert_eq!(stage.given_away(), ["1"]);
 }
@@ -199,14 +199,14 @@ async fn a_named_actor_lives_on_the_owner_only_and_once_per_epoch() {
     stage.agree(ShardOwner::new(OTHER, Epoch(1)));
     stage.offer();
     stage.pass(200);
-    assert!(stage.frame().is_none(), "it is not this node's");
+    assert!(stage.frame().is_none(), "this node does not own the shard");
     stage.agree(ShardOwner::new(ME, Epoch(2)));
     let turns = stage.run().await;
     assert_eq!(turns[0].action, "init");
     stage.answer(&turns[0], "ready");
     stage.offer();
     stage.pass(200);
-    assert!(stage.frame().is_none(), "it lives already");
+    assert!(stage.frame().is_none(), "the actor is already active");
     stage.agree(ShardOwner::new(ME, Epoch(3)));
     assert_eq!(stage.run().await[0].action, "init");
 }
@@ -219,7 +219,7 @@ async fn a_cancellation_ends_the_call_that_was_there_and_not_a_later_one_of_the_
     let call = stage.routed_of_peer("2", "add", 5);
     let cancelled = HashSet::from([(stage.peer.0.id, 5)]);
     stage.round(vec![Message::Cancelled(cancelled), Message::Calls(vec![call])]);
-    let (_, outcome) = stage.peer_answer().expect("the first one is told");
+    let (_, outcome) = stage.peer_answer().expect("the first call gets a reply");
     assert_eq!(kind(outcome), ErrorKind::Cancelled);
     assert!(stage.peer_answer().is_none(), "the second one waits");
 }
@@ -229,7 +229,7 @@ async fn that_a_call_was_begun_is_not_forgotten_when_it_is_taken_up_again_in_the
     let mut stage = Stage::serving(counter(Durability::Volatile));
     let _waiter = stage.call("1", "add");
     stage.run().await;
-    // From now on nobody runs it.
+    // Without credits, the host cannot run the call again.
     stage.session.set_credits(0);
     stage.agree(ShardOwner::new(ME, Epoch(2)));
     stage.agree(ShardOwner::new(OTHER, Epoch(3)));
@@ -250,7 +250,7 @@ async fn a_call_that_was_begun_and_cannot_be_taken_up_again_is_not_called_unrun(
     assert_eq!(kind(stage.outcome(&mut fresh).await), ErrorKind::ShuttingDown);
 }
 
-// === callers that go ===
+// === callers that disconnect or cancel ===
 
 #[tokio::test]
 async fn a_cancelled_call_that_waits_for_its_shard_is_never_run() {
@@ -262,7 +262,7 @@ async fn a_cancelled_call_that_waits_for_its_shard_is_never_run() {
     let mut kept = stage.call("2", "add");
     let cancelled = HashSet::from([(stage.peer.0.id, 5)]);
     stage.round(vec![Message::Cancelled(cancelled)]);
-    let (_, outcome) = stage.peer_answer().expect("told");
+    let (_, outcome) = stage.peer_answer().expect("a reply");
     assert_eq!(kind(outcome), ErrorKind::Cancelled);
     Doors::open(&stage.doors.claims);
     let turns = stage.run().await;
@@ -289,7 +289,7 @@ async fn calls_of_a_session_that_is_over_wait_neither_for_the_lease_nor_in_custo
     stage.agree(ShardOwner::new(OTHER, Epoch(2)));
     stage.call_with("2", "add", |call| call.reply_to = of_turn(1));
     stage.round(vec![Message::SessionClosed(SessionId(6))]);
-    let Ok(News::Calls(_held)) = stage.forwards.try_recv() else { panic!("it is in custody") };
+    let Ok(News::Calls(_held)) = stage.forwards.try_recv() else { panic!("the call is in the forwarding queue") };
     assert!(matches!(stage.forwards.try_recv(), Ok(News::CallersGone(_))));
 }
 
@@ -307,7 +307,8 @@ async fn nothing_is_left_of_a_type_that_was_removed() {
     let routed = stage.routed("2", "add", ReplyTo::Unary(to), |_| ());
     stage.round(vec![Message::Catalog(catalog), Message::Calls(vec![routed])]);
     assert_eq!(stage.worker.executor.table.len(), 0);
-    assert_eq!(stage.given_away(), ["2"], "custody knows what to say");
-    // Its shards are not claimed any more, which would keep everybody's outcomes.
+    assert_eq!(stage.given_away(), ["2"], "the forwarding queue produces the error");
+    // The type's shards must no longer be claimed. Their low-water marks would otherwise keep all stored outcomes from
+    // being pruned.
     assert_eq!(stage.worker.executor.cx.shards.types().count(), 0);
 }

@@ -1,4 +1,4 @@
-//! The lease: what may be said and begun without it.
+//! Tests which replies a worker may send, and which turns it may start, without a valid lease.
 
 use super::*;
 use crate::workers::{Message, SessionCall};
@@ -42,7 +42,8 @@ async fn a_lease_that_comes_back_before_the_view_does_lets_nobody_see_the_state_
     let mut running = stage.call("2", "read");
     let turns = stage.run().await;
     lapse(&stage);
-    // Another node had the shard meanwhile, and this one has it again: the lease comes with the next view.
+    // Another node owned the shard in the meantime, and this node owns it again. The new lease requires the next view
+    // version.
     let next = stage.catalog.view.version + 1;
     stage.lease.grant(Tick::NEVER, Tick::now(), next);
     stage.pass(1);
@@ -50,7 +51,7 @@ async fn a_lease_that_comes_back_before_the_view_does_lets_nobody_see_the_state_
     assert_eq!(kind(stage.outcome(&mut early).await), ErrorKind::LeaseLost);
     let (to, mut stats) = oneshot::channel();
     stage.round(vec![Message::Inspect { type_id: 0, key: "a".into(), to }]);
-    assert!(stats.try_recv().is_err(), "nor is anybody shown what is in memory");
+    assert!(stats.try_recv().is_err(), "in-memory state cannot be inspected either");
     stage.answer(&turns[0], "ignored");
     assert_eq!(kind(stage.outcome(&mut running).await), ErrorKind::LeaseLost);
     stage.agree(ShardOwner::new(ME, Epoch(2)));
@@ -97,7 +98,7 @@ async fn a_volatile_reply_is_withheld_and_a_peer_is_told_to_look_elsewhere() {
     stage.answer(&turns[0], "two");
     assert_eq!(kind(stage.outcome(&mut here).await), ErrorKind::LeaseLost);
     stage.call_of_peer("4", "add", 4);
-    let (stream_id, outcome) = stage.peer_answer().expect("told");
+    let (stream_id, outcome) = stage.peer_answer().expect("a reply");
     assert_eq!((stream_id, kind(outcome)), (4, ErrorKind::NotOwner));
 }
 
@@ -108,7 +109,7 @@ async fn a_peer_whose_call_was_run_but_may_not_be_answered_is_not_told_that_it_w
     let turns = stage.run().await;
     lapse(&stage);
     stage.answer(&turns[0], "two");
-    let (stream_id, outcome) = stage.peer_answer().expect("told");
+    let (stream_id, outcome) = stage.peer_answer().expect("a reply");
     assert_eq!((stream_id, kind(outcome)), (2, ErrorKind::LeaseLost));
 }
 
@@ -123,7 +124,7 @@ async fn without_a_lease_nobody_is_shown_what_is_in_memory() {
         stage.round(vec![Message::Inspect { type_id: 0, key: "a".into(), to }]);
         stats.try_recv()
     };
-    assert!(ask(true).expect("told").active);
+    assert!(ask(true).expect("a reply").active);
     assert!(ask(false).is_err());
 }
 

@@ -1,4 +1,4 @@
-//! Planned moves: what leaves when, and when the control plane hears of it.
+//! Tests planned shard moves: when calls are forwarded, and when the release is reported to the control plane.
 
 use super::*;
 
@@ -30,7 +30,7 @@ async fn a_running_turn_ends_and_commits_before_the_shard_is_released_and_the_re
     stage.call_of_peer("3", "add", 3);
     stage.agree_on_move(1);
     assert_eq!(stage.given_away(), ["2"]);
-    assert_eq!(kind(stage.peer_answer().expect("told").1), ErrorKind::NotOwner);
+    assert_eq!(kind(stage.peer_answer().expect("a reply").1), ErrorKind::NotOwner);
     let _late = stage.call("4", "add");
     assert_eq!(stage.given_away(), ["4"]);
     stage.pass(500);
@@ -39,7 +39,7 @@ async fn a_running_turn_ends_and_commits_before_the_shard_is_released_and_the_re
     assert!(stage.outcome(&mut running).await.expect("ok").durable);
     assert_eq!(until_released(&mut stage).await, GONE);
     stage.pass(1_000);
-    assert_eq!(stage.released(), GONE, "it is said again until the view shows it");
+    assert_eq!(stage.released(), GONE, "the release is reported until the view reflects it");
     stage.agree(ShardOwner::new(OTHER, Epoch(2)));
     stage.pass(2_000);
     assert!(stage.released().is_empty());
@@ -73,7 +73,7 @@ async fn a_shard_that_nobody_used_is_released_at_once_and_never_claimed() {
     stage.pass(1_000);
     let shard = stage.catalog.types()[0].view.shard_id(0);
     let claims = [ShardClaim { shard, epoch: Epoch(0), node: OTHER }];
-    let claimed = stage.doors.store.claim(&claims).await.expect("the store is there");
+    let claimed = stage.doors.store.claim(&claims).await.expect("the store responds");
     assert!(matches!(claimed[0], Claimed::Held { .. }), "there is no row: {claimed:?}");
 }
 
@@ -87,7 +87,7 @@ async fn calls_that_waited_for_a_claim_leave_and_its_late_answer_changes_nothing
     stage.agree_on_move(1);
     assert_eq!((stage.given_away(), stage.released()), (vec!["1".to_owned()], GONE.to_vec()));
     Doors::open(&stage.doors.claims);
-    let answer = stage.worker.inbox.recv().await.expect("the answer");
+    let answer = stage.worker.inbox.recv().await.expect("the claim result");
     stage.round(vec![answer]);
     let _late = stage.call("2", "add");
     assert_eq!(stage.given_away(), ["2"]);
@@ -121,7 +121,7 @@ async fn a_store_that_does_not_answer_holds_a_shard_up_only_for_so_long() {
     assert!(stage.released().is_empty() && stage.given_away().is_empty());
     stage.pass(1_100);
     assert_eq!((stage.released(), stage.given_away()), (GONE.to_vec(), vec!["1".to_owned()]));
-    assert!(waiter.try_recv().is_err(), "the next owner knows what became of it");
+    assert!(waiter.try_recv().is_err(), "only the next owner can determine the outcome");
 }
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn an_accepted_call_stays_until_its_row_is_there_and_then_its_row_is_enoug
     assert_eq!(until_released(&mut stage).await, GONE);
     assert!(stage.given_away().is_empty());
     let shard = stage.catalog.types()[0].view.shard_id(0);
-    let rows = stage.doors.store.inbox(&shard, 0, 10).await.expect("the store is there");
+    let rows = stage.doors.store.inbox(&shard, 0, 10).await.expect("the store responds");
     assert_eq!(rows.len(), 1);
 }
 
@@ -164,7 +164,7 @@ async fn after_a_cancelled_move_serving_goes_on_and_accepted_calls_are_found_aga
     assert_eq!(stage.outcome(&mut next).await.expect("ok").revision.0, 3);
     assert!(stage.given_away().is_empty() && stage.released().is_empty());
     let shard = stage.catalog.types()[0].view.shard_id(0);
-    assert!(stage.doors.store.inbox(&shard, 0, 10).await.expect("the store is there").is_empty());
+    assert!(stage.doors.store.inbox(&shard, 0, 10).await.expect("the store responds").is_empty());
 }
 
 #[tokio::test]

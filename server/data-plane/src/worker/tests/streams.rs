@@ -1,4 +1,4 @@
-//! Streaming actions, where the clock, the lease or the order of events decides.
+//! Tests streaming actions in cases that depend on the clock, the lease or the order of events.
 
 use callboard_types::host_settings::{ActionSettings, HostSettings};
 
@@ -37,7 +37,7 @@ impl Stage {
         stage
     }
 
-    /// Calls the streaming action, always under one request id.
+    /// Calls the streaming action. Every call uses the same request id.
     fn list(&mut self, sink: u64) -> Reading {
         let (to, messages, end) =
             ReplyTo::reader(sink, self.worker.executor.cx.budget.clone(), Default::default());

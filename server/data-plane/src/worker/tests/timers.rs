@@ -1,4 +1,4 @@
-//! Timers of actors at a worker.
+//! Tests actor timers in a worker.
 
 use callboard_types::settings;
 
@@ -16,7 +16,7 @@ fn ticking(idle_timeout_ms: u64) -> TypeDefinition {
 }
 
 impl Stage {
-    /// Activates actors by reads, which need no host.
+    /// Activates actors with `get` calls, which need no host.
     fn wake(&mut self, actors: usize) {
         let calls = (0..actors).map(|number| {
             let mut routed = self.routed("", "get", ReplyTo::Nobody, |_| ());
@@ -28,7 +28,7 @@ impl Stage {
         self.round(vec![calls]);
     }
 
-    /// The host answers every turn that it has got, and those that it gets for that. Returns how many there were.
+    /// Completes every turn sent to the host, including turns dispatched as a result. Returns the number of turns.
     fn answer_everything(&mut self) -> usize {
         let mut answered = 0;
         loop {
@@ -85,7 +85,7 @@ async fn actors_with_timers_leave_memory_when_nobody_calls_them_and_their_timers
     assert_eq!(
         stage.worker.executor.timer_count(),
         0,
-        "not even the deadlines of their first calls are left"
+        "the deadline timers of their first calls are removed too"
     );
 }
 
@@ -101,7 +101,7 @@ async fn no_timer_fires_while_the_shard_is_to_move_or_the_node_drains() {
         assert_eq!(stage.answer_everything(), 0);
     }
     stage.answer(&turn, "one");
-    stage.outcome(&mut running).await.expect("it may end");
+    stage.outcome(&mut running).await.expect("a running turn may complete");
 
     let mut stage = Stage::serving(ticking(60_000));
     stage.wake(1);

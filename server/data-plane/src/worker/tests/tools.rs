@@ -1,4 +1,4 @@
-//! Tools of operators at a worker: what they change is committed in the round that carries them out.
+//! Tests that an operator action, such as `$delete`, is committed in the same round that executes it.
 
 use super::*;
 
@@ -9,9 +9,9 @@ async fn used_once_something_was_added(durability: Durability, tools: &[&str]) {
         let turn = stage.run().await.remove(0);
         stage.answer(&turn, "one");
         stage.outcome(&mut added).await.expect("added");
-        // No time passes and nothing else comes that could make the worker look at the actor again.
+        // No time passes and no other message arrives, so nothing else can make the worker process this actor again.
         let mut used = stage.call("2", tool);
-        let reply = stage.outcome(&mut used).await.expect("carried out");
+        let reply = stage.outcome(&mut used).await.expect("executed");
         assert!(reply.durable, "{tool}");
         assert_eq!(stage.row().await.revision, reply.revision, "{tool}");
     }
