@@ -94,16 +94,13 @@ impl Schedules {
         &self.handed
     }
 
-    /// Creates a schedule, and its system if that does not exist. Creating an identical schedule again changes nothing,
-    /// and neither does repeating a request id. An empty request id is never treated as a repeat.
-    ///
-    /// Returns `None` if an earlier attempt created the schedule and it has since fired or been deleted.
+    /// Creates a schedule, and its system if necessary. Repeating an identical schedule or a non-empty request id
+    /// changes nothing. Returns `None` if an earlier attempt created the schedule and it has since fired or been
+    /// deleted.
     ///
     /// # Errors
-    /// - `InvalidArgument` or another validation error if the spec is invalid.
-    /// - `ScheduleConflict` if a different schedule has this name.
-    /// - `QuotaExceeded` if the system has too many schedules.
-    /// - `StoreUnavailable` if the change was not committed in time. It can be retried.
+    /// A validation error if the spec is invalid, `ScheduleConflict` if a different schedule has this name,
+    /// `QuotaExceeded`, or `StoreUnavailable` if the change was not committed in time and can be retried.
     pub async fn create(
         &self,
         system: &str,
@@ -192,10 +189,8 @@ impl Schedules {
     /// `delay_ms` is 0 if the caller specified an absolute time.
     ///
     /// # Errors
-    /// - `QuotaExceeded` if the system has too many schedules.
-    /// - `RequestIdReused` if the request id was used for a different call.
-    /// - A validation error if the call is invalid.
-    /// - `StoreUnavailable` if the change was not committed in time. It can be retried.
+    /// A validation error if the call is invalid, `RequestIdReused` if the request id was used for a different call,
+    /// `QuotaExceeded`, or `StoreUnavailable` if the change was not committed in time and can be retried.
     pub async fn once(
         &self,
         request_id: &str,
@@ -292,8 +287,7 @@ impl Schedules {
         self.change(change).await
     }
 
-    /// Validates a request id and returns its hash. Returns `None` if the id is empty, or if a member is too old to
-    /// support request ids.
+    /// Validates and hashes a request id. Returns `None` if it is empty, or if a member does not support request ids.
     fn request(&self, id: &str) -> Result<Option<u128>, CallError> {
         check::request_id(id)?;
         Ok((self.knows(REQUESTS_VERSION) && !id.is_empty()).then(|| xxh3_128(id.as_bytes())))
@@ -443,32 +437,7 @@ impl Schedules {
         batch::agree(&self.proposer, Vec::new()).await.map(drop)
     }
 
-    /// Fires a schedule now. Repeating a request id does not fire it again. An empty request id is never treated as a
-    /// repeat.
-    ///
-    /// # Errors
-    /// The same as [`pause`](Self::pause), and `QuotaExceeded` if too many triggers are pending.
-    pub async fn trigger(
-        &self,
-        system: &str,
-        name: &str,
-        request_id: &str,
-    ) -> Result<Arc<Schedule>, CallError> {
-        check::name(name)?;
-        let request = match request_id {
-            "" => uuid::Uuid::now_v7().as_u128(),
-            given => {
-                check::request_id(given)?;
-                xxh3_128(given.as_bytes())
-            }
-        };
-        let trigger = Triggered { of: named(system, name), request };
-        let triggered = self.change(Change::Trigger(trigger)).await?;
-        triggered.ok_or_else(|| vanished(name))
-    }
-
-    /// Deletes a schedule. Succeeds if the schedule does not exist. Repeating a request id has no effect, even if a new
-    /// schedule has taken the name. An empty request id is never treated as a repeat.
+    /// Fires a schedule now. Repeating a non-empty request id does not fire it again.
     ///
     /// # Errors
     /// `InvalidArgument` if the name is invalid, or `StoreUnavailable`, which can be retried.

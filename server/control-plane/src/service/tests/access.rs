@@ -133,8 +133,8 @@ fn keys_and_rules_outlive_a_restart_from_the_log_and_from_a_snapshot() {
         assert_eq!((names(&node), rules(&node).len()), (vec!["web".to_owned()], 3));
         assert_eq!(holder(&node, &made.secret).as_deref(), Some("key:web"));
         let refusal = may_call(&node, "Bank", "vip-1");
-        let by = refusal.rule.expect("a rule decides");
-        assert_eq!((refusal.allowed, by.deny, by.key.as_str()), (false, true, "vip-*"));
+        let rule = refusal.rule.expect("a rule decides");
+        assert_eq!((refusal.allowed, rule.deny, rule.key.as_str()), (false, true, "vip-*"));
     }
     let remove = || trusted(RemoveRuleRequest { rule: Some(deny.clone()) });
     ended(node.run(service(&node).remove_rule(remove()))).expect("removed");

@@ -114,7 +114,7 @@ fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() 
     leader.handle.proposer.peers.moved(copy.id().0, claim);
 
     let fatal = copy.run(async { tokio::time::timeout(PATIENCE, copy.handle.fatal()).await });
-    let text = fatal.expect("told").to_string();
+    let text = fatal.expect("reported").to_string();
     assert!(text.contains("an old copy"), "{text}");
     // A peer's greeting can end the copy before it has applied the log.
     leader.run(leader.handle.create_system("last")).expect("committed");

@@ -71,14 +71,14 @@ fn up_to_five_nodes_vote_and_one_that_was_removed_is_replaced_and_learns_of_it()
         voters(view).contains(&learner.0) && voters(view).len() == 5 && view.nodes.len() == 5
     });
     let fatal = gone.run(async { tokio::time::timeout(PATIENCE, gone.handle.fatal()).await });
-    let text = fatal.expect("told").to_string();
-    assert!(text.contains("was removed") && text.contains("empty its data folder"), "{text}");
+    let text = fatal.expect("reported").to_string();
+    assert!(text.contains("was removed") && text.contains("empty its data"), "{text}");
 
     // After a restart, the peers that the node contacts report its removal again.
     gone.stop();
     gone.restart();
     let fatal = gone.run(async { tokio::time::timeout(PATIENCE, gone.handle.fatal()).await });
-    assert!(fatal.expect("told").to_string().contains("was removed"));
+    assert!(fatal.expect("reported").to_string().contains("was removed"));
 }
 
 #[test]
@@ -131,9 +131,9 @@ fn the_older_of_two_processes_of_one_node_ends_and_says_why() {
     let newer = Command::NodeStarted(newer);
     nodes[0].run(nodes[0].handle.proposer.propose(&newer)).expect("committed");
     let fatal = older.run(async { tokio::time::timeout(PATIENCE, older.handle.fatal()).await });
-    let text = fatal.expect("told").to_string();
+    let text = fatal.expect("reported").to_string();
     assert!(text.contains("another process was started as node 3"), "{text}");
-    assert!(text.contains("a folder of its own"), "{text}");
+    assert!(text.contains("its own data directory"), "{text}");
     assert!(!older.handle.lease().holds_at(Tick::now()));
 }
 
@@ -163,7 +163,7 @@ fn a_node_waits_for_its_cluster_and_a_wrong_secret_lets_nobody_in() {
 fn the_last_node_stays_and_an_unknown_one_cannot_be_drained() {
     let node = Node::bootstrap(|_| {});
     let error = node.run(node.handle.remove_node(NodeId(1), PATIENCE)).expect_err("the last one");
-    assert!(error.message.contains("delete its data folder instead"), "{error}");
+    assert!(error.message.contains("delete its data directory instead"), "{error}");
     let error = node.run(node.handle.set_draining(NodeId(7), true)).expect_err("nobody");
     assert_eq!(error.kind, ErrorKind::InvalidArgument);
     node.view("still up", |view| view.nodes[0].state == NodeState::Up);

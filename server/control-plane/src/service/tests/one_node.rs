@@ -141,7 +141,7 @@ async fn an_unknown_command_stops_the_node_now_and_at_every_restart() {
     let fatal = handle.fatal();
     let of_a_newer_version = Proposal::from_bytes(vec![1, 250, 0]);
     handle.proposer.raft.client_write(of_a_newer_version).await.expect_err("it stops");
-    let error = tokio::time::timeout(Duration::from_secs(30), fatal).await.expect("told");
+    let error = tokio::time::timeout(Duration::from_secs(30), fatal).await.expect("reported");
     assert!(error.to_string().contains("Restart the node"), "{error}");
     handle.create_system("late").await.expect_err("no further command is committed");
     plane.shutdown().await;

@@ -371,7 +371,7 @@ fn the_service_reads_and_writes_what_the_proto_says() {
             count: 3,
             after_ms: 1_773_000_000_000,
         };
-        let preview = service.preview_schedule(trusted(request)).await.expect("told");
+        let preview = service.preview_schedule(trusted(request)).await.expect("reported");
         assert_eq!(
             preview.into_inner().times_ms,
             [1_773_061_200_000, 1_773_666_000_000, 1_774_270_800_000]
