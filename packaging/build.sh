@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Builds what users install, for the kind of machine that it runs on. docs/install.md lists the files.
+# Builds the release packages for this machine's platform. docs/install.md lists the files.
 #
 #   packaging/build.sh [--binary FILE] [--out FOLDER] [--fast] [npm] [pypi] [maven] [deb] [image]
 #
-# Without --binary it compiles the profile `dist`. --fast compresses little. Without parts it builds all, the .deb only where
-# there is dpkg and the image only where a Docker engine answers. It works on a copy, and leaves the SDKs' folders alone.
+# Without --binary, compiles the `dist` profile. --fast uses light compression. If no package is named, builds all of
+# them, but skips the .deb without dpkg and the image without a running Docker engine. The build runs in a copy of the
+# repository, so the SDK directories are not modified.
 set -euo pipefail
 umask 022
 
@@ -17,7 +18,7 @@ fail() {
   exit 1
 }
 
-# Fills in the @NAME@ of a file of packaging/, from arguments NAME=VALUE.
+# Prints a template from packaging/, replacing each @NAME@ according to the NAME=VALUE arguments.
 fill() {
   local text pair
   text=$(<"$root/packaging/$1")
@@ -25,7 +26,7 @@ fill() {
   printf '%s\n' "$text"
 }
 
-# === the program ===
+# === binary ===
 
 find_binary() {
   [ "$(uname -s)" = Linux ] || fail "the program is packaged for Linux only; elsewhere use cargo install"
@@ -34,24 +35,24 @@ find_binary() {
     binary=$(cd "$root" && realpath "$target/dist/callboard")
   fi
   [ "$("$binary" --version)" = "callboard $version" ] || fail "$binary is not callboard $version"
-  # Installers refuse a machine whose C library is older than what the program asks for.
+  # Record the glibc version that the binary needs, so that installers can reject older systems.
   glibc=$(objdump -p "$binary" | grep -oE 'GLIBC_2\.[0-9]+' | cut -d_ -f2 | sort -V | tail -n 1) ||
-    fail "objdump does not tell which glibc $binary needs"
+    fail "could not determine with objdump which glibc version $binary needs"
 }
 
-# Every package that holds the program has them.
+# Writes the third-party notices, which ship in every package that contains the binary.
 write_notices() {
   notices=$work/THIRD-PARTY-NOTICES
   python3 "$root/packaging/notices.py" >"$notices"
 }
 
-# === the parts ===
+# === packages ===
 
 part_npm() {
   (
     cd "$source/sdks/typescript"
     npm run --silent prepack
-    # Whoever installs it has nothing to build, and is not asked to allow scripts.
+    # The package is prebuilt. Remove its scripts so that users are not asked to allow them.
     npm pkg delete private scripts devDependencies imports
     npm pack --silent --pack-destination "$made" >/dev/null
   )
@@ -60,7 +61,7 @@ part_npm() {
   install -D "$binary" "$folder/package/bin/callboard"
   cp "$root/LICENSE" "$notices" "$folder/package/"
   fill npm/package.json.in "VERSION=$version" "CPU=$cpu" >"$folder/package/package.json"
-  # Not npm pack, which knows only the slowest compression.
+  # Use tar because npm pack supports only the slowest compression level.
   tar --create --directory "$folder" --owner 0 --group 0 package/{package.json,LICENSE,THIRD-PARTY-NOTICES,bin/callboard} |
     gzip "-$level" >"$made/callboard-$version-linux-$cpu.tgz"
 }
@@ -68,7 +69,7 @@ part_npm() {
 part_pypi() {
   local venv
   venv=$("$root/tests/scripts/tools.sh" venv packaging "$root/packaging/pypi/requirements.txt")
-  # The wheel is made from the sdist, which shows that the sdist is whole.
+  # The wheel is built from the sdist, which verifies that the sdist is complete.
   "$venv/bin/python" -m build --no-isolation --outdir "$made" "$source/sdks/python" >"$work/pypi.log" 2>&1 ||
     fail "$(cat "$work/pypi.log")"
   { cat "$root/LICENSE" && echo && cat "$notices"; } >"$work/LICENSE"
@@ -76,7 +77,7 @@ part_pypi() {
     --glibc "$glibc" --level "$level" --out "$made"
 }
 
-# In the layout of a repository. Nothing is installed into the local one.
+# Writes the artifacts in Maven repository layout, without installing them into the local repository.
 part_maven() {
   local java=$source/sdks/java group=$made/maven/io/callboard
   mvn --batch-mode --quiet -Dstyle.color=never -f "$java/pom.xml" -pl sdk -am -P packages -Dmaven.test.skip=true package
@@ -95,7 +96,7 @@ part_deb() {
   install -D -m 644 -t "$tree/usr/lib/systemd/system" "$own/callboard.service"
   install -D -m 644 -t "$tree/etc/callboard" "$own/callboard.toml"
   install -D -m 644 -t "$share/doc/callboard" "$own/copyright"
-  # In the file that even systems without documentation keep.
+  # Append the notices to `copyright`, which is kept even on systems that exclude documentation.
   { echo && cat "$notices"; } >>"$share/doc/callboard/copyright"
   fill deb/changelog.in "VERSION=$version" "MAINTAINER=$maintainer" \
     "DATE=$(date --utc --rfc-email --date "@${SOURCE_DATE_EPOCH:-$(date +%s)}")" | gzip -9 --no-name >"$share/doc/callboard/changelog.gz"
@@ -117,34 +118,34 @@ part_image() {
   local context=$work/image image=callboard:$version
   install -D "$binary" "$context/target/docker/callboard"
   cp -R "$source/docker" "$context/"
-  # This image is handed on, unlike the one that `make up` builds from the same file.
+  # This image is distributed, unlike the one from `make up`, so it must include the licences.
   cp "$root/LICENSE" "$notices" "$context/"
   echo 'COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/callboard/' >>"$context/docker/Dockerfile"
   DOCKER_BUILDKIT=1 docker build --quiet --file "$context/docker/Dockerfile" --tag "$image" --build-arg BINARY=given \
     ${CALLBOARD_BASE:+--build-arg "BASE=$CALLBOARD_BASE"} --build-arg "CERTIFICATES_BASE=${CALLBOARD_CERTIFICATES_BASE:-}" \
     "$context" >/dev/null
   docker run --rm "$image" --version >/dev/null ||
-    fail "the program does not run in the image: CALLBOARD_BASE must name a base with glibc $glibc or later"
+    fail "the binary does not run in the image: set CALLBOARD_BASE to a base image with glibc $glibc or later"
   docker save --output "$made/callboard-image-$version.tar" "$image"
 }
 
-# === what is asked for ===
+# === arguments ===
 
 binary='' out=$target/packages level=9 deb_compression=xz parts=()
 while [ $# -gt 0 ]; do
   case $1 in
-    --binary) binary=$(realpath -e "${2:?--binary needs a file}") && shift || fail "--binary names no file" ;;
+    --binary) binary=$(realpath -e "${2:?--binary needs a file}") && shift || fail "the file given with --binary does not exist" ;;
     --out) out=${2:?--out needs a folder} && shift ;;
     --fast) level=1 deb_compression=gzip ;;
     npm | pypi | maven | deb | image) parts+=("$1") ;;
-    *) fail "$1 is none of --binary FILE, --out FOLDER, --fast, npm, pypi, maven, deb, image" ;;
+    *) fail "unknown argument $1; expected --binary FILE, --out FOLDER, --fast, npm, pypi, maven, deb or image" ;;
   esac
   shift
 done
 if [ ${#parts[@]} -eq 0 ]; then
   parts=(npm pypi maven)
-  if command -v dpkg-deb >/dev/null; then parts+=(deb); else echo "deb: NOT BUILT: there is no dpkg-deb" >&2; fi
-  if docker info >/dev/null 2>&1; then parts+=(image); else echo "image: NOT BUILT: no Docker engine answers" >&2; fi
+  if command -v dpkg-deb >/dev/null; then parts+=(deb); else echo "deb: NOT BUILT: dpkg-deb is not installed" >&2; fi
+  if docker info >/dev/null 2>&1; then parts+=(image); else echo "image: NOT BUILT: no Docker engine is reachable" >&2; fi
 fi
 [ "${parts[*]}" = maven ] || find_binary
 
@@ -156,7 +157,7 @@ source=$work/source
 mkdir -p "$out"
 for part in "${parts[@]}"; do
   began=$SECONDS
-  # A part that fails leaves no half of a file among the packages.
+  # Build in a staging directory, so that a failure leaves no partial file in the output.
   made=$work/made-$part
   mkdir -p "$made"
   "part_$part"

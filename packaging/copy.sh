@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Copies what git tracks or would track, as it is now, into a new folder: nothing that was built comes along.
+# Copies the working tree's tracked and untracked files into a new directory. Ignored files, such as build output, are
+# skipped.
 #
 #   packaging/copy.sh FOLDER
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
 mkdir "$1"
-# A file that was deleted and not yet committed is still listed. The code 1 only says that one was touched meanwhile.
+# git still lists files whose deletion is not committed, so ignore failed reads. tar's exit code 1 only means that a
+# file changed while it was being read.
 git -C "$root" ls-files -z --cached --others --exclude-standard |
   { tar --create --directory "$root" --null --ignore-failed-read --files-from - || [ $? -eq 1 ]; } |
   tar --extract --directory "$1"

@@ -1,6 +1,6 @@
-"""Prints the licences of what the program `callboard` holds of others' work.
+"""Prints the licences of the third-party code in the `callboard` binary.
 
-They are read from the sources of the crates, which cargo has on disk after any build.
+The licences are read from the crate sources, which cargo has on disk after any build.
 """
 
 import os
@@ -23,19 +23,19 @@ each is published under its name and version, and in its repository."""
 
 
 def tree() -> str:
-    """What is linked, without what only runs in the compiler."""
-    # The whole workspace: built together, its members switch on features for each other.
+    """Returns the tree of linked dependencies, without build-time dependencies."""
+    # Query the whole workspace, because members that are built together share features.
     command = [os.environ.get("CARGO", "cargo"), "tree", "--locked", "--workspace"]
     command += ["--edges=normal,no-proc-macro", "--prefix=depth", "--color=never"]
     try:
         return subprocess.check_output([*command, "--offline"], cwd=ROOT, text=True)
     except subprocess.CalledProcessError:
-        # The program was built on another machine.
+        # The sources are not cached if the binary was built on another machine.
         return subprocess.check_output(command, cwd=ROOT, text=True)
 
 
 def crates() -> list[str]:
-    """The crates of others below the program, each as NAME-VERSION."""
+    """Returns the third-party crates that the binary depends on, each as NAME-VERSION."""
     below: dict[str, set[str]] = defaultdict(set)
     own: set[str] = set()
     path: list[str] = []
@@ -63,7 +63,7 @@ def source_of(crate: str) -> Path:
 
 
 def licences_in(source: Path) -> list[str]:
-    """Also those in its folders: some crates bring others' C code or tables along."""
+    """Search subdirectories too: some crates bundle third-party C code or data tables."""
     paths = [
         Path(folder, name)
         for folder, _, names in os.walk(source)
@@ -75,13 +75,13 @@ def licences_in(source: Path) -> list[str]:
 
 def main() -> None:
     listed = []
-    # A text is printed once, however its lines are broken.
+    # Print each licence text once, ignoring differences in line breaks.
     texts: dict[str, tuple[str, set[str]]] = {}
     for crate in crates():
         source = source_of(crate)
         package = tomllib.loads((source / "Cargo.toml").read_text("utf-8"))["package"]
         licences = licences_in(source)
-        # A crate that brings no text names no holder of its copyright elsewhere.
+        # Without a licence file, the list of authors is the only record of the copyright holders.
         authors = [] if licences else package.get("authors", [])
         facts = [package.get("license"), package.get("repository"), *authors]
         listed.append(f"{crate}: {', '.join(filter(None, facts))}")

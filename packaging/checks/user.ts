@@ -1,6 +1,6 @@
 /**
- * A user of every entry of the npm package. tests/scripts/packages.sh compiles it as an ES module and as CommonJS, and runs it:
- * with the test kit, or with the argument "serve" as a host.
+ * Uses every entry point of the npm package. tests/scripts/packages.sh compiles this file as an ES module and as
+ * CommonJS, then runs it. It uses the test kit by default, and runs as a host when given the argument "serve".
  */
 import assert from "node:assert/strict";
 

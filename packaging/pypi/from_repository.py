@@ -1,9 +1,9 @@
-"""The build backend of the repository's root: setuptools, at work in the SDK's folder."""
+"""The build backend for the repository root. Runs setuptools in the Python SDK's directory."""
 
 import os
 from pathlib import Path
 
 from setuptools.build_meta import *  # noqa: F403
 
-# Each hook is called in a process of its own, and is given absolute paths.
+# Changing directory is safe: each hook runs in its own process and receives absolute paths.
 os.chdir(Path(__file__).resolve().parents[2] / "sdks" / "python")

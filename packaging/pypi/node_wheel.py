@@ -1,6 +1,6 @@
-"""Makes the wheel `callboard-node`, which puts the program `callboard` on an environment's PATH.
+"""Builds the `callboard-node` wheel, which puts the `callboard` binary on an environment's PATH.
 
-The program is the wheel's script itself, so that no interpreter stands between it and its signals.
+The binary is installed as the wheel's script, with no wrapper, so it receives signals directly.
 """
 
 import argparse
@@ -24,8 +24,8 @@ def main() -> None:
     parser.add_argument("--binary", type=Path, required=True)
     parser.add_argument("--licence", type=Path, required=True)
     parser.add_argument("--version", required=True)
-    parser.add_argument("--glibc", required=True, help="the oldest that runs it, as 2.34")
-    parser.add_argument("--level", type=int, required=True, help="of compression")
+    parser.add_argument("--glibc", required=True, help="oldest supported glibc, such as 2.34")
+    parser.add_argument("--level", type=int, required=True, help="compression level")
     parser.add_argument("--out", type=Path, required=True)
     given = parser.parse_args()
 

@@ -1,4 +1,4 @@
-//! `callboard gen`: the arguments, and what happens with them. The command line mounts both.
+//! The arguments and implementation of `callboard gen`, which the CLI includes as a subcommand.
 
 use std::path::{Path, PathBuf};
 
@@ -12,52 +12,52 @@ use crate::{
     output::{self, Origins, Report},
 };
 
-/// Generates typed clients, actor classes and registration constants from proto files.
+/// Generate typed clients, actor classes and registration constants from proto files.
 #[derive(Debug, Clone, Args)]
 #[command(
     after_help = "Example: callboard gen --lang typescript -I proto --out src/gen proto/acme/v1/counter.proto"
 )]
 pub struct GenArgs {
-    /// Language of the output: typescript (ts), python (py) or java.
+    /// Output language: typescript (ts), python (py) or java.
     #[arg(long, value_name = "NAME")]
     pub lang: String,
-    /// Folder to write to. Files that an earlier run wrote there are removed if their proto is gone.
+    /// Output directory. Previously generated files are removed if their proto file was deleted.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Folder that import paths start from. May be given several times; the default is the current folder.
+    /// Directory to search for imports, repeatable. Default: the current directory.
     #[arg(long = "include", short = 'I', value_name = "DIR")]
     pub include: Vec<PathBuf>,
-    /// Generate the files that are imported too, but for those that come with protobuf and the SDK.
+    /// Also generate code for imported files, except those bundled with protobuf or the SDK.
     #[arg(long)]
     pub include_imports: bool,
-    /// Part of the output: messages, actor or all.
+    /// Part of the code to generate: messages, actor or all.
     #[arg(long, value_name = "LAYER", default_value = "all")]
     pub layer: String,
-    /// Option of the language as NAME=VALUE. May be given several times.
+    /// Language-specific option as NAME=VALUE, repeatable.
     #[arg(long = "plugin-opt", value_name = "NAME=VALUE")]
     pub plugin_opt: Vec<String>,
-    /// Read this serialised FileDescriptorSet instead of proto files; PROTO then names files in it.
+    /// Read a serialised FileDescriptorSet instead of proto files. PROTO then names files in the set.
     #[arg(long, value_name = "FILE", conflicts_with = "include")]
     pub descriptor_set: Option<PathBuf>,
-    /// Write nothing; fail and list the differences if the folder is not up to date.
+    /// Check the output directory without writing to it. Fail and list the differences if it is out of date.
     #[arg(long)]
     pub check: bool,
-    /// Proto files to generate, or folders whose proto files are all meant.
+    /// Proto files to generate code for, or directories to search for proto files.
     #[arg(value_name = "PROTO", required_unless_present = "descriptor_set")]
     pub protos: Vec<PathBuf>,
 }
 
-/// Generates as the arguments say. Prints nothing: the report is for the caller to show.
+/// Runs the generator. Prints nothing; the caller displays the returned report.
 ///
 /// # Errors
-/// Any [`Error`]; with [`Error::Drift`] only under `--check`.
+/// Any [`Error`]. [`Error::Drift`] is returned only with `--check`.
 pub fn run(args: &GenArgs) -> Result<Report, Error> {
     let language = language(&args.lang)?;
     let layer: Layer = args.layer.parse()?;
     let mut options = Options { layer, ..Options::default() };
     for option in &args.plugin_opt {
         let (name, value) = option.split_once('=').ok_or_else(|| {
-            Error::Usage(format!("--plugin-opt {option}: write it as NAME=VALUE"))
+            Error::Usage(format!("invalid --plugin-opt {option}: expected NAME=VALUE"))
         })?;
         options.parameters.insert(name.to_owned(), value.to_owned());
     }
@@ -99,7 +99,7 @@ pub fn run(args: &GenArgs) -> Result<Report, Error> {
     Ok(report)
 }
 
-/// True if the folder has such a module, whoever wrote it.
+/// Returns true if the directory contains the module, even if another tool generated it.
 fn has_code(folder: &Path, module: &str) -> bool {
     ["py", "ts", "js"].iter().any(|ending| folder.join(format!("{module}.{ending}")).is_file())
 }

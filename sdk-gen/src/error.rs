@@ -1,20 +1,20 @@
-//! What can go wrong while generating, told to the person who wrote the proto file: where, what, and what to do.
+//! Generator errors. They address the author of the proto file and give the position, the problem and a fix.
 
 use std::{fmt, io, path::PathBuf};
 
-/// A place in a proto file, as editors count: the first line and column are 1.
+/// A position in a proto file. Lines and columns start at 1, as in editors.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The file's path as imports write it, or as the user gave it if it cannot be imported.
+    /// The file's import path, or the path that the user gave if the file has no import path.
     pub file: String,
-    /// Line from 1; 0 if the descriptors came without source information.
+    /// The line, starting at 1, or 0 if the descriptors have no source information.
     pub line: u32,
-    /// Column from 1; 0 if unknown.
+    /// The column, starting at 1, or 0 if unknown.
     pub column: u32,
 }
 
 impl Position {
-    /// A whole file.
+    /// Returns a position that refers to a whole file.
     pub fn file(file: impl Into<String>) -> Self {
         Position { file: file.into(), line: 0, column: 0 }
     }
@@ -30,19 +30,19 @@ impl fmt::Display for Position {
     }
 }
 
-/// One fault in the user's proto files.
+/// One error in the user's proto files.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Diagnostic {
-    /// Where it is.
+    /// The position of the error.
     pub position: Position,
-    /// What is wrong.
+    /// A description of the error.
     pub message: String,
-    /// What to do about it. May be empty where the message says it all.
+    /// A suggested fix. May be empty if the message needs no further advice.
     pub help: String,
 }
 
 impl Diagnostic {
-    /// A fault at a place, with advice.
+    /// Creates a diagnostic.
     pub fn new(
         position: impl Into<Position>,
         message: impl Into<String>,
@@ -68,41 +68,41 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// Why nothing was generated. No variant leaves half-written output behind, except [`Error::Io`] while writing.
+/// The reason that generation failed. Only an [`Error::Io`] during writing can leave partial output behind.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The user's protos have faults. At least one; sorted by position.
+    /// The user's protos have errors. The list is not empty and is sorted by position.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Protos(Vec<Diagnostic>),
-    /// The request itself is wrong: an unknown language, parameter, layer or flag combination.
+    /// The invocation is invalid: an unknown language, parameter, layer or flag combination.
     #[error("{0}")]
     Usage(String),
-    /// Descriptors that no compiler would produce: cut short, or missing their imports.
+    /// The descriptors are malformed, for example truncated or missing their imports.
     #[error("the descriptors cannot be read: {0}")]
     Descriptors(String),
     /// A file could not be read or written.
     #[error("{}: {source}", .path.display())]
     Io {
-        /// Which file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// `--check` found that the output folder is not what would be generated.
+    /// `--check` found that the output directory is out of date.
     #[error("{0}")]
     Drift(String),
 }
 
 impl Error {
-    /// Wraps a system error with the path that it is about.
+    /// Wraps an I/O error with the path that caused it.
     pub fn io(path: impl Into<PathBuf>, source: io::Error) -> Self {
         Error::Io { path: path.into(), source }
     }
 
-    /// `Ok` if there are no faults, else all of them in the order of their positions.
+    /// Returns `Ok` if there are no diagnostics, and otherwise all of them, sorted by position.
     ///
     /// # Errors
-    /// [`Error::Protos`] if `faults` is not empty.
+    /// [`Error::Protos`] if the list is not empty.
     pub fn from_faults(mut faults: Vec<Diagnostic>) -> Result<(), Error> {
         if faults.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Front ends: the three ways in which protos reach the generator. Each ends in the same model.
+//! The three front ends: source files, descriptor sets and the compiler plugin. All produce the same model.
 
 pub mod descriptor_set;
 mod edition;
@@ -13,8 +13,8 @@ mod text;
 
 use crate::error::{Diagnostic, Position};
 
-/// The fault for a file in an unknown syntax or edition. It is refused before any descriptor pool sees it, because the
-/// reflection library panics on it.
+/// Returns the diagnostic for a file with an unknown syntax or edition. Such a file must be rejected before it is added
+/// to a descriptor pool, because the reflection library panics on it.
 fn unsupported(position: Position, dialect: &str) -> Diagnostic {
     Diagnostic::new(
         position,

@@ -1,7 +1,7 @@
-//! Keeps track of what an output file imports, under which local name.
+//! Tracks the symbols that an output file imports, and their local names.
 //!
-//! A back end prints the body first and asks for each symbol where it uses it; then it prints the import lines from
-//! [`Imports::modules`] in its own syntax above the body.
+//! A back end prints the body first, requesting each symbol where it is used. It then prints the import lines from
+//! [`Imports::modules`] above the body, in the syntax of its language.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,33 +21,34 @@ struct Local {
 /// One imported symbol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Imported<'a> {
-    /// Its name in the module that it comes from.
+    /// The symbol's name in the module that exports it.
     pub symbol: &'a str,
-    /// Its name in this file; the same, unless that was taken.
+    /// The symbol's name in this file. Differs from `symbol` only if that name was taken.
     pub local: &'a str,
-    /// True if it is only used as a type.
+    /// True if the symbol is used only as a type.
     pub type_only: bool,
 }
 
 impl Imports {
-    /// Without any imports.
+    /// Creates an empty set of imports.
     pub fn new() -> Self {
         Imports::default()
     }
 
-    /// Keeps imports from using `name`, because the file declares it itself or the language does. Call it for all such
-    /// names before the first import.
+    /// Prevents imports from using `name`, because the file or the language already declares it. Reserve all such names
+    /// before the first import.
     pub fn reserve(&mut self, name: impl Into<String>) {
         self.taken.insert(name.into());
     }
 
-    /// Imports `symbol` of `module` and answers its local name, which is `symbol` or, if that is taken by something else,
-    /// `symbol$1`, `symbol$2` and so on with `separator` for `$`.
+    /// Imports `symbol` from `module` and returns its local name. If the name is taken, appends `separator` and a
+    /// number, as in `symbol$1` or `symbol$2`.
     pub fn value(&mut self, module: &str, symbol: &str, separator: &str) -> String {
         self.add(module, symbol, separator, false)
     }
 
-    /// The same for a symbol that is only used as a type. If it is imported both ways, it is a value.
+    /// Like [`Imports::value`], for a symbol that is used only as a type. A symbol that is imported both ways is
+    /// imported as a value.
     pub fn type_only(&mut self, module: &str, symbol: &str, separator: &str) -> String {
         self.add(module, symbol, separator, true)
     }
@@ -68,7 +69,7 @@ impl Imports {
         name
     }
 
-    /// The modules in order of their names, each with its symbols in order of theirs.
+    /// Returns the modules and their symbols, both sorted by name.
     pub fn modules(&self) -> impl Iterator<Item = (&str, Vec<Imported<'_>>)> {
         self.modules.iter().map(|(module, symbols)| {
             let symbols = symbols.iter().map(|(symbol, local)| Imported {
@@ -80,7 +81,7 @@ impl Imports {
         })
     }
 
-    /// True if nothing is imported.
+    /// Returns true if nothing is imported.
     pub fn is_empty(&self) -> bool {
         self.modules.is_empty()
     }

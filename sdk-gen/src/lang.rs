@@ -1,8 +1,9 @@
-//! What a back end is, and the list of those that exist.
+//! The back end trait and the list of back ends.
 //!
-//! A back end turns each target file of the model into its own output files, named after the proto file: buf runs the
-//! plugin once per folder, so a file shared by several protos would be written by several runs. It never fails for what
-//! [`crate::validate`] checks, and it prints nothing that depends on the machine, the time or the front end.
+//! A back end turns each target proto file into separate output files that are named after it. Output is never shared
+//! between protos, because buf runs the plugin once per directory and several runs would write the same file. A back
+//! end does not repeat the checks of [`crate::validate`]. Its output does not depend on the machine, the time or the
+//! front end.
 
 pub mod java;
 pub mod python;
@@ -18,55 +19,56 @@ use crate::{
 /// A generated file, not yet written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutputFile {
-    /// Path below the output folder, with `/` whatever the system.
+    /// The path relative to the output directory, with `/` as the separator on every platform.
     pub path: String,
-    /// The whole text. Begins with [`header`] and ends with a line end.
+    /// The file's content. Begins with [`header`] and ends with a newline.
     pub content: String,
 }
 
-/// One back end.
+/// A back end that generates code for one language.
 pub trait Language: Sync {
-    /// Its name in `lang=` and `--lang`.
+    /// Returns the language's name for `lang=` and `--lang`.
     fn name(&self) -> &'static str;
 
-    /// The parameters that it takes beside `lang` and `layer`.
+    /// Returns the parameters that the back end accepts in addition to `lang` and `layer`.
     fn parameters(&self) -> &'static [Parameter] {
         &[]
     }
 
-    /// What an rpc is called in this language. Keywords are already escaped; two rpcs of one actor service must not end
-    /// up with the same name, which [`crate::validate`] checks.
+    /// Returns the method name for an rpc, with keywords escaped. [`crate::validate`] checks that no two rpcs of an
+    /// actor service get the same name.
     fn action_name(&self, rpc: &str) -> String;
 
-    /// Names that [`Language::action_name`] must not produce because the base classes of the SDK use them, with a word on
-    /// what each is.
+    /// Returns the names that the SDK's base classes use, each with a short description. [`Language::action_name`] must
+    /// not produce them.
     fn taken_actions(&self) -> &'static [(&'static str, &'static str)];
 
-    /// What a field is called. Two fields of one message must not end up with the same name.
+    /// Returns the generated name of a field. No two fields of a message may get the same name.
     fn field_name(&self, field: &str) -> String;
 
-    /// A constant that stands for a field, if two of them would not be allowed.
+    /// Returns the name of the constant for a field, if the language has such constants and they must be unique.
     fn field_constant(&self, _field: &str) -> Option<String> {
         None
     }
 
-    /// What a message or enum is called, given its enclosing messages. Two types of one file must not end up with the
-    /// same name.
+    /// Returns the generated name of a message or enum, given its enclosing messages. No two types of a file may get
+    /// the same name.
     fn type_name(&self, outer: &[String], name: &str) -> String;
 
-    /// Every name that an actor service declares at the top of its output file, such as its client and its base class.
-    /// None may equal a type name of the same file where the language puts both into one scope.
+    /// Returns the top-level names generated for an actor service, such as its client and base class. They must not
+    /// collide with type names of the same file if the language puts both in one scope.
     fn service_names(&self, service: &str) -> Vec<String>;
 
-    /// The file with a proto's messages, without its ending, if this generator writes it.
+    /// Returns the path, without extension, of the file that contains a proto's messages, if this back end writes one.
     fn messages_path(&self, _file: &File) -> Option<String> {
         None
     }
 
-    /// Prints the targets of the model.
+    /// Generates the output files for the model's targets.
     ///
     /// # Errors
-    /// [`Error::Protos`] for what only this language cannot express, [`Error::Usage`] for contradicting parameters.
+    /// [`Error::Protos`] for declarations that this language cannot express, [`Error::Usage`] for conflicting
+    /// parameters.
     fn generate(&self, model: &Model, options: &Options) -> Result<Vec<OutputFile>, Error>;
 }
 
@@ -75,21 +77,21 @@ pub trait Language: Sync {
 pub struct Parameter {
     /// The name.
     pub name: &'static str,
-    /// The values that it takes; empty means any text.
+    /// The allowed values. If empty, any text is allowed.
     pub values: &'static [&'static str],
-    /// What it does, one line.
+    /// A one-line description.
     pub help: &'static str,
 }
 
-/// All back ends.
+/// Returns all back ends.
 pub fn languages() -> [&'static dyn Language; 3] {
     [&typescript::TypeScript, &python::Python, &java::Java]
 }
 
-/// The back end with this name. `ts` and `py` are short for two of them.
+/// Returns the back end with this name. `ts` and `py` are aliases for `typescript` and `python`.
 ///
 /// # Errors
-/// [`Error::Usage`] if there is none, naming those that exist.
+/// [`Error::Usage`], listing the known languages, if the name is unknown.
 pub fn language(name: &str) -> Result<&'static dyn Language, Error> {
     let long = match name {
         "ts" => "typescript",
@@ -102,26 +104,26 @@ pub fn language(name: &str) -> Result<&'static dyn Language, Error> {
     })
 }
 
-/// Which part of the output is wanted.
+/// The part of the code to generate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Layer {
     /// Messages and enums, and the method names and types of services. The SDKs are built on this layer of
     /// Callboard's own protos.
     Messages,
-    /// What users import for actor services: client, base class, registration constants.
+    /// The code that users import for actor services: client, base class and registration constants.
     Actor,
-    /// Both.
+    /// Both messages and actors.
     #[default]
     All,
 }
 
 impl Layer {
-    /// True if messages are wanted.
+    /// Returns true if the layer includes messages.
     pub fn has_messages(self) -> bool {
         self != Layer::Actor
     }
 
-    /// True if actors are wanted.
+    /// Returns true if the layer includes actors.
     pub fn has_actors(self) -> bool {
         self != Layer::Messages
     }
@@ -152,20 +154,20 @@ impl fmt::Display for Layer {
     }
 }
 
-/// How to generate.
+/// Generator options.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// Which part of the output is wanted.
+    /// The part of the code to generate.
     pub layer: Layer,
     /// The parameters of the language, by name.
     pub parameters: BTreeMap<String, String>,
 }
 
 impl Options {
-    /// Reads the plugin's parameter text, `lang=python,layer=all,name=value`.
+    /// Parses the plugin's parameter string, such as `lang=python,layer=all,name=value`.
     ///
     /// # Errors
-    /// [`Error::Usage`] if `lang` is missing or anything is unknown or given twice.
+    /// [`Error::Usage`] if `lang` is missing, or if a parameter is unknown or given twice.
     pub fn parse(text: &str) -> Result<(&'static dyn Language, Options), Error> {
         let mut parameters = BTreeMap::new();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
@@ -188,15 +190,15 @@ impl Options {
         Ok((language, options))
     }
 
-    /// The value of a parameter, or `default`.
+    /// Returns the value of a parameter, or `default` if it is not set.
     pub fn get<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
         self.parameters.get(name).map_or(default, String::as_str)
     }
 
-    /// Refuses parameters and values that `language` does not know.
+    /// Rejects parameters and values that `language` does not support.
     ///
     /// # Errors
-    /// [`Error::Usage`] naming what it does know.
+    /// [`Error::Usage`], listing the supported parameters or values.
     pub fn check(&self, language: &dyn Language) -> Result<(), Error> {
         for (name, value) in &self.parameters {
             let known = language.parameters();
@@ -204,7 +206,7 @@ impl Options {
                 let names: Vec<&str> =
                     ["lang", "layer"].into_iter().chain(known.iter().map(|p| p.name)).collect();
                 return Err(Error::Usage(format!(
-                    "{} has no parameter \"{name}\"; it has: {}",
+                    "{} has no parameter \"{name}\"; use one of: {}",
                     language.name(),
                     names.join(", ")
                 )));
@@ -220,11 +222,11 @@ impl Options {
     }
 }
 
-/// What stands before the proto's path in the header of a generated file.
+/// The text that precedes the proto's path in the header of a generated file.
 pub(crate) const HEADER_FROM: &str = "@generated by callboard gen from ";
 
-/// The first lines of every generated file, without comment markers. Back ends print them as a comment, followed by a
-/// blank line; [`crate::output`] removes only files whose first lines contain the first of these.
+/// Returns the first lines of every generated file, without comment markers. Back ends print them as a comment,
+/// followed by a blank line. [`crate::output`] deletes a file only if it has this header.
 pub fn header(proto: &str) -> [String; 2] {
     [
         format!("{HEADER_FROM}{proto}."),

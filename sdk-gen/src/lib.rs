@@ -1,4 +1,5 @@
-//! Callboard's code generator: from `.proto` files to typed clients, abstract actor classes and registration constants.
+//! Callboard's code generator. Turns `.proto` files into typed clients, abstract actor classes and registration
+//! constants.
 //!
 //! ```text
 //! front ends (frontend)        model           back ends (lang)
@@ -7,8 +8,9 @@
 //!   descriptor set ─┘                        └─ Java
 //! ```
 //!
-//! A front end only builds a [`model::Model`]; a back end only reads it, through [`lang::Language`]. `protoc-gen-callboard`
-//! and `callboard gen` ([`cli`]) are the same code behind two entrances and write identical files.
+//! A front end builds a [`model::Model`]. A back end implements [`lang::Language`] and only reads the model.
+//! `protoc-gen-callboard` and `callboard gen` ([`cli`]) are two entry points to the same code, and write identical
+//! files.
 
 pub mod cli;
 pub mod error;
@@ -27,11 +29,11 @@ use crate::{
     model::Model,
 };
 
-/// Checks `model` for `language` and prints it. The files come sorted by path; nothing is written to disk.
+/// Validates `model` for `language` and generates its files, sorted by path. Nothing is written to disk.
 ///
 /// # Errors
-/// [`Error::Protos`] with every fault that the language's names or Callboard's rules show, [`Error::Usage`] for a parameter
-/// that the language does not know.
+/// [`Error::Protos`] with every violation of the language's naming rules or Callboard's rules, [`Error::Usage`] for a
+/// parameter that the language does not support.
 pub fn generate(
     model: &Model,
     language: &dyn Language,

@@ -1,7 +1,7 @@
-//! The intermediate representation: what the back ends read. Front ends build it once, [`crate::validate`] checks it, and
-//! then it never changes.
+//! The intermediate representation that the back ends read. A front end builds it once and [`crate::validate`] checks
+//! it. It is immutable after that.
 //!
-//! Everything is owned and in declaration order, so that output is reproducible. Types are referred to by full name
+//! All data is owned and kept in declaration order, so that output is reproducible. Types are referred to by full name
 //! (`acme.v1.Counter.Part`, no leading dot) and looked up with [`Model::message`], [`Model::enumeration`] and
 //! [`Model::file_of`].
 
@@ -19,14 +19,15 @@ use crate::error::Position;
 pub(crate) use build::build;
 pub(crate) use source::Source;
 
-/// All files of one run: those to generate, and everything that they import.
+/// All files of one generator run: the targets and all their imports.
 #[derive(Debug, Clone, Default)]
 pub struct Model {
     files: Vec<File>,
     types: BTreeMap<String, TypeLocation>,
 }
 
-/// Where a type stands: the file, then indexes into `messages`, the last one into `enums` if it is an enum.
+/// The location of a type: a file index and a path of indexes into `messages`. For an enum, the last index is into
+/// `enums`.
 #[derive(Debug, Clone)]
 struct TypeLocation {
     file: usize,
@@ -35,21 +36,21 @@ struct TypeLocation {
 }
 
 impl Model {
-    /// Every file, imports before the files that import them.
+    /// Returns all files in dependency order, imports first.
     pub fn files(&self) -> &[File] {
         &self.files
     }
 
-    /// The files to generate, in the same order.
+    /// Returns the files to generate, in dependency order.
     pub fn targets(&self) -> impl Iterator<Item = &File> {
         self.files.iter().filter(|file| file.generate)
     }
 
-    /// The same with every file marked for generation that a target needs, but for those whose code comes with the protobuf
-    /// runtime or the SDK.
+    /// Marks every file that the targets import, directly or indirectly, for generation. Skips files whose code ships
+    /// with the protobuf runtime or the SDK.
     #[must_use]
     pub fn with_imports(mut self) -> Model {
-        // Imports come first, so that one pass from the end reaches all of them.
+        // Files are in dependency order, so one reverse pass reaches all indirect imports.
         for index in (0..self.files.len()).rev() {
             if self.files[index].generate {
                 let imports = self.files[index].descriptor_dependencies.clone();
@@ -63,7 +64,7 @@ impl Model {
         self
     }
 
-    /// What targets import, and is neither generated nor provided.
+    /// Returns the files that targets import but that are neither generated nor provided by a runtime.
     pub fn left_out(&self) -> impl Iterator<Item = &File> {
         let imports: BTreeSet<&String> =
             self.targets().flat_map(|file| &file.descriptor_dependencies).collect();
@@ -71,17 +72,17 @@ impl Model {
         self.files.iter().filter(is_left_out).filter(move |file| imports.contains(&file.path))
     }
 
-    /// The file with this import path.
+    /// Returns the file with this import path.
     pub fn file(&self, path: &str) -> Option<&File> {
         self.files.iter().find(|file| file.path == path)
     }
 
-    /// The file that declares the message or enum with this full name.
+    /// Returns the file that declares the message or enum with this full name.
     pub fn file_of(&self, full_name: &str) -> Option<&File> {
         self.types.get(full_name).map(|location| &self.files[location.file])
     }
 
-    /// The message with this full name. Map entries are not messages here; see [`Shape::Map`].
+    /// Returns the message with this full name. Map entries are not represented as messages; see [`Shape::Map`].
     pub fn message(&self, full_name: &str) -> Option<&Message> {
         let location = self.types.get(full_name).filter(|location| !location.is_enum)?;
         let (first, rest) = location.path.split_first()?;
@@ -92,7 +93,7 @@ impl Model {
         Some(message)
     }
 
-    /// The enum with this full name.
+    /// Returns the enum with this full name.
     pub fn enumeration(&self, full_name: &str) -> Option<&Enum> {
         let location = self.types.get(full_name).filter(|location| location.is_enum)?;
         let (last, outer) = location.path.split_last()?;
@@ -111,17 +112,17 @@ impl Model {
 /// One proto file.
 #[derive(Debug, Clone)]
 pub struct File {
-    /// Its path as imports write it, for example `acme/v1/counter.proto`.
+    /// The import path, for example `acme/v1/counter.proto`.
     pub path: String,
-    /// Its package, empty if it has none.
+    /// The package, or empty if the file has none.
     pub package: String,
-    /// Whether output is wanted for it, or it is only here because another file imports it.
+    /// True if the file is a target; false if it is only imported by another file.
     pub generate: bool,
-    /// Whether it is one of the built-in files of `google.api`, whose code the SDKs bring along.
+    /// True for the built-in `google.api` files, whose code ships with the SDKs.
     pub is_google_api: bool,
-    /// What it is written in.
+    /// The syntax or edition.
     pub syntax: Syntax,
-    /// Import paths, in the order of the file, public ones included.
+    /// Import paths in declaration order, including public imports.
     pub dependencies: Vec<String>,
     /// The imports that are `import public`.
     pub public_dependencies: Vec<String>,
@@ -137,38 +138,38 @@ pub struct File {
     pub comments: Comments,
     /// `java_package`, `java_outer_classname` and `java_multiple_files`.
     pub java: JavaOptions,
-    /// The file as a serialised `google.protobuf.FileDescriptorProto` in one canonical form whatever compiler it came
-    /// from: without source information and default JSON names, custom options kept, options of Spawn turned into the
-    /// Callboard ones that mean the same.
+    /// The file as a serialised `google.protobuf.FileDescriptorProto`, in a canonical form that does not depend on the
+    /// compiler. Source information and default JSON names are removed, custom options are kept, and Spawn options are
+    /// translated to their Callboard equivalents.
     pub descriptor: Vec<u8>,
     /// The imports of `descriptor`. Differs from `dependencies` only for files that use the options of Spawn.
     pub descriptor_dependencies: Vec<String>,
 }
 
 impl File {
-    /// The path without `.proto`, for example `acme/v1/counter`.
+    /// Returns the path without `.proto`, for example `acme/v1/counter`.
     pub fn stem(&self) -> &str {
         self.path.strip_suffix(".proto").unwrap_or(&self.path)
     }
 
-    /// True for the files of `google.protobuf`, whose code every protobuf runtime brings along.
+    /// Returns true for the `google.protobuf` files, whose code ships with every protobuf runtime.
     pub fn is_well_known(&self) -> bool {
         self.path.starts_with("google/protobuf/")
     }
 
-    /// True for Callboard's own files, whose code every Callboard SDK brings along.
+    /// Returns true for Callboard's own files, whose code ships with every Callboard SDK.
     pub fn is_callboard(&self) -> bool {
         ["type", "options", "gateway", "host", "control"]
             .iter()
             .any(|part| self.path.starts_with(&format!("callboard/{part}/v1/")))
     }
 
-    /// True if users need not generate it.
+    /// Returns true if the file's code ships with a runtime or SDK, so users need not generate it.
     pub fn is_provided(&self) -> bool {
         self.is_well_known() || self.is_callboard() || self.is_google_api
     }
 
-    /// The actor services with their settings, in order.
+    /// Returns the actor services with their settings, in declaration order.
     pub fn actors(&self) -> impl Iterator<Item = (&Service, &ActorSettings)> {
         self.services.iter().filter_map(|service| match &service.kind {
             ServiceKind::Actor(settings) => Some((service, settings)),
@@ -176,7 +177,7 @@ impl File {
         })
     }
 
-    /// All messages, nested ones after the one that contains them.
+    /// Returns all messages, each followed by its nested messages.
     pub fn all_messages(&self) -> Vec<&Message> {
         fn add<'a>(messages: &'a [Message], all: &mut Vec<&'a Message>) {
             for message in messages {
@@ -189,17 +190,17 @@ impl File {
         all
     }
 
-    /// All enums: the top-level ones, then those inside messages.
+    /// Returns all enums: top-level enums first, then nested enums.
     pub fn all_enums(&self) -> Vec<&Enum> {
         let nested = self.all_messages().into_iter().flat_map(|message| &message.enums);
         self.enums.iter().chain(nested).collect()
     }
 }
 
-/// The dialect of a file.
+/// The syntax or edition of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Syntax {
-    /// `proto2`, which is also what a file without a syntax line is.
+    /// `proto2`, the default for a file without a syntax line.
     Proto2,
     /// `proto3`.
     Proto3,
@@ -207,7 +208,7 @@ pub enum Syntax {
     Edition2023,
 }
 
-/// The file options that decide names in Java.
+/// The file options that determine Java names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JavaOptions {
     /// `java_package`, or the proto package.
@@ -218,19 +219,19 @@ pub struct JavaOptions {
     pub multiple_files: bool,
 }
 
-/// What people wrote about a declaration. Text as protoc gives it: without comment markers, one leading space per line
-/// usually kept, lines separated by `\n`.
+/// The comments on a declaration, in protoc's format: no comment markers, lines separated by `\n`, and usually one
+/// leading space per line.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Comments {
-    /// The comment right above.
+    /// The comment directly above the declaration.
     pub leading: String,
-    /// The comment right behind or below.
+    /// The comment directly after or below the declaration.
     pub trailing: String,
 }
 
 impl Comments {
-    /// The lines to show in documentation: the leading comment, else the trailing one, with the usual leading space and
-    /// empty lines at both ends removed.
+    /// Returns the lines to show in documentation: the leading comment, or the trailing comment if there is no leading
+    /// one. Removes the leading space of each line, and blank lines at both ends.
     pub fn lines(&self) -> Vec<String> {
         let text = if self.leading.trim().is_empty() { &self.trailing } else { &self.leading };
         let mut lines: Vec<String> = text
@@ -249,18 +250,18 @@ impl Comments {
 /// A message type.
 #[derive(Debug, Clone)]
 pub struct Message {
-    /// Its own name.
+    /// The unqualified name.
     pub name: String,
-    /// Its name with package and enclosing messages.
+    /// The name qualified with the package and enclosing messages.
     pub full_name: String,
     /// The names of the enclosing messages, outermost first.
     pub outer: Vec<String>,
-    /// Its place in the descriptor: index of the top-level message, then indexes of nested ones. Counts map entries,
-    /// as descriptors do.
+    /// The index path in the descriptor: the top-level message's index, then the nested messages' indexes. Map entries
+    /// are counted, as in descriptors.
     pub index: Vec<usize>,
-    /// Fields in declaration order, those of oneofs included.
+    /// Fields in declaration order, including oneof members.
     pub fields: Vec<Field>,
-    /// Real oneofs; the synthetic ones of proto3 `optional` are not here.
+    /// Declared oneofs, without the synthetic oneofs of proto3 `optional`.
     pub oneofs: Vec<Oneof>,
     /// Nested messages without map entries.
     pub messages: Vec<Message>,
@@ -270,19 +271,19 @@ pub struct Message {
     pub extensions: Vec<Extension>,
     /// `deprecated = true`.
     pub deprecated: bool,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
 impl Message {
-    /// The fields of `oneofs[index]`.
+    /// Returns the fields of `oneofs[index]`.
     pub fn oneof_fields(&self, index: usize) -> impl Iterator<Item = &Field> {
         self.fields.iter().filter(move |field| field.oneof == Some(index))
     }
 
-    /// The field marked with the option `actor_id`, if there is one.
+    /// Returns the field marked with the `actor_id` option, if any.
     pub fn actor_id_field(&self) -> Option<&Field> {
         self.fields.iter().find(|field| field.actor_id)
     }
@@ -297,29 +298,30 @@ pub struct Field {
     pub json_name: String,
     /// The field number.
     pub number: u32,
-    /// What it holds.
+    /// The cardinality and value type.
     pub shape: Shape,
-    /// Whether "not set" and "set to the default" differ: messages, `optional`, oneof members, proto2, explicit presence.
+    /// True if "not set" differs from "set to the default". This applies to messages, `optional` fields, oneof members,
+    /// proto2 fields and explicit presence.
     pub has_presence: bool,
-    /// proto3 `optional` (or proto2 `optional`) was written.
+    /// True if the field has the `optional` label, in proto2 or proto3.
     pub is_optional: bool,
     /// proto2 `required`, or `LEGACY_REQUIRED`.
     pub is_required: bool,
     /// Index into [`Message::oneofs`], if it is a member of one.
     pub oneof: Option<usize>,
-    /// The proto2 default as text, exactly as the descriptor carries it.
+    /// The proto2 default value, exactly as it appears in the descriptor.
     pub default: Option<String>,
     /// Marked with `(callboard.options.v1.actor_id)` or `(spawn.actors.actor_id)`.
     pub actor_id: bool,
     /// `deprecated = true`.
     pub deprecated: bool,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
-/// How many values a field holds, and of what.
+/// The cardinality and value type of a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shape {
     /// One value.
@@ -362,43 +364,45 @@ pub enum Scalar {
     Bytes,
 }
 
-/// A oneof that was written as such.
+/// A declared oneof, as opposed to a synthetic one.
 #[derive(Debug, Clone)]
 pub struct Oneof {
     /// The name as written.
     pub name: String,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
 /// An enum type.
 #[derive(Debug, Clone)]
 pub struct Enum {
-    /// Its own name.
+    /// The unqualified name.
     pub name: String,
-    /// Its name with package and enclosing messages.
+    /// The name qualified with the package and enclosing messages.
     pub full_name: String,
     /// The names of the enclosing messages, outermost first.
     pub outer: Vec<String>,
-    /// Its place in the descriptor: indexes of the enclosing messages, then its own among their enums.
+    /// The index path in the descriptor: the enclosing messages' indexes, then the enum's index among its sibling
+    /// enums.
     pub index: Vec<usize>,
     /// Values in declaration order.
     pub values: Vec<EnumValue>,
     /// `allow_alias = true`: several names may share a number.
     pub allow_alias: bool,
-    /// Closed (proto2, or by its features): unknown numbers are not values of it.
+    /// True for a closed enum, which does not accept unknown numbers. Enums are closed in proto2, or through an edition
+    /// feature.
     pub closed: bool,
     /// `deprecated = true`.
     pub deprecated: bool,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
-/// One name of an enum.
+/// One value of an enum.
 #[derive(Debug, Clone)]
 pub struct EnumValue {
     /// The name as written.
@@ -407,9 +411,9 @@ pub struct EnumValue {
     pub number: i32,
     /// `deprecated = true`.
     pub deprecated: bool,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
@@ -418,58 +422,59 @@ pub struct EnumValue {
 pub struct Extension {
     /// Its name as written.
     pub name: String,
-    /// Its name with the scope in which it is declared.
+    /// The name qualified with the scope in which the extension is declared.
     pub full_name: String,
     /// Full name of the message that it extends.
     pub extendee: String,
     /// Its field number.
     pub number: u32,
-    /// What it holds; never a map.
+    /// The cardinality and value type. Never a map.
     pub shape: Shape,
     /// `deprecated = true`.
     pub deprecated: bool,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
 /// A service.
 #[derive(Debug, Clone)]
 pub struct Service {
-    /// Its own name.
+    /// The unqualified name.
     pub name: String,
-    /// Its name with the package.
+    /// The name qualified with the package.
     pub full_name: String,
-    /// Whether it describes an actor type.
+    /// Whether the service describes an actor type.
     pub kind: ServiceKind,
     /// Methods in declaration order.
     pub methods: Vec<Method>,
     /// `deprecated = true`.
     pub deprecated: bool,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
-/// What a service is to Callboard.
+/// Whether a service is an actor type or a plain gRPC service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServiceKind {
-    /// An ordinary gRPC service. Back ends print its method names and types, nothing else.
+    /// An ordinary gRPC service. Back ends print only its method names and types.
     Plain,
     /// An actor type, because it has `(callboard.options.v1.actor)` or `(spawn.actors.actor)`.
     Actor(ActorSettings),
 }
 
-/// The settings of an actor type, from whichever option the service has. Numbers that are 0 mean the server's default.
+/// The settings of an actor type, from the service's Callboard or Spawn option. A value of 0 means the server's
+/// default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ActorSettings {
-    /// The type's name: the option's `name`, else the service's own name.
+    /// The actor type's name: the option's `name`, or the service's name if that is not set.
     pub type_name: String,
-    /// The life of its actors.
+    /// Whether actors are named, keyed or pooled.
     pub kind: ActorKind,
-    /// What happens to their state.
+    /// How actor state is persisted.
     pub durability: Durability,
     /// Full name of the message that holds the state; `None` if it is JSON.
     pub state_type: Option<String>,
@@ -479,31 +484,31 @@ pub struct ActorSettings {
     pub snapshot_interval_ms: u64,
     /// Milliseconds that one turn may take.
     pub turn_timeout_ms: u64,
-    /// How many calls may wait for one actor.
+    /// The maximum number of calls that may wait for one actor.
     pub mailbox_limit: u32,
-    /// How many shards the keys are spread over.
+    /// The number of shards that the keys are spread over.
     pub shards: u32,
-    /// No action runs on state that is not committed.
+    /// If true, actions run only on committed state.
     pub speculation_off: bool,
-    /// Instances of a pool that are always in memory; 0 for other kinds.
+    /// The number of pool instances that always stay in memory; 0 for other kinds.
     pub pool_min: u32,
-    /// Instances of a pool that run at a time; 0 for other kinds.
+    /// The maximum number of pool instances that run concurrently; 0 for other kinds.
     pub pool_max: u32,
 }
 
-/// `callboard.type.v1.Kind` without its "not said".
+/// `callboard.type.v1.Kind` without the unspecified value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ActorKind {
     /// One actor, whose key is the type name.
     Named,
     /// One actor per key.
     Unnamed,
-    /// Equal instances without state or key.
+    /// Interchangeable instances without state or key.
     Pooled,
 }
 
 impl ActorKind {
-    /// The number in `callboard.type.v1.Kind`.
+    /// Returns the number in `callboard.type.v1.Kind`.
     pub fn number(self) -> i32 {
         match self {
             ActorKind::Named => 1,
@@ -513,19 +518,19 @@ impl ActorKind {
     }
 }
 
-/// `callboard.type.v1.Durability` without its "not said".
+/// `callboard.type.v1.Durability` without the unspecified value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// A reply leaves only after its effect is committed.
+    /// A reply is sent only after the state change is committed.
     Durable,
-    /// Saved on an interval.
+    /// State is saved at an interval.
     Snapshot,
-    /// As long as the activation.
+    /// State lasts only as long as the activation.
     Volatile,
 }
 
 impl Durability {
-    /// The number in `callboard.type.v1.Durability`.
+    /// Returns the number in `callboard.type.v1.Durability`.
     pub fn number(self) -> i32 {
         match self {
             Durability::Durable => 1,
@@ -535,10 +540,10 @@ impl Durability {
     }
 }
 
-/// A method of a service; of an actor service, an action.
+/// A method of a service. In an actor service, each method is an action.
 #[derive(Debug, Clone)]
 pub struct Method {
-    /// The name as written. On the wire the action has exactly this name, whatever a language makes of it.
+    /// The name as written. This is the action's name on the wire, regardless of its name in generated code.
     pub name: String,
     /// Full name of the request message.
     pub input: String,
@@ -554,14 +559,14 @@ pub struct Method {
     pub speculation_off: bool,
     /// `deprecated = true`.
     pub deprecated: bool,
-    /// What people wrote about it.
+    /// The comments on the declaration.
     pub comments: Comments,
-    /// Where it is declared.
+    /// The position of the declaration.
     pub position: Position,
 }
 
 impl Method {
-    /// True if the action never changes state.
+    /// Returns true if the action never changes state.
     pub fn is_read_only(&self) -> bool {
         self.idempotency == Idempotency::NoSideEffects
     }
@@ -570,9 +575,9 @@ impl Method {
 /// The standard option `idempotency_level`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Idempotency {
-    /// Nothing is said.
+    /// The option is not set.
     Unknown,
-    /// `NO_SIDE_EFFECTS`: a reading action.
+    /// `NO_SIDE_EFFECTS`: a read-only action.
     NoSideEffects,
     /// `IDEMPOTENT`.
     Idempotent,

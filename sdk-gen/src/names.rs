@@ -1,6 +1,8 @@
-//! Case changes and paths that several back ends need. What a language makes of them, keywords included, is its own.
+//! Case conversion and path helpers shared by the back ends. Each back end applies its own language's rules, such as
+//! keyword escaping.
 
-/// The words of an rpc name: `GetHTTPStatus2` is `get`, `http`, `status2`. Underscores separate too.
+/// Splits an rpc name into lower-case words: `GetHTTPStatus2` becomes `get`, `http`, `status2`. Underscores also
+/// separate words.
 pub fn words(name: &str) -> Vec<String> {
     let characters: Vec<char> = name.chars().collect();
     let mut words = vec![String::new()];
@@ -26,30 +28,30 @@ pub fn words(name: &str) -> Vec<String> {
     words
 }
 
-/// `set_language` from `SetLanguage`.
+/// Converts `SetLanguage` to `set_language`.
 pub fn snake(name: &str) -> String {
     words(name).join("_")
 }
 
-/// `SET_LANGUAGE` from `SetLanguage`.
+/// Converts `SetLanguage` to `SET_LANGUAGE`.
 pub fn screaming(name: &str) -> String {
     snake(name).to_uppercase()
 }
 
-/// `setLanguage` from `SetLanguage` or `set_language`.
+/// Converts `SetLanguage` or `set_language` to `setLanguage`.
 pub fn camel(name: &str) -> String {
     let mut words = words(name).into_iter();
     let first = words.next().unwrap_or_default();
     words.fold(first, |name, word| name + &capital(&word))
 }
 
-/// `SetLanguage` from `set_language`.
+/// Converts `set_language` to `SetLanguage`.
 pub fn pascal(name: &str) -> String {
     words(name).iter().map(|word| capital(word)).collect()
 }
 
-/// The name that protobuf gives a field in JSON, and protobuf-es in TypeScript: underscores go and the letter behind each
-/// becomes capital; everything else stays.
+/// Returns a field's name in ProtoJSON and in protobuf-es: each underscore is removed and the next letter is
+/// capitalised. Other characters are unchanged.
 pub fn proto_camel(name: &str) -> String {
     let mut result = String::with_capacity(name.len());
     let mut raise = false;
@@ -73,8 +75,8 @@ fn capital(word: &str) -> String {
         .unwrap_or_default()
 }
 
-/// The path from the folder of `from` to `to`, both relative to the same root: from `acme/v1/a` to `acme/b` it is
-/// `../b`, to `acme/v1/c` it is `./c`.
+/// Returns the path of `to` relative to the directory of `from`. Both must be relative to the same root. From
+/// `acme/v1/a`, `acme/b` is `../b` and `acme/v1/c` is `./c`.
 pub fn relative_path(from: &str, to: &str) -> String {
     let mut from: Vec<&str> = from.split('/').collect();
     from.pop();

@@ -1,7 +1,8 @@
-//! Writes generated files to a folder, and compares a folder with what would be written.
+//! Writes generated files to a directory, or checks that a directory is up to date.
 //!
-//! A manifest in the folder lists what each kind of run wrote, so that files whose proto is gone are removed. Only files
-//! that are listed and carry the `@generated` mark are ever removed or overwritten. What runs for other protos wrote stays.
+//! A manifest in the directory lists the files written for each language and layer, so that the output of a deleted
+//! proto can be removed. A file is removed only if it is listed and has the `@generated` marker, and overwritten only
+//! if it has the marker. Output of runs for other protos is kept.
 
 mod origins;
 mod packages;
@@ -19,23 +20,23 @@ pub(crate) use packages::uninstalled;
 
 use crate::{error::Error, lang::OutputFile};
 
-/// The manifest's name in the output folder.
+/// The manifest's file name in the output directory.
 pub const MANIFEST: &str = "callboard-gen.json";
 
 const MARK: &str = "@generated";
-/// How far into a file the mark is looked for, in bytes.
+/// The number of bytes at the start of a file that are searched for the marker.
 const MARK_WITHIN: usize = 512;
 
-/// What a run did, or would have to do.
+/// The changes that a run made, or would make.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// Files that were new or different.
     pub written: Vec<String>,
-    /// Files that were right already.
+    /// Files that were already up to date.
     pub unchanged: Vec<String>,
-    /// Files of an earlier run that are not generated any more.
+    /// Files from an earlier run that this run does not generate.
     pub removed: Vec<String>,
-    /// Protos whose code the files import, and which nobody has generated to the folder.
+    /// Imported protos whose code has not been generated in the directory.
     pub missing: Vec<String>,
     /// The npm packages that the files import and that are not installed.
     pub uninstalled: Vec<String>,
@@ -49,14 +50,16 @@ impl fmt::Display for Report {
             let missing = self.missing.join(" ");
             write!(
                 f,
-                "\nnot generated, but imported: {missing}\n  help: name them too, or add --include-imports"
+                "\nnot generated, but imported: {missing}\n  help: add them to the command, or use \
+                     --include-imports"
             )?;
         }
         if !self.uninstalled.is_empty() {
             let packages = self.uninstalled.join(" ");
             write!(
                 f,
-                "\nnot installed, but imported: {packages}\n  help: add to your project's dependencies, as with `npm install {packages}`"
+                "\nnot installed, but imported: {packages}\n  help: add them to your project's dependencies, \
+                     for example with `npm install {packages}`"
             )?;
         }
         Ok(())
@@ -65,20 +68,21 @@ impl fmt::Display for Report {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Manifest {
-    /// Says to people what this file is.
+    /// A description of the manifest for human readers.
     comment: String,
     /// Files by kind of run ("python/all"), sorted.
     files: BTreeMap<String, BTreeSet<String>>,
-    /// Where the protos were, as seen from the folder of the manifest.
+    /// The proto roots of earlier runs, relative to the manifest's directory.
     #[serde(default)]
     protos: BTreeSet<String>,
 }
 
-/// Brings `folder` into the state that `files` describe. `kind` names this kind of run, such as `python/all`: files that
-/// an earlier run of the same kind wrote are removed if `origins` no longer make them.
+/// Writes `files` to `folder` and updates the manifest. `kind` is the language and layer, such as `python/all`. Files
+/// from an earlier run of the same kind are removed if `origins` shows that they are stale.
 ///
 /// # Errors
-/// [`Error::Io`] if the folder cannot be read or written, [`Error::Usage`] if a file is in the way that was not generated.
+/// [`Error::Io`] if the directory cannot be read or written, [`Error::Usage`] if a file that was not generated would be
+/// overwritten.
 pub fn write(
     folder: &Path,
     kind: &str,
@@ -88,7 +92,7 @@ pub fn write(
     let plan = Plan::make(folder, kind, files, origins)?;
     if let Some(path) = plan.foreign.first() {
         return Err(Error::Usage(format!(
-            "{} exists and was not generated; move it away or choose another output folder",
+            "{} exists and was not generated; move it or choose another output directory",
             folder.join(path).display()
         )));
     }
@@ -116,10 +120,10 @@ pub fn write(
     Ok(plan.report)
 }
 
-/// Compares `folder` with what [`write()`] would make of it, and writes nothing.
+/// Compares `folder` with the result that [`write()`] would produce, without writing.
 ///
 /// # Errors
-/// [`Error::Drift`] listing every difference, [`Error::Io`] if the folder cannot be read.
+/// [`Error::Drift`] listing every difference, [`Error::Io`] if the directory cannot be read.
 pub fn check(
     folder: &Path,
     kind: &str,
@@ -139,7 +143,7 @@ pub fn check(
         });
     }
     differences.extend(plan.report.removed.iter().map(|path| format!("  stale    {path}")));
-    // Where the protos are may differ between machines.
+    // Compare only the file lists, because the proto roots may differ between machines.
     if differences.is_empty() && Manifest::read(folder)?.files != plan.manifest.files {
         differences.push(format!("  changed  {MANIFEST}"));
     }
@@ -147,7 +151,7 @@ pub fn check(
         return Ok(plan.report);
     }
     Err(Error::Drift(format!(
-        "{} is not what the protos generate:\n{}\nrun the same command without --check",
+        "{} is out of date:\n{}\nrun the same command without --check to update it",
         folder.display(),
         differences.join("\n")
     )))
@@ -155,9 +159,9 @@ pub fn check(
 
 struct Plan {
     report: Report,
-    /// Files in the way that nobody generated.
+    /// Files that would be overwritten but were not generated.
     foreign: Vec<String>,
-    /// The new manifest, but for the places of this run's protos.
+    /// The new manifest, without this run's proto roots.
     manifest: Manifest,
 }
 
@@ -169,7 +173,7 @@ impl Manifest {
         };
         serde_json::from_str(&text).map_err(|error| {
             Error::Usage(format!(
-                "{} is not a manifest of this generator ({error}); remove it and run again",
+                "{} is not a valid manifest ({error}); remove it and run again",
                 path.display()
             ))
         })
@@ -221,7 +225,8 @@ impl Plan {
     }
 }
 
-/// A manifest is a file like any other: it must not be able to name something outside the folder.
+/// Returns true if a path stays inside the output directory. The manifest is untrusted input, so its paths must be
+/// checked.
 fn is_inside(path: &str) -> bool {
     Path::new(path).components().all(|part| matches!(part, std::path::Component::Normal(_)))
 }
@@ -239,7 +244,7 @@ fn read(path: &Path) -> Result<Option<String>, Error> {
     }
 }
 
-/// Removes a file and the folders that are empty afterwards, up to the output folder.
+/// Removes a file and any parent directories that become empty, up to the output directory.
 fn remove(folder: &Path, file: &str) -> Result<(), Error> {
     let path: PathBuf = folder.join(file);
     fs::remove_file(&path).map_err(|error| Error::io(&path, error))?;
@@ -258,7 +263,7 @@ mod tests {
     use super::*;
     use crate::lang::header;
 
-    /// The output for a proto of the same name.
+    /// Returns a generated file for the proto with the same base name.
     fn file(path: &str, content: &str) -> OutputFile {
         let header = header(&proto(path)).join("\n");
         OutputFile { path: path.to_owned(), content: format!("{header}\n{content}\n") }
@@ -268,7 +273,7 @@ mod tests {
         path.replace(".ts", ".proto")
     }
 
-    /// A run for the protos of `files` only. They are in `protos`.
+    /// Runs the generator for only the protos of `files`, which are in the directory `protos`.
     fn run(folder: &Path, protos: &Path, files: &[OutputFile]) -> Report {
         let generated = files.iter().map(|file| proto(&file.path)).collect();
         let origins = Origins { generated, roots: vec![protos.to_owned()] };

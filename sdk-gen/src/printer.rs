@@ -1,14 +1,14 @@
-//! Writes indented text. The one way in which back ends make output, so that indentation, blank lines and comment markers
-//! are right by construction.
+//! Writes indented text. All back ends produce their output through this module, so that indentation, blank lines and
+//! comment markers are consistent.
 
 use crate::model::Comments;
 
-/// How a language writes comments.
+/// A comment syntax.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CommentStyle {
     /// `/** … */` with ` * ` in front of each line: TypeScript.
     JsDoc,
-    /// The same with what HTML needs escaped: Java.
+    /// Like `JsDoc`, with HTML special characters escaped: Java.
     JavaDoc,
     /// `# ` in front of each line: Python comments.
     Hash,
@@ -18,7 +18,7 @@ pub enum CommentStyle {
     Slashes,
 }
 
-/// Indented text in the making.
+/// A builder for indented text.
 #[derive(Debug, Clone)]
 pub struct Printer {
     text: String,
@@ -27,12 +27,12 @@ pub struct Printer {
 }
 
 impl Printer {
-    /// An empty text whose levels are indented by `unit`.
+    /// Creates an empty printer that indents each level by `unit`.
     pub fn new(unit: &'static str) -> Self {
         Printer { text: String::new(), unit, depth: 0 }
     }
 
-    /// One line, or several if `text` contains line ends, each at the current indentation. Empty lines stay empty.
+    /// Prints `text` at the current indentation. It may contain several lines. Empty lines are not indented.
     pub fn line(&mut self, text: impl AsRef<str>) -> &mut Self {
         for line in text.as_ref().split('\n') {
             let line = line.trim_end();
@@ -45,7 +45,7 @@ impl Printer {
         self
     }
 
-    /// Several lines.
+    /// Prints several lines.
     pub fn lines(&mut self, lines: impl IntoIterator<Item = impl AsRef<str>>) -> &mut Self {
         for line in lines {
             self.line(line);
@@ -53,7 +53,7 @@ impl Printer {
         self
     }
 
-    /// An empty line, unless there is one already or the text is empty.
+    /// Prints an empty line, unless the text is empty or already ends with one.
     pub fn blank(&mut self) -> &mut Self {
         if !self.text.is_empty() && !self.text.ends_with("\n\n") {
             self.text.push('\n');
@@ -61,7 +61,7 @@ impl Printer {
         self
     }
 
-    /// `count` empty lines exactly, whatever is there already. Python wants two between top-level declarations.
+    /// Ends the text with exactly `count` empty lines. Python style requires two between top-level declarations.
     pub fn blanks(&mut self, count: usize) -> &mut Self {
         while self.text.ends_with("\n\n") {
             self.text.pop();
@@ -72,7 +72,7 @@ impl Printer {
         self
     }
 
-    /// What `body` prints, one level deeper.
+    /// Runs `body` with the indentation one level deeper.
     pub fn indent(&mut self, body: impl FnOnce(&mut Printer)) -> &mut Self {
         self.depth += 1;
         body(self);
@@ -80,7 +80,7 @@ impl Printer {
         self
     }
 
-    /// `open`, what `body` prints one level deeper, and `close` unless it is empty.
+    /// Prints `open`, then the indented `body`, then `close` unless it is empty.
     pub fn block(
         &mut self,
         open: impl AsRef<str>,
@@ -94,7 +94,7 @@ impl Printer {
         self
     }
 
-    /// A comment. Nothing if there are no lines.
+    /// Prints a comment. Does nothing if there are no lines.
     pub fn comment(&mut self, style: CommentStyle, lines: &[impl AsRef<str>]) -> &mut Self {
         let lines: Vec<String> = lines.iter().map(|line| escape(style, line.as_ref())).collect();
         let [first, rest @ ..] = lines.as_slice() else {
@@ -116,7 +116,7 @@ impl Printer {
         }
     }
 
-    /// The documentation of a declaration: its comment, and a line about its deprecation if `deprecated` is not empty.
+    /// Prints a declaration's comment, followed by the `deprecated` note if one is given.
     pub fn doc(
         &mut self,
         style: CommentStyle,
@@ -133,7 +133,7 @@ impl Printer {
         self.comment(style, &lines)
     }
 
-    /// Another text, each of its lines at the current indentation.
+    /// Appends another printer's text at the current indentation.
     pub fn append(&mut self, other: &Printer) -> &mut Self {
         if let Some(text) = other.text.strip_suffix('\n') {
             self.line(text);
@@ -141,12 +141,12 @@ impl Printer {
         self
     }
 
-    /// True if nothing was printed.
+    /// Returns true if nothing has been printed.
     pub fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
 
-    /// The text. It ends with exactly one line end, or is empty.
+    /// Returns the text, which is empty or ends with exactly one newline.
     pub fn finish(self) -> String {
         let mut text = self.text;
         text.truncate(text.trim_end_matches('\n').len());
@@ -157,7 +157,7 @@ impl Printer {
     }
 }
 
-/// Keeps the words of a comment from ending it, or from meaning something to the documentation tool.
+/// Escapes text that would end the comment or that the documentation tool would interpret.
 fn escape(style: CommentStyle, line: &str) -> String {
     match style {
         CommentStyle::JsDoc => line.replace("*/", "*\\/"),

@@ -1,6 +1,6 @@
-//! Checks of a model that no protobuf compiler makes. Pure: model and language in, faults out.
+//! Checks a model for errors that protobuf compilers do not detect. Performs no I/O.
 //!
-//! All faults are reported at once, each with its place and what to do.
+//! All errors are reported together, each with its position and a suggested fix.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use crate::{
     model::{ActorSettings, Durability, File, Message, Model, Service, ServiceKind, Shape},
 };
 
-/// The longest type name that the server takes, in bytes.
+/// The maximum length of an actor type name that the server accepts, in bytes.
 const TYPE_NAME_BYTES_MAX: usize = 128;
 
-/// Checks everything that is to be generated.
+/// Checks all target files.
 ///
 /// # Errors
-/// [`Error::Protos`] with every fault, in the order of the files.
+/// [`Error::Protos`] with every error, sorted by position.
 pub fn check(model: &Model, language: &dyn Language) -> Result<(), Error> {
     let mut faults = Vec::new();
     for file in model.targets() {
@@ -30,7 +30,7 @@ pub fn check(model: &Model, language: &dyn Language) -> Result<(), Error> {
     Error::from_faults(faults)
 }
 
-/// Remembers who took a name, and reports whoever comes second.
+/// Records the declaration that uses each generated name, and reports collisions.
 struct Scope<'a> {
     language: &'a dyn Language,
     taken: BTreeMap<String, (String, Position)>,
@@ -163,7 +163,7 @@ fn check_actions(service: &Service, language: &dyn Language, faults: &mut Vec<Di
         if method.client_streaming {
             faults.push(Diagnostic::new(
                 &method.position,
-                format!("action {} takes a stream, which actors cannot", method.name),
+                format!("action {} takes a stream, but actors do not support client streaming", method.name),
                 "remove 'stream' from its request, or move the rpc to a service without the actor option",
             ));
         }
@@ -184,7 +184,7 @@ fn check_actions(service: &Service, language: &dyn Language, faults: &mut Vec<Di
     }
 }
 
-/// Two services of one run may not describe the same actor type.
+/// Checks that no two services in the run describe the same actor type.
 fn check_type_names(model: &Model, faults: &mut Vec<Diagnostic>) {
     let mut seen: BTreeMap<&str, &Service> = BTreeMap::new();
     for service in model.targets().flat_map(|file| &file.services) {

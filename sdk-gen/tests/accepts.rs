@@ -1,4 +1,4 @@
-//! What protoc takes, `callboard gen` takes too: names, spellings and files as people save them.
+//! Tests that `callboard gen` accepts the same names, spellings and file encodings as protoc.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -13,7 +13,7 @@ use callboard_sdk_gen::{
 };
 use prost::Message;
 
-/// Compiles all files; the first of them is the one that a test looks at.
+/// Compiles all the given files. Tests usually inspect the first one.
 fn compile(files: &[(&str, &[u8])]) -> Result<Model, Error> {
     let folder = tempfile::tempdir().unwrap();
     for (path, text) in files {

@@ -1,4 +1,5 @@
-//! Edition 2023 against protoc: what the generator reads and refuses, and what nodes make of protoc's descriptors.
+//! Tests edition 2023 support against protoc: which files the generator accepts and rejects, and how nodes lower
+//! protoc's descriptors.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -14,7 +15,7 @@ use tempfile::TempDir;
 const HERE: &str = env!("CARGO_MANIFEST_DIR");
 const EDITION: &str = "edition = \"2023\";\n";
 
-/// A folder with a.proto, b.proto and so on, each of which begins with `head`.
+/// Creates a directory with a.proto, b.proto and so on, each starting with `head`.
 fn folder(head: &str, bodies: &[&str]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     for (name, body) in ('a'..).zip(bodies) {
@@ -23,7 +24,7 @@ fn folder(head: &str, bodies: &[&str]) -> TempDir {
     folder
 }
 
-/// protoc's descriptor set of a.proto, or its complaint.
+/// Returns protoc's descriptor set for a.proto, or its error output.
 fn protoc(folder: &TempDir) -> Result<Vec<u8>, String> {
     let output = Command::new(format!("{HERE}/../tests/scripts/protoc.sh"))
         .current_dir(folder)
@@ -73,10 +74,10 @@ fn features_are_inherited_and_overridden() {
 #[test]
 fn what_protoc_refuses_is_refused_with_its_place() {
     for (member, expected) in [
-        ("optional int32 x = 1;", "26: editions have no label 'optional'"),
-        ("required int32 x = 1;", "26: editions have no label 'required'"),
-        ("group G = 1 {}", "26: editions have no groups"),
-        ("reserved \"x\";", "26: editions have no quotes"),
+        ("optional int32 x = 1;", "26: editions do not allow label 'optional'"),
+        ("required int32 x = 1;", "26: editions do not allow label 'required'"),
+        ("group G = 1 {}", "26: editions do not allow groups"),
+        ("reserved \"x\";", "26: editions do not allow quotes"),
         ("int32 x 1;", "34: expected"),
         ("strin x = 1;", "26: field 'x' of message M has the type strin"),
         ("repeated int32 x = 1 [packed = true];", "26: field 'x' has the option packed"),

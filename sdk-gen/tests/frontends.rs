@@ -1,4 +1,4 @@
-//! The front ends: whatever the protos come through, the model is the same, and what is wrong is told with its place.
+//! Tests that all front ends produce the same model and report errors with their positions.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -75,7 +75,7 @@ message State { map<string, int64> items = 1; }
     let raw = prost_types::FileDescriptorProto::decode(file.descriptor.as_slice()).unwrap();
     assert_eq!(raw.dependency, ["callboard/options/v1/options.proto"]);
 
-    // What the descriptor says now is what a reader of Callboard's own options gets.
+    // The translated descriptor must equal that of a file written with Callboard's own options.
     let own = text
         .replace("spawn/actors/extensions.proto", "callboard/options/v1/options.proto")
         .replace(
@@ -172,7 +172,7 @@ message M {}
 "#;
     let refused = faults(&[("a.proto", text)]);
     assert!(
-        refused.starts_with("a.proto:4:1: state_type \"Missing\" names no message"),
+        refused.starts_with("a.proto:4:1: state_type \"Missing\" is not a known message"),
         "{refused}"
     );
     let model = compile(&[("a.proto", &text.replace("Missing", ".a.M"))]).unwrap();
@@ -205,7 +205,7 @@ fn a_file_that_cannot_be_found_is_told_with_what_to_do() {
         refused.unwrap_err().to_string()
     };
     let missing = compile(Path::new("nope.proto"), folder.path());
-    assert!(missing.starts_with("nope.proto does not exist, neither here nor below"), "{missing}");
+    assert!(missing.starts_with("nope.proto does not exist in the current directory or"), "{missing}");
     let empty = compile(folder.path(), folder.path());
     assert!(empty.ends_with("contains no .proto files"), "{empty}");
     let outside = folder.path().join("outside.proto");

@@ -1,7 +1,7 @@
-//! Golden files: what each language makes of the matrix protos in `tests/matrix`, file by file.
+//! Compares each language's output for the protos in `tests/matrix` with golden files.
 //!
-//! After a deliberate change of a back end, `INSTA_UPDATE=always cargo test -p callboard-sdk-gen --test golden` writes the
-//! new ones; read their diff before committing it.
+//! After an intended change to a back end, update the golden files with `INSTA_UPDATE=always cargo test -p
+//! callboard-sdk-gen --test golden`. Review the diff before committing it.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ fn matrix() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/matrix")
 }
 
-/// Every proto below the folder, as imports write it.
+/// Returns the import paths of all protos in the directory.
 fn protos(folder: &Path, prefix: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).expect("the matrix is there") {
@@ -54,7 +54,7 @@ fn compare(lang: &str) {
             insta::assert_snapshot!(file.path.replace('/', "."), file.content);
         }
     });
-    // A file that is no longer generated must not keep its golden file.
+    // Every golden file must correspond to a generated file.
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(lang);
     for entry in fs::read_dir(folder).expect("golden files") {
         let name = entry.expect("a readable folder").file_name().to_string_lossy().into_owned();

@@ -1,4 +1,4 @@
-//! protoc, buf and `callboard gen` write identical files: for every example, and for the matrix.
+//! Tests that protoc, buf and `callboard gen` write identical files for every example and for `tests/matrix`.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use callboard_sdk_gen::cli::{GenArgs, run};
 const LANGUAGES: &[&str] = &["typescript", "python", "java"];
 const PLUGIN: &str = env!("CARGO_BIN_EXE_protoc-gen-callboard");
 
-/// Files by path below an output folder.
+/// File contents, keyed by path relative to the output directory.
 type Tree = BTreeMap<String, String>;
 
 fn root() -> PathBuf {
@@ -41,7 +41,7 @@ fn tree(folder: &Path) -> Tree {
     tree
 }
 
-/// The protos of a folder, as imports write them.
+/// Returns the import paths of the protos in a directory.
 fn protos(folder: &Path) -> Vec<String> {
     let mut tree = Tree::new();
     read(folder, "", ".proto", &mut tree);
@@ -115,7 +115,8 @@ fn by_descriptor_set(lang: &str, folder: &Path, out: &Path) -> Tree {
     tree(out)
 }
 
-/// A buf workspace of the given folder beside Callboard's protos; buf reads no module outside its workspace.
+/// Creates a buf workspace with the given directory and Callboard's protos, because buf reads only modules inside its
+/// workspace.
 fn workspace(folder: &Path, at: &Path) {
     for (from, to) in [
         (root().join("proto"), "callboard"),
@@ -141,7 +142,7 @@ fn by_buf(lang: &str, workspace: &Path, out: &Path) -> Tree {
          \"opt\":[\"lang={lang}\",\"layer=all\"]}}]}}",
         out.display()
     );
-    // The default strategy runs the plugin once for each folder.
+    // The default strategy runs the plugin once for each directory.
     sh(Command::new(buf.trim()).current_dir(workspace).args([
         "generate",
         "input",
@@ -203,7 +204,7 @@ fn protoc_and_buf_and_callboard_gen_agree_on_the_examples() {
     }
     assert!(!folders.is_empty(), "no example has a proto");
     for folder in folders {
-        // Only the protos at its top: below are languages with folders of their own.
+        // Use only the top-level protos. The subdirectories hold each language's project.
         let top = tempfile::tempdir().expect("a folder");
         for entry in fs::read_dir(&folder).expect("a readable folder").flatten() {
             if entry.file_name().to_string_lossy().ends_with(".proto") {
@@ -274,5 +275,5 @@ fn bytes_that_are_no_request_fail_the_plugin() {
     assert!(!output.status.success());
     assert!(output.stdout.is_empty());
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("no CodeGeneratorRequest"), "{said}");
+    assert!(said.contains("not a CodeGeneratorRequest"), "{said}");
 }

@@ -1,4 +1,4 @@
-//! Callboard's own protos, as buf sees them.
+//! Checks Callboard's own protos with buf for lint errors and breaking changes.
 
 use std::{path::Path, process::Command};
 

@@ -1,4 +1,4 @@
-//! What the generator refuses, and what it says: the place, the fault, and what to do.
+//! Tests the generator's error messages for invalid input: position, problem and suggested fix.
 
 use std::{fs, path::PathBuf};
 
@@ -11,7 +11,7 @@ const HEAD: &str = "syntax = \"proto3\"; package t; import \"callboard/options/v
 message M { string text = 1; }
 ";
 
-/// The faults of a file whose third line is the first of `text`.
+/// Returns the errors for a file that consists of `HEAD` followed by `text`, which starts on line 3.
 fn faults_in(lang: &str, text: &str) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("t.proto"), format!("{HEAD}{text}\n")).expect("writable");
@@ -40,9 +40,9 @@ fn actions_may_answer_streams_and_take_none() {
 }}"
     );
     insta::assert_snapshot!(faults(&text), @r#"
-    t.proto:4:3: action Up takes a stream, which actors cannot
+    t.proto:4:3: action Up takes a stream, but actors do not support client streaming
       help: remove 'stream' from its request, or move the rpc to a service without the actor option
-    t.proto:6:3: action Both takes a stream, which actors cannot
+    t.proto:6:3: action Both takes a stream, but actors do not support client streaming
       help: remove 'stream' from its request, or move the rpc to a service without the actor option
     "#);
 }
@@ -119,7 +119,7 @@ service C { option (callboard.options.v1.actor).kind = KIND_POOLED; rpc Do(M) re
     t.proto:3:1: instances of a pool have no state, so 'state_type' has no meaning
       help: remove 'state_type', or use another kind
     t.proto:3:1: pool_min 5 is above pool_max 4
-      help: let the pool have at least as many instances as are always in memory
+      help: raise pool_max or lower pool_min
     t.proto:9:1: pool_min and pool_max have no meaning without kind KIND_POOLED
       help: set the kind, or remove the bounds
     "#);
@@ -135,7 +135,7 @@ service A {
 }";
     insta::assert_snapshot!(faults(text), @r#"
     t.proto:4:1: service A has both (callboard.options.v1.actor) and (spawn.actors.actor)
-      help: keep one of them; they mean the same
+      help: remove one of them; they are equivalent
     "#);
 }
 
@@ -192,8 +192,8 @@ fn types_that_collide_with_what_a_service_declares_are_refused() {
     for lang in ["typescript", "python", "java"] {
         let names = language(lang).expect("a language").service_names("S");
         let Some(name) = names.first() else { continue };
-        // Java puts what a service declares into files of their own, Python into modules of their own; either way two
-        // things of one name in one scope must be refused.
+        // Java puts a service's classes in separate files, and Python puts them in a separate module. In either case, a
+        // name collision within one scope must be rejected.
         let text = format!("{ACTOR} rpc Do(M) returns (M); }}\nmessage {name} {{}}");
         let faults = faults_in(lang, &text);
         assert!(faults.contains(&format!("would both be called {name} in {lang}")), "{faults}");

@@ -15,8 +15,8 @@ fn main() -> ExitCode {
         return if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if io::stdin().is_terminal() {
-        let text = "protoc-gen-callboard is run by protoc or buf; by hand, use: callboard gen";
-        // Nobody is left to tell if stderr is closed.
+        let text = "protoc-gen-callboard is run by protoc or buf; to generate code directly, use: callboard gen";
+        // If stderr is closed, there is nowhere to report the failure.
         let _ = writeln!(problems, "{text}");
         return ExitCode::from(2);
     }

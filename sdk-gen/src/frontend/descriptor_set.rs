@@ -1,4 +1,5 @@
-//! A serialised `google.protobuf.FileDescriptorSet`, as `buf build -o x.binpb` and `protoc --descriptor_set_out` write.
+//! Reads a serialised `google.protobuf.FileDescriptorSet`, as written by `buf build -o x.binpb` or
+//! `protoc --descriptor_set_out`.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -11,12 +12,12 @@ use crate::{
     model::{self, Model},
 };
 
-/// Reads a descriptor set. `targets` are the files to generate, by import path; empty means every file but those that
-/// are built in.
+/// Reads a descriptor set. `targets` lists the import paths of the files to generate. If it is empty, every file except
+/// the built-in ones is a target.
 ///
 /// # Errors
-/// [`Error::Io`] if the file cannot be read, [`Error::Descriptors`] if it is no complete descriptor set,
-/// [`Error::Protos`] for faults in the protos that it holds.
+/// [`Error::Io`] if the file cannot be read, [`Error::Descriptors`] if it is not a complete descriptor set,
+/// [`Error::Protos`] for errors in its protos.
 pub fn read(path: &Path, targets: &[String]) -> Result<Model, Error> {
     let bytes = std::fs::read(path).map_err(|error| Error::io(path, error))?;
     let set = RawSet::decode(bytes.as_slice()).map_err(|error| {
@@ -37,23 +38,23 @@ pub fn read(path: &Path, targets: &[String]) -> Result<Model, Error> {
     model::build(pool, &targets)
 }
 
-/// The files of a descriptor set by import path; `None` if it cannot be read.
+/// Returns the import paths of the files in a descriptor set, or `None` if the set cannot be read.
 pub(crate) fn names(path: &Path) -> Option<BTreeSet<String>> {
     let set = prost_types::FileDescriptorSet::decode(std::fs::read(path).ok()?.as_slice()).ok()?;
     Some(set.file.into_iter().filter_map(|file| file.name).collect())
 }
 
-/// A pool of serialised `FileDescriptorProto`s, in any order.
+/// Builds a pool from serialised `FileDescriptorProto`s, which may be in any order.
 ///
 /// # Errors
-/// [`Error::Protos`] if a file has a later edition, [`Error::Descriptors`] if one does not decode, or names an import or
-/// type that is not there.
+/// [`Error::Protos`] if a file uses an unsupported edition, [`Error::Descriptors`] if a file does not decode or refers
+/// to a missing import or type.
 pub(crate) fn pool(files: &[Vec<u8>]) -> Result<Pool, Error> {
     let mut faults = Vec::new();
     let mut waiting = Vec::with_capacity(files.len());
     for bytes in files {
         let file = prost_types::FileDescriptorProto::decode(bytes.as_slice())
-            .map_err(|error| Error::Descriptors(format!("a file descriptor: {error}")))?;
+            .map_err(|error| Error::Descriptors(format!("invalid file descriptor: {error}")))?;
         match editions::has_edition(bytes) {
             Ok(_) => {}
             Err(editions::Error::Dialect { file, dialect }) => {
@@ -65,7 +66,7 @@ pub(crate) fn pool(files: &[Vec<u8>]) -> Result<Pool, Error> {
     }
     Error::from_faults(faults)?;
     let mut pool = Pool::default();
-    // A pool takes a file only after its imports.
+    // A file can be added to the pool only after its imports.
     while !waiting.is_empty() {
         let before = waiting.len();
         let mut later = Vec::new();
@@ -92,14 +93,14 @@ fn missing_imports(pool: &Pool, files: &[(prost_types::FileDescriptorProto, &Vec
             if !pool.has(import) && !known.contains(import.as_str()) {
                 faults.push(crate::error::Diagnostic::new(
                     Position::file(file.name()),
-                    format!("its import {import} is not in the descriptor set"),
-                    "write the set with imports: protoc --include_imports, or buf build",
+                    format!("import {import} is not in the descriptor set"),
+                    "include imports when you build the set: use protoc --include_imports or buf build",
                 ));
             }
         }
     }
     match Error::from_faults(faults) {
         Err(error) => error,
-        Ok(()) => Error::Descriptors("files import each other in a circle".to_owned()),
+        Ok(()) => Error::Descriptors("the files have an import cycle".to_owned()),
     }
 }

@@ -1,5 +1,6 @@
-//! Source text of edition 2023, for a parser that knows none. Its grammar is that of proto2 but for the first line, labels
-//! and reserved names: those are written as proto2 has them, and positions are put back afterwards.
+//! Parses edition 2023 source with a parser that does not support editions. The grammar differs from proto2 only in the
+//! first line, in labels and in reserved names. This module rewrites those to proto2, then maps positions back to the
+//! original text.
 
 use callboard_schema::editions;
 use prost_types::{DescriptorProto, FileDescriptorProto};
@@ -7,10 +8,10 @@ use prost_types::{DescriptorProto, FileDescriptorProto};
 use super::text::pieces;
 use crate::error::{Diagnostic, Position};
 
-/// A word, string or sign, behind its offset in the text.
+/// The byte offset and text of a word, string or punctuation character.
 type Token<'a> = (usize, &'a str);
 
-/// Parses a file of any dialect with a `parser` of proto2 and proto3.
+/// Parses a proto2, proto3 or edition 2023 file, using a `parser` that supports only proto2 and proto3.
 pub(super) fn parse(
     name: &str,
     text: &str,
@@ -26,7 +27,7 @@ pub(super) fn parse(
         return Err(match year.1.trim_matches(['"', '\'']) {
             bare if bare == year.1 => Diagnostic::new(
                 position,
-                "an edition stands in quotes",
+                "the edition must be in quotes",
                 "write edition = \"2023\";",
             ),
             other => super::unsupported(position, &format!("edition {other}")),
@@ -44,7 +45,7 @@ pub(super) fn parse(
         fault
     })?;
     for location in file.source_code_info.iter_mut().flat_map(|info| &mut info.location) {
-        // Nothing reads where a span ends.
+        // Only the start of a span is adjusted, because the end is never read.
         if let [line, column, ..] = location.span.as_mut_slice() {
             *column = rewriter.column(*line as usize, *column as usize) as i32;
         }
@@ -57,12 +58,12 @@ pub(super) fn parse(
 struct Rewriter<'a> {
     name: &'a str,
     text: &'a str,
-    /// Where each line of `text` begins.
+    /// The offset at which each line of `text` starts.
     lines: Vec<usize>,
-    /// For each line, the columns at which it grew, and by how much.
+    /// For each line, the columns at which the rewrite made it longer, and by how many bytes.
     growth: Vec<Vec<(usize, usize)>>,
     proto2: String,
-    /// How much of `text` is in `proto2`.
+    /// The number of bytes of `text` that have been copied to `proto2`.
     copied: usize,
 }
 
@@ -74,7 +75,7 @@ impl<'a> Rewriter<'a> {
         Rewriter { name, text, lines, growth, proto2: String::new(), copied: 0 }
     }
 
-    /// Line and column of an offset, from 0.
+    /// Returns the zero-based line and column of an offset.
     fn place(&self, at: usize) -> (usize, usize) {
         let line = self.lines.partition_point(|start| *start <= at) - 1;
         (line, at - self.lines[line])
@@ -85,13 +86,13 @@ impl<'a> Rewriter<'a> {
         Position { file: self.name.to_owned(), line: line as u32 + 1, column: column as u32 + 1 }
     }
 
-    /// The user's column for one of the rewritten text.
+    /// Maps a column in the rewritten text to the column in the original text.
     fn column(&self, line: usize, column: usize) -> usize {
         let growth = self.growth.get(line).into_iter().flatten();
         growth.fold(column, |column, (at, by)| column - column.saturating_sub(*at).min(*by))
     }
 
-    /// Puts something that is no shorter in the place of a token.
+    /// Replaces a token. The new text must be at least as long as the old text.
     fn replace(&mut self, (at, old): Token<'_>, new: &str) {
         self.proto2.extend([&self.text[self.copied..at], new]);
         self.copied = at + old.len();
@@ -99,14 +100,14 @@ impl<'a> Rewriter<'a> {
         self.growth[line].push((column, new.len() - old.len()));
     }
 
-    /// Cuts the tokens into statements. What is no protobuf at all is left for the parser to report.
+    /// Splits the tokens into statements and rewrites each one. Invalid syntax is left for the parser to report.
     fn body(&mut self, tokens: &[Token<'_>]) -> Result<(), Diagnostic> {
         let mut blocks = Vec::new();
         let (mut start, mut depth) = (0, 0_usize);
         for (index, (_, token)) in tokens.iter().enumerate() {
             let first = tokens[start].1;
             match *token {
-                // Values of options have braces and semicolons of their own.
+                // Option values can contain braces and semicolons that do not end a statement.
                 "[" => depth += 1,
                 "{" if depth > 0 || first == "option" => depth += 1,
                 "]" | "}" if depth > 0 => depth -= 1,
@@ -128,13 +129,13 @@ impl<'a> Rewriter<'a> {
         Ok(())
     }
 
-    /// `block` is the keyword of what the statement stands in.
+    /// Rewrites one statement. `block` is the keyword of the enclosing block.
     fn statement(&mut self, block: &str, tokens: &[Token<'_>]) -> Result<(), Diagnostic> {
         let [(at, first), (_, second), .., (_, last)] = *tokens else {
             return Ok(());
         };
         let refuse = |what: &str, help: &str| {
-            Err(Diagnostic::new(self.position(at), format!("editions have no {what}"), help))
+            Err(Diagnostic::new(self.position(at), format!("editions do not allow {what}"), help))
         };
         let is_name = |word: &str| word.starts_with(|c: char| c == '_' || c.is_alphabetic());
         match first {
@@ -148,7 +149,7 @@ impl<'a> Rewriter<'a> {
             }
             _ if !matches!(block, "message" | "extend") => {}
             "optional" => {
-                return refuse("label 'optional'", "remove it: features.field_presence decides");
+                return refuse("label 'optional'", "remove the label; use features.field_presence to control presence");
             }
             "required" => {
                 return refuse(
@@ -168,7 +169,7 @@ impl<'a> Rewriter<'a> {
     }
 }
 
-/// Key and value of a map have the features of its field, as in protoc's descriptors.
+/// Copies the features of each map field to its key and value fields, as protoc does.
 fn pass_features_to_entries(message: &mut DescriptorProto) {
     for inner in &mut message.nested_type {
         pass_features_to_entries(inner);

@@ -1,5 +1,5 @@
-//! Proto files that users need not have: Callboard's options and types, the part of Spawn's options that means the
-//! same, and the HTTP rules of `google.api`. The well-known types of `google.protobuf` come with protox.
+//! Proto files that are built into the generator: Callboard's options and types, the equivalent subset of Spawn's
+//! options, and the HTTP rules of `google.api`. protox supplies the well-known types of `google.protobuf`.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ const FILES: [(&str, &str); 7] = [
     ("google/api/httpbody.proto", include_str!("../../proto/google/api/httpbody.proto")),
 ];
 
-/// True if `path` is one of the embedded files, as imports write them.
+/// Returns true if `path` is the import path of an embedded file.
 pub(crate) fn has(path: &Path) -> bool {
     FILES.iter().any(|(file, _)| Path::new(file) == path)
 }
@@ -42,13 +42,13 @@ impl FileResolver for EmbeddedFiles {
     }
 }
 
-/// The descriptors of Callboard's options with everything that they import, imports first.
+/// Returns the descriptors of Callboard's options and all their imports, in dependency order.
 pub(crate) fn option_files() -> Result<Vec<FileDescriptorProto>, Error> {
     compile("callboard/options/v1/options.proto")
 }
 
-/// True for our own files of `google.api`, whichever compiler read them. A user's copy that differs is not one, nor is a
-/// file that imports such a copy.
+/// Returns true if the file is identical to one of the embedded `google.api` files, regardless of which compiler read
+/// it. Returns false for a user's modified copy, and for a file that imports such a copy.
 pub(crate) fn is_google_api(file: &FileDescriptor) -> bool {
     if !file.name().starts_with("google/api/") || !has(Path::new(file.name())) {
         return false;
@@ -69,6 +69,6 @@ fn compile(name: &str) -> Result<Vec<FileDescriptorProto>, Error> {
     compiler
         .include_imports(true)
         .open_file(name)
-        .map_err(|error| Error::Descriptors(format!("the embedded {name}: {error:?}")))?;
+        .map_err(|error| Error::Descriptors(format!("failed to compile the embedded file {name}: {error:?}")))?;
     Ok(compiler.file_descriptor_set().file)
 }

@@ -1,4 +1,4 @@
-//! Opens proto files and what they import, and adds them to a pool.
+//! Loads proto files and their imports into a descriptor pool.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,14 +24,14 @@ use crate::{
     model::Source,
 };
 
-/// Loads files by the names that imports give them.
+/// Loads files by import path.
 pub(super) struct Loader<'a> {
     includes: &'a [PathBuf],
     google: GoogleFileResolver,
     pub(super) pool: Pool,
-    /// The files that are in the pool.
+    /// The names declared by each file in the pool.
     names: BTreeMap<String, Names>,
-    /// The files that have faults, or import one that has.
+    /// The files that have errors or import a file with errors.
     broken: BTreeSet<String>,
     pub(super) faults: Vec<Diagnostic>,
 }
@@ -48,7 +48,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Adds the file and its imports to the pool, or their faults to the list. False if no such file exists.
+    /// Adds the file and its imports to the pool, or records their errors. Returns false if the file does not exist.
     pub(super) fn load(&mut self, name: &str) -> bool {
         self.load_within(name, &mut Vec::new())
     }
@@ -86,14 +86,14 @@ impl<'a> Loader<'a> {
         for (index, import) in file.dependency.iter().enumerate() {
             let position = source.position(&[3, i32::try_from(index).unwrap_or(i32::MAX)]);
             let fault = if !seen.insert(import) {
-                Some((format!("import '{import}' is there twice"), "remove one of them".to_owned()))
+                Some((format!("import '{import}' appears twice"), "remove one of them".to_owned()))
             } else if importers.contains(import) {
                 let circle = [importers.join(" imports "), import.clone()].join(" imports ");
-                let help = "move what they share into a file of its own";
+                let help = "move the shared declarations into a separate file";
                 Some((format!("files import each other: {circle}"), help.to_owned()))
             } else if !self.load_within(import, importers) {
                 let searched = list(self.includes);
-                let help = format!("add the folder that it is in with -I (searched: {searched})");
+                let help = format!("add the directory that contains it with -I (searched: {searched})");
                 Some((format!("import '{import}' not found"), help))
             } else {
                 None
@@ -102,8 +102,9 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Finds the file in the include folders or among those that every user has. An official file that the parser cannot
-    /// read, because it belongs to a later protobuf, is replaced by the one that is built in.
+    /// Finds and parses a file, searching the include directories and then the built-in files. If a `google/protobuf`
+    /// file cannot be parsed, for example because it comes from a newer protobuf release, the built-in version is used
+    /// instead.
     fn open(&self, name: &str) -> Option<Result<FileDescriptorProto, Diagnostic>> {
         let built_in = || {
             let embedded = EmbeddedFiles.open_file(name).or_else(|_| self.google.open_file(name));
@@ -145,7 +146,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// The file itself, its imports and what those import publicly.
+    /// Returns the names visible in a file: its own, those of its imports, and those of their public imports.
     fn visible(&self, file: &FileDescriptorProto) -> Vec<&Names> {
         let mut seen: BTreeSet<String> = BTreeSet::from([file.name().to_owned()]);
         let mut waiting = file.dependency.clone();
@@ -184,7 +185,8 @@ fn parse(name: &str, bytes: &[u8]) -> Result<FileDescriptorProto, Diagnostic> {
     Ok(file)
 }
 
-/// The parser's debug form is `file:line:column: message`, its display form the message alone.
+/// Converts a parser error to a diagnostic. The position is extracted from the error's debug form,
+/// `file:line:column: message`, because the display form has only the message.
 fn misread(name: &str, error: &protox::Error) -> Diagnostic {
     let message = error.to_string();
     let whole = format!("{error:?}");
@@ -201,7 +203,7 @@ fn misread(name: &str, error: &protox::Error) -> Diagnostic {
     Diagnostic::new(position, message, "")
 }
 
-/// What the pool says, with the name of the field that it is about.
+/// Converts a descriptor pool error to a diagnostic that names the affected declaration.
 fn refused(file: &FileDescriptorProto, error: &DescriptorError) -> Diagnostic {
     let number = |found: Option<usize>| found.map_or(0, |n| u32::try_from(n + 1).unwrap_or(0));
     let position = Position {
@@ -218,7 +220,7 @@ fn refused(file: &FileDescriptorProto, error: &DescriptorError) -> Diagnostic {
     Diagnostic::new(position, message, "")
 }
 
-/// The field, value or other innermost declaration that a path leads to.
+/// Describes the innermost declaration on a descriptor path, such as a field or an enum.
 fn owner(file: &FileDescriptorProto, path: &[i32]) -> Option<String> {
     let [kind, index, rest @ ..] = path else {
         return None;
@@ -251,8 +253,8 @@ fn within(message: &DescriptorProto, path: &[i32]) -> Option<String> {
     Some(format!("message {name}"))
 }
 
-/// The import path of a file on disk, if it is below one of the folders. Paths count as they are written, so that a link
-/// keeps the name that the user gave it, and only then as the system resolves them.
+/// Returns the import path of a file on disk, if the file is inside an include directory. Paths are first compared as
+/// written, so that a symbolic link keeps the name that the user gave, and then in canonical form.
 pub(super) fn import_path(proto: &Path, includes: &[PathBuf]) -> Option<String> {
     let plain = |path: &Path| -> PathBuf {
         path.components().filter(|part| *part != Component::CurDir).collect()

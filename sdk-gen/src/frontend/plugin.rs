@@ -1,5 +1,5 @@
-//! The compiler plugin: a `CodeGeneratorRequest` comes in on stdin, a `CodeGeneratorResponse` goes out on stdout. protoc
-//! and buf both speak it.
+//! The compiler plugin for protoc and buf. Reads a `CodeGeneratorRequest` from stdin and writes a
+//! `CodeGeneratorResponse` to stdout.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use crate::{
     model::{self, Model},
 };
 
-/// `google.protobuf.compiler.CodeGeneratorRequest` with its files as bytes: prost's own type would drop custom options,
-/// and with them everything that makes a service an actor.
+/// `google.protobuf.compiler.CodeGeneratorRequest`, with its files kept as bytes. prost's own type would drop custom
+/// options, including the option that marks a service as an actor.
 #[derive(Clone, PartialEq, Message)]
 pub struct Request {
     /// Import paths of the files to generate.
@@ -23,7 +23,7 @@ pub struct Request {
     /// The text of `--callboard_opt` or `opt:`.
     #[prost(string, optional, tag = "2")]
     pub parameter: Option<String>,
-    /// Serialised descriptors of those files and everything that they import.
+    /// Serialised descriptors of the files to generate and all their imports.
     #[prost(bytes = "vec", repeated, tag = "15")]
     pub proto_file: Vec<Vec<u8>>,
 }
@@ -31,16 +31,16 @@ pub struct Request {
 /// `google.protobuf.compiler.CodeGeneratorResponse`.
 #[derive(Clone, PartialEq, Message)]
 pub struct Response {
-    /// Faults in the user's protos. The plugin then still exits with 0, as the protocol wants.
+    /// Errors in the user's protos. The plugin protocol requires exit code 0 even when this is set.
     #[prost(string, optional, tag = "1")]
     pub error: Option<String>,
     /// A bit set: 1 is proto3 `optional`, 2 is editions.
     #[prost(uint64, optional, tag = "2")]
     pub supported_features: Option<u64>,
-    /// The earliest edition that the plugin takes.
+    /// The earliest edition that the plugin supports.
     #[prost(int32, optional, tag = "3")]
     pub minimum_edition: Option<i32>,
-    /// The latest one.
+    /// The latest edition that the plugin supports.
     #[prost(int32, optional, tag = "4")]
     pub maximum_edition: Option<i32>,
     /// The generated files.
@@ -51,10 +51,10 @@ pub struct Response {
 /// One generated file.
 #[derive(Clone, PartialEq, Message)]
 pub struct ResponseFile {
-    /// Its path below the output folder.
+    /// The path relative to the output directory.
     #[prost(string, optional, tag = "1")]
     pub name: Option<String>,
-    /// Its text.
+    /// The file's content.
     #[prost(string, optional, tag = "15")]
     pub content: Option<String>,
 }
@@ -63,14 +63,15 @@ const FEATURE_PROTO3_OPTIONAL: u64 = 1;
 const FEATURE_SUPPORTS_EDITIONS: u64 = 2;
 const EDITION_PROTO2: i32 = 998;
 
-/// Answers one request. Faults in protos and parameters become [`Response::error`].
+/// Handles one request and returns the encoded response. Errors in protos and parameters are reported in
+/// [`Response::error`].
 ///
 /// # Errors
-/// [`Error::Descriptors`] if the bytes are no request: then the caller is no protobuf compiler, and the plugin must exit
-/// with a failure instead of answering.
+/// [`Error::Descriptors`] if the bytes are not a valid request. In that case the caller is not a protobuf compiler, and
+/// the plugin must exit with a failure instead of responding.
 pub fn answer(request: &[u8]) -> Result<Vec<u8>, Error> {
     let request = Request::decode(request).map_err(|error| {
-        Error::Descriptors(format!("stdin is no CodeGeneratorRequest: {error}"))
+        Error::Descriptors(format!("stdin is not a CodeGeneratorRequest: {error}"))
     })?;
     let mut response = Response {
         supported_features: Some(FEATURE_PROTO3_OPTIONAL | FEATURE_SUPPORTS_EDITIONS),

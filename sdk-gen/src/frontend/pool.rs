@@ -1,9 +1,11 @@
-//! A pool of descriptors that takes every file that protoc takes.
+//! A descriptor pool that accepts every file that protoc accepts.
 //!
-//! The reflection library is stricter than protoc in two places: it refuses fields that differ in upper and lower case
-//! only, and it does not follow public imports over more than one file. Both are given to it in a form that it takes, and
-//! [`plain`] and [`Pool::imports`] say what was really written. It knows no editions either: it gets them as proto2, which
-//! allows all that they declare, with their features left in the options, and [`Pool::syntax`] knows better.
+//! The reflection library is stricter than protoc in two ways: it rejects field names that differ only in case, and it
+//! does not follow chains of public imports. This module rewrites such files into a form that the library accepts.
+//! [`original_name`] and [`Pool::imports`] recover the original form.
+//!
+//! The library also does not support editions. Edition files are passed to it as proto2, which allows all their
+//! declarations, with the features left in the options. [`Pool::syntax`] returns the real syntax.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,42 +19,42 @@ use prost_types::{DescriptorProto, FileDescriptorProto};
 use super::embedded;
 use crate::{error::Error, model::Syntax};
 
-/// Ends names that are given to the library in another form. No name in a proto file can hold it.
+/// The suffix that makes a field name unique for the reflection library. It is not valid in a proto name.
 const MARK: char = '\'';
 
 /// All files of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     descriptors: DescriptorPool,
-    /// How many imports a file really has, for those that were given more.
+    /// The original number of imports of each file whose import list was extended.
     imports: BTreeMap<String, usize>,
     /// The files of edition 2023.
     editions: BTreeSet<String>,
 }
 
-/// The name as it was written.
+/// Returns the name as written in the proto file, without any [`MARK`] suffix.
 pub(crate) fn plain(name: &str) -> &str {
     name.trim_end_matches(MARK)
 }
 
 impl Pool {
-    /// What the reflection library knows.
+    /// Returns the reflection library's pool.
     pub(crate) fn descriptors(&self) -> &DescriptorPool {
         &self.descriptors
     }
 
-    /// True if the file was added.
+    /// Returns true if the file has been added.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.descriptors.get_file_by_name(name).is_some()
     }
 
-    /// How many of the file's dependencies are imports that it has.
+    /// Returns the number of imports that the file declares. Any further dependencies were added by this pool.
     pub(crate) fn imports(&self, file: &FileDescriptor) -> usize {
         let all = file.file_descriptor_proto().dependency.len();
         self.imports.get(file.name()).copied().unwrap_or(all)
     }
 
-    /// What the file is written in.
+    /// Returns the file's syntax or edition.
     pub(crate) fn syntax(&self, file: &FileDescriptor) -> Syntax {
         match file.syntax() {
             _ if self.editions.contains(file.name()) => Syntax::Edition2023,
@@ -61,8 +63,8 @@ impl Pool {
         }
     }
 
-    /// Adds a file whose imports are there already. `bytes` are those of `file`, with the custom options that its type
-    /// cannot hold.
+    /// Adds a file whose imports are already in the pool. `bytes` is the encoding of `file`, including the custom
+    /// options that `FileDescriptorProto` cannot represent.
     pub(crate) fn add(
         &mut self,
         file: &FileDescriptorProto,
@@ -71,7 +73,7 @@ impl Pool {
         let mut bytes = bytes.to_vec();
         if file.syntax() == editions::SYNTAX {
             self.editions.insert(file.name().to_owned());
-            // Of a field that comes twice the last counts.
+            // When a field is encoded twice, the last value wins.
             let proto2 =
                 FileDescriptorProto { syntax: Some("proto2".to_owned()), ..Default::default() };
             bytes.extend(proto2.encode_to_vec());
@@ -93,7 +95,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Adds Callboard's options if any file uses those of Spawn, which become Callboard's.
+    /// Adds Callboard's options if any file uses Spawn's options, which are translated to Callboard's.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
         if self.descriptors.get_extension_by_name("spawn.actors.actor").is_some() {
             for file in embedded::option_files()? {
@@ -106,7 +108,7 @@ impl Pool {
         Ok(())
     }
 
-    /// What the file sees through public imports of public imports, and does not import itself.
+    /// Returns the files that are visible to `file` only through a chain of two or more public imports.
     fn hidden_imports(&self, file: &FileDescriptorProto) -> Vec<String> {
         let mut seen: BTreeSet<String> = file.dependency.iter().cloned().collect();
         let mut hidden = Vec::new();
@@ -138,7 +140,7 @@ fn has_alike(message: &DescriptorProto) -> bool {
         || message.nested_type.iter().any(has_alike)
 }
 
-/// Calls `change` for each message in a list of messages.
+/// Calls `change` for each message in the repeated field `field`.
 fn each(message: &mut DynamicMessage, field: &str, change: &mut dyn FnMut(&mut DynamicMessage)) {
     if let Some(Value::List(items)) = message.get_field_by_name_mut(field) {
         for item in items {
@@ -149,7 +151,8 @@ fn each(message: &mut DynamicMessage, field: &str, change: &mut dyn FnMut(&mut D
     }
 }
 
-/// Marks fields that are like an earlier one. Those with the very same name stay, for the library to refuse.
+/// Appends [`MARK`] to field names that differ from an earlier one only in case or underscores. Exact duplicates are
+/// left unchanged, so that the library rejects them.
 fn tell_apart(message: &mut DynamicMessage) {
     let (mut names, mut seen) = (BTreeSet::new(), BTreeSet::new());
     each(message, "field", &mut |field| {

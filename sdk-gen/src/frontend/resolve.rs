@@ -1,4 +1,4 @@
-//! Replaces the names in a parsed file by full ones, so that no later step has to look them up.
+//! Replaces the names in a parsed file with fully qualified names, so that later steps need no lookups.
 
 use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -11,14 +11,14 @@ use crate::{
     model::Source,
 };
 
-// Numbers of fields in descriptor.proto, of which the paths of positions are made.
+// A field number from descriptor.proto. Source location paths consist of these numbers.
 const UNINTERPRETED: i32 = 999;
 
-/// What the names of one file may mean, and what is wrong with them.
+/// Resolves the names in one file and collects the errors.
 pub(super) struct Resolver<'a> {
-    /// The file itself and what it imports.
+    /// The names declared by the file and its imports.
     pub(super) visible: &'a [&'a Names],
-    /// Every file of the run, for advice.
+    /// The names of all loaded files, used to suggest a missing import.
     pub(super) all: &'a [&'a Names],
     pub(super) source: Source,
     pub(super) faults: Vec<Diagnostic>,
@@ -176,7 +176,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// The position of the innermost thing around `path` that has one.
+    /// Returns the position of the innermost declaration on `path` that has a source location.
     fn position(&self, path: &[i32]) -> Position {
         let around = (1..=path.len()).rev().map(|length| self.source.position(&path[..length]));
         around

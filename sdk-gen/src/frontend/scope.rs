@@ -1,16 +1,16 @@
-//! Finds what the names in a proto file mean, as protoc does: from the innermost scope outwards, among the file itself,
-//! its imports and what those import publicly. Nothing else in the run counts.
+//! Resolves names in a proto file as protoc does, from the innermost scope outwards. Only the file itself, its imports
+//! and their public imports are searched.
 
 use std::collections::BTreeMap;
 
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
-/// What a name stands for, as far as looking it up goes.
+/// The kind of a declaration, to the extent that name lookup depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Symbol {
     /// A message or enum.
     Type,
-    /// A package or service: only something inside of it can be meant.
+    /// A package or service, which can only be a prefix of a type name.
     Scope,
     /// A field, enum value, oneof, method or extension.
     Member,
@@ -74,7 +74,7 @@ impl Names {
         }
     }
 
-    /// The values of an enum are names beside it, not inside of it.
+    /// Adds an enum. Its values belong to the enclosing scope, not to the enum's own scope.
     fn enumeration(&mut self, scope: &str, item: &EnumDescriptorProto) {
         self.add(scope, item.name(), Symbol::Type);
         for value in &item.value {
@@ -91,16 +91,16 @@ impl Names {
     }
 }
 
-/// What may be meant by a name.
+/// The kinds of declarations that a lookup may match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
-    /// Messages and enums; others of the same name are passed over.
+    /// Only messages and enums. Other declarations with the same name are skipped.
     Type,
-    /// The first thing that has the name.
+    /// The first declaration with the name.
     Anything,
 }
 
-/// The full name of what `name` means within `scope`, if `visible` has it.
+/// Resolves `name` within `scope` to a full name, if a file in `visible` declares it.
 pub(super) fn find(visible: &[&Names], scope: &str, name: &str, wanted: Wanted) -> Option<String> {
     let look = |name: &str| visible.iter().find_map(|names| names.find(name));
     if let Some(full_name) = name.strip_prefix('.') {
@@ -116,7 +116,7 @@ pub(super) fn find(visible: &[&Names], scope: &str, name: &str, wanted: Wanted) 
             Some(_) if first == name && wanted == Wanted::Anything => {
                 return Some(join(scope, name));
             }
-            // The first part decides: an outer scope with the same first part is hidden.
+            // The search stops at the first match of the name's first part, which shadows outer scopes.
             Some(Symbol::Type | Symbol::Scope) if first != name => {
                 let full_name = join(scope, name);
                 return look(&full_name).map(|_| full_name);
@@ -127,7 +127,8 @@ pub(super) fn find(visible: &[&Names], scope: &str, name: &str, wanted: Wanted) 
     None
 }
 
-/// The file that declares `name` in `scope` or around it, whether or not it is imported: for advice.
+/// Returns the file that declares `name` in `scope` or an enclosing scope, even if the file is not imported. Used to
+/// suggest a missing import.
 pub(super) fn declares<'a>(all: &[&'a Names], scope: &str, name: &str) -> Option<&'a str> {
     let full_name = find(all, scope, name, Wanted::Type)?;
     all.iter().find(|names| names.symbols.contains_key(&full_name)).map(|names| names.file.as_str())

@@ -1,4 +1,4 @@
-//! `.proto` files, compiled with protox, so that no protoc is needed.
+//! Compiles `.proto` files with protox, so that protoc is not needed.
 
 use std::{
     collections::BTreeSet,
@@ -15,18 +15,18 @@ use crate::{
     model::{self, Model},
 };
 
-/// Compiles `protos`, which are files below one of `includes` (paths on disk, or as imports write them) or folders whose
-/// protos are all meant, and everything that they import. Without includes the current folder is the only one.
+/// Compiles `protos` and all their imports. Each entry is a file inside one of `includes`, given as a disk path or an
+/// import path, or a directory to search for proto files. If `includes` is empty, the current directory is used.
 ///
 /// # Errors
-/// [`Error::Protos`] with file and line for anything wrong in the files, [`Error::Usage`] if no file was given or one does
-/// not exist, [`Error::Io`] if a folder cannot be read.
+/// [`Error::Protos`] with file and line for errors in the files, [`Error::Usage`] if no file was given or a file does
+/// not exist, [`Error::Io`] if a directory cannot be read.
 pub fn compile(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Model, Error> {
     let here = [PathBuf::from(".")];
     let includes = if includes.is_empty() { &here } else { includes };
     for include in includes {
         if !include.is_dir() {
-            let missing = io::Error::new(io::ErrorKind::NotFound, "no such include folder");
+            let missing = io::Error::new(io::ErrorKind::NotFound, "no such include directory");
             return Err(Error::io(include, missing));
         }
     }
@@ -46,12 +46,12 @@ pub fn compile(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Model, Error>
     model::build(loader.pool, &targets)
 }
 
-/// How imports write the path of a file that was given.
+/// Returns the import path of a file that the user named.
 fn name_of(proto: &Path, includes: &[PathBuf]) -> Result<String, Diagnostic> {
     let position = || Position::file(proto.display().to_string());
     let name = import_path(proto, includes);
     if !proto.is_file() {
-        // Then it is below one of the folders, or built in: `expand` looked.
+        // `expand` has checked that the file is inside an include directory or is built in.
         return Ok(name.unwrap_or_else(|| proto.to_string_lossy().replace('\\', "/")));
     }
     let Some(name) = name else {
@@ -60,7 +60,7 @@ fn name_of(proto: &Path, includes: &[PathBuf]) -> Result<String, Diagnostic> {
             position(),
             format!("file '{}' is not in any include path", proto.display()),
             format!(
-                "name the folder that import paths start from, for example with -I {} (searched: {})",
+                "specify the root directory of your import paths, for example with -I {} (searched: {})",
                 folder.unwrap_or(Path::new(".")).display(),
                 list(includes)
             ),
@@ -72,13 +72,13 @@ fn name_of(proto: &Path, includes: &[PathBuf]) -> Result<String, Diagnostic> {
         None => Ok(name),
         Some(first) => Err(Diagnostic::new(
             position(),
-            format!("import \"{name}\"; means {}, which comes first", first.display()),
-            "give the -I of the file that you mean first",
+            format!("import \"{name}\" resolves to {}, which comes first in the include path", first.display()),
+            "put the -I option for the intended file first",
         )),
     }
 }
 
-/// Replaces folders by the protos below them, and makes sure that everything else is there.
+/// Replaces each directory with the proto files inside it, and checks that the other entries exist.
 fn expand(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Vec<PathBuf>, Error> {
     let mut files = Vec::new();
     for proto in protos {
@@ -96,7 +96,7 @@ fn expand(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Vec<PathBuf>, Erro
             files.push(proto.clone());
         } else {
             return Err(Error::Usage(format!(
-                "{} does not exist, neither here nor below {}",
+                "{} does not exist in the current directory or in the include path ({})",
                 proto.display(),
                 list(includes)
             )));
@@ -112,7 +112,7 @@ fn add_protos(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Error> {
     let io = |error| Error::io(folder, error);
     let mut entries =
         fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(io)?;
-    // Systems list folders in any order.
+    // The order of directory entries depends on the operating system.
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let path = entry.path();

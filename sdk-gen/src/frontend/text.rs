@@ -1,27 +1,27 @@
-//! Proto files as people save them: from bytes to the text that the parser takes.
+//! Decodes the bytes of a proto file and normalises the text for the parser.
 
-/// Why bytes are no proto text, and what to do.
+/// The reason that a file could not be decoded as text.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unreadable {
-    /// Line from 1; 0 if it is the whole file.
+    /// The line, starting at 1, or 0 if the error applies to the whole file.
     pub(super) line: u32,
     pub(super) message: String,
 }
 
-/// What to do about any [`Unreadable`].
+/// The suggested fix for any [`DecodeError`].
 pub(super) const SAVE_AS_UTF8: &str = "save the file as UTF-8";
 
-/// Decodes a file. A byte-order mark is no part of the text, and every kind of line end becomes the one that the parser
-/// knows: to it, a comment that ends with a lone carriage return would go on to the end of the file.
+/// Decodes a file, removes its byte-order mark and converts all line endings to `\n`. The parser does not treat a lone
+/// carriage return as a line ending, so a comment that ends with one would extend to the end of the file.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, Unreadable> {
     let other = |encoding: &str| Unreadable {
         line: 0,
-        message: format!("the file is saved as {encoding}, and proto files are UTF-8"),
+        message: format!("the file is saved as {encoding}, but proto files must be UTF-8"),
     };
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(other("UTF-32")),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err(other("UTF-16")),
-        // The first character of a proto file is ASCII: in UTF-16 a zero stands beside it.
+        // A proto file starts with an ASCII character, which has a zero byte in UTF-16.
         [0, letter, ..] | [letter, 0, ..] if *letter != 0 => {
             return Err(other("UTF-16 without a byte-order mark"));
         }
@@ -41,18 +41,18 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, Unreadable> {
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// One piece of a proto file, as far as this module tells them apart.
+/// The kind of a token in a proto file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Piece {
     /// White space and comments.
     Gap,
-    /// A letter, digit or underscore and all that follow it.
+    /// A sequence of letters, digits and underscores.
     Word,
-    /// A quoted string, or one sign.
+    /// A quoted string or one punctuation character.
     Other,
 }
 
-/// The piece at the start of `text`, and its length. Text that is cut short ends its last piece.
+/// Returns the kind and length of the first token in `text`. An unterminated token extends to the end of the text.
 fn piece(text: &str) -> (Piece, usize) {
     let end = |found: Option<usize>| found.unwrap_or(text.len());
     let Some(first) = text.chars().next() else {
@@ -80,7 +80,7 @@ fn piece(text: &str) -> (Piece, usize) {
     }
 }
 
-/// The words, strings and signs of a text with their places.
+/// Returns the words, strings and punctuation characters of a text, with their offsets.
 pub(super) fn pieces(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut at = 0;
     std::iter::from_fn(move || {
@@ -97,13 +97,13 @@ pub(super) fn pieces(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Whether each rpc of the file, in order, has a block behind it, be it an empty one. protoc notes that in descriptors, and
-/// the parser does not.
+/// Returns whether each rpc in the file, in order, is followed by a block, even an empty one. protoc records this in
+/// descriptors, but the parser does not.
 pub(super) fn rpc_blocks(text: &str) -> Vec<bool> {
     let mut blocks = Vec::new();
     let mut pieces = pieces(text).map(|(_, piece)| piece).peekable();
     while let Some(word) = pieces.next() {
-        // A field may be called rpc, or be of such a type: then no parenthesis follows its name.
+        // `rpc` can also be a field name or type. In that case no parenthesis follows the next token.
         if word == "rpc" && pieces.next().is_some() && pieces.peek() == Some(&"(") {
             blocks.push(pieces.by_ref().find(|piece| matches!(*piece, ";" | "{")) == Some("{"));
         }
@@ -111,8 +111,8 @@ pub(super) fn rpc_blocks(text: &str) -> Vec<bool> {
     blocks
 }
 
-/// Blanks the options of extension ranges, `extensions 7 [declaration = …]`. They are for those who write extensions, and
-/// the parser does not know them behind a single number.
+/// Replaces the options of extension ranges, as in `extensions 7 [declaration = …]`, with spaces. The generator does
+/// not need them, and the parser rejects them after a single number.
 pub(super) fn without_range_options(text: &str) -> String {
     let mut result = text.to_owned();
     let mut pieces = pieces(text).peekable();

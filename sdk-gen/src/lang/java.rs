@@ -1,7 +1,7 @@
-//! Java: clients, actor classes and definitions over the messages that protoc generates.
+//! The Java back end. Generates clients, actor classes and definitions that use protoc's message classes.
 //!
-//! Each class is a file of its own, as Java wants it. Messages are protoc's; the `messages` layer only adds the gRPC
-//! method descriptors of services, on which the SDK is built.
+//! Each class has its own file, as Java requires. Because protoc generates the messages, the `messages` layer contains
+//! only the gRPC method descriptors of services, which the SDK is built on.
 
 mod actor;
 mod client;
@@ -18,7 +18,7 @@ use crate::{
 };
 use scope::Scope;
 
-/// What the classes of an actor service are called, behind the service's name.
+/// The suffixes that are appended to an actor service's name to form its class names.
 const SUFFIXES: [&str; 4] = ["Client", "Ref", "Actor", "Def"];
 
 /// The Java back end.
@@ -35,7 +35,8 @@ impl Language for Java {
     }
 
     fn taken_actions(&self) -> &'static [(&'static str, &'static str)] {
-        // The base classes only have methods without parameters, and an action always has one: it overloads them.
+        // The base classes have only methods without parameters. An action always has a parameter, so it overloads them
+        // without a conflict.
         &[]
     }
 
@@ -44,7 +45,7 @@ impl Language for Java {
     }
 
     fn field_constant(&self, field: &str) -> Option<String> {
-        // protoc's own class has it, and does not compile with two.
+        // protoc's message class declares this constant, and does not compile if two fields share it.
         Some(format!("{}_FIELD_NUMBER", field.to_uppercase()))
     }
 
@@ -77,7 +78,8 @@ impl Language for Java {
     }
 }
 
-/// `addAsync` of rpc `Add` and the method of an rpc `AddAsync` are the same if they take the same request.
+/// Reports a conflict between `addAsync`, generated for rpc `Add`, and the method for an rpc `AddAsync` that has the
+/// same request type.
 fn check_futures(service: &Service, faults: &mut Vec<Diagnostic>) {
     for method in &service.methods {
         let clash = service.methods.iter().find(|other| {
@@ -88,19 +90,19 @@ fn check_futures(service: &Service, faults: &mut Vec<Diagnostic>) {
             faults.push(Diagnostic::new(
                 &other.position,
                 format!(
-                    "rpc {} and the future of rpc {} would both be called {}({}) in java",
+                    "rpc {} and the async variant of rpc {} would both be called {}({}) in java",
                     other.name,
                     method.name,
                     names::method(&other.name),
                     other.input
                 ),
-                "rename one of them, or give them different requests",
+                "rename one of them, or give them different request types",
             ));
         }
     }
 }
 
-/// One actor service on its way to Java.
+/// An actor service with the context needed to generate its Java classes.
 #[derive(Debug, Clone, Copy)]
 struct Unit<'a> {
     model: &'a Model,
@@ -134,7 +136,7 @@ impl Unit<'_> {
         format!("{}{suffix}", self.service.name)
     }
 
-    /// What suppresses the compiler's reports about classes that the proto itself calls deprecated.
+    /// Prints an annotation that suppresses deprecation warnings, if the service uses a deprecated message.
     fn suppress(&self, scope: &mut Scope<'_>, printer: &mut Printer) {
         let state = self.settings.state_type.iter();
         let deprecated = state
@@ -146,7 +148,7 @@ impl Unit<'_> {
         }
     }
 
-    /// The class of the state, or the type variable that stands for it.
+    /// Returns the state's class name, or a type variable if the proto declares no state type.
     fn state(&self, scope: &mut Scope<'_>) -> String {
         match &self.settings.state_type {
             Some(name) => scope.message(name),
@@ -154,14 +156,14 @@ impl Unit<'_> {
         }
     }
 
-    /// The lines that document an action, with more lines behind them.
+    /// Prints the Javadoc for an action, followed by the lines in `more`.
     fn document(&self, method: &Method, printer: &mut Printer, more: &[&str]) {
         let mut lines = method.comments.lines();
         if lines.is_empty() {
             lines.push(format!("Action {}.", method.name));
         }
         if method.deprecated {
-            lines.extend([String::new(), "Deprecated by its proto file.".to_owned()]);
+            lines.extend([String::new(), "Deprecated in the proto file.".to_owned()]);
         }
         if !more.is_empty() {
             lines.push(String::new());
@@ -170,7 +172,7 @@ impl Unit<'_> {
         printer.comment(crate::printer::CommentStyle::JavaDoc, &lines);
     }
 
-    /// The lines that document a class.
+    /// Prints the Javadoc for a class.
     fn document_class(&self, printer: &mut Printer, what: &str) {
         let mut lines = self.service.comments.lines();
         if !lines.is_empty() {
@@ -181,7 +183,7 @@ impl Unit<'_> {
     }
 }
 
-/// A source file around a class.
+/// Wraps a class in a source file with header, package and imports.
 fn source(file: &File, class: &str, scope: &Scope<'_>, body: &Printer) -> OutputFile {
     let package = &file.java.package;
     let mut printer = Printer::new("  ");

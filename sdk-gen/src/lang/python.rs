@@ -1,13 +1,13 @@
-//! Python: descriptor modules with stubs, clients, actor classes and definitions.
+//! The Python back end. Generates descriptor modules with stubs, clients, actor classes and definitions.
 //!
 //! `acme/v1/counter.proto` becomes
-//! - `acme/v1/counter_pb2.py` and `.pyi`: messages and enums. Not protoc's form, which refuses to run on an older protobuf
-//!   than it was made for, but the serialized descriptor and public API only, so it runs on protobuf 4 to 7;
+//! - `acme/v1/counter_pb2.py` and `.pyi`: messages and enums. protoc's output fails on a protobuf runtime older than
+//!   protoc. This module uses only the serialized descriptor and the public API, so it runs on protobuf 4 to 7;
 //! - `acme/v1/counter_actor.py`: references, clients, base classes and definitions of actor services;
 //! - `acme/v1/counter_rpc.py`: the methods of all services, for plain gRPC calls.
 //!
-//! Imports between generated files are relative, so the output works below any package. No `__init__.py` is written:
-//! the folders are namespace packages, and a file shared by several runs of a plugin would be written twice.
+//! Imports between generated files are relative, so the output works inside any package. The directories are namespace
+//! packages without `__init__.py`, because several plugin runs would otherwise write the same file.
 
 mod actors;
 mod messages;
@@ -27,7 +27,7 @@ use crate::{
 #[derive(Debug, Clone, Copy)]
 pub struct Python;
 
-/// What cannot be a name in Python.
+/// Python's keywords, which cannot be used as names.
 const KEYWORDS: &[&str] = &[
     "False", "None", "True", "and", "as", "assert", "async", "await", "break", "class", "continue",
     "def", "del", "elif", "else", "except", "finally", "for", "from", "global", "if", "import",
@@ -39,7 +39,7 @@ fn is_keyword(name: &str) -> bool {
     KEYWORDS.contains(&name)
 }
 
-/// The name itself, or with an underscore behind it if Python does not take it.
+/// Returns the name, with an underscore appended if it is a Python keyword.
 fn escaped(name: &str) -> String {
     if is_keyword(name) { format!("{name}_") } else { name.to_owned() }
 }
@@ -55,7 +55,7 @@ impl Language for Python {
 
     fn taken_actions(&self) -> &'static [(&'static str, &'static str)] {
         &[
-            ("initial", "the method that makes an actor's first state"),
+            ("initial", "the method that creates an actor's initial state"),
             ("definition", "the definition of the actor type"),
             ("reference", "the class of the actor type's references"),
             ("actor_id", "the name of a referenced actor"),
@@ -103,7 +103,7 @@ impl Language for Python {
     }
 }
 
-/// Refuses proto files whose path cannot be imported as a Python module.
+/// Rejects proto files whose path cannot be imported as a Python module.
 fn check_paths(model: &Model) -> Result<(), Error> {
     let mut faults = Vec::new();
     for file in model.targets() {
@@ -116,14 +116,15 @@ fn check_paths(model: &Model) -> Result<(), Error> {
                     "\"{part}\" in the path of {} cannot be part of a Python module",
                     file.path
                 ),
-                "rename the folder or file: letters, digits and underscores, and no Python keyword",
+                "rename the directory or file; use only letters, digits and underscores, and avoid Python \
+                     keywords",
             ));
         }
     }
     Error::from_faults(faults)
 }
 
-/// A printer that has the header and a module docstring already.
+/// Returns a printer that already contains the header and a module docstring.
 fn begin(file: &File, about: &str) -> Printer {
     let mut printer = Printer::new("    ");
     printer.comment(CommentStyle::Hash, &header(&file.path));
@@ -132,7 +133,7 @@ fn begin(file: &File, about: &str) -> Printer {
     printer
 }
 
-/// The documentation of a declaration; `fallback` if nobody wrote any.
+/// Prints the docstring for a declaration, using `fallback` if the proto has no comment.
 fn doc(printer: &mut Printer, comments: &crate::model::Comments, deprecated: bool, fallback: &str) {
     let mut lines = comments.lines();
     if lines.is_empty() && !fallback.is_empty() {
@@ -145,7 +146,7 @@ fn doc(printer: &mut Printer, comments: &crate::model::Comments, deprecated: boo
     printer.comment(CommentStyle::DocString, &lines);
 }
 
-/// A Python string literal.
+/// Returns a Python string literal.
 fn literal(text: &str) -> String {
     let mut out = String::from("\"");
     for character in text.chars() {

@@ -1,8 +1,9 @@
-//! TypeScript: messages in the form of protobuf-es, clients, actor classes and definitions.
+//! The TypeScript back end. Generates protobuf-es messages, clients, actor classes and definitions.
 //!
-//! `acme/v1/shop.proto` becomes `acme/v1/shop_pb.ts` (messages, enums, services as descriptors: what protoc-gen-es of
-//! protobuf-es v2 writes, so that either may be used with the other layer) and, if it has actor services,
-//! `acme/v1/shop_actor.ts`. Only syntax that can be erased is printed: no `enum`, no parameter properties.
+//! `acme/v1/shop.proto` becomes `acme/v1/shop_pb.ts` and, if it has actor services, `acme/v1/shop_actor.ts`. The first
+//! file contains the messages, enums and service descriptors. It is equivalent to the output of protoc-gen-es
+//! (protobuf-es v2), so the actor file works with either. The output uses only erasable syntax: no `enum` and no
+//! parameter properties.
 
 mod actors;
 mod embedded;
@@ -18,11 +19,11 @@ use crate::{
     printer::{CommentStyle, Printer},
 };
 
-/// The package with the SDK.
+/// The SDK's package name.
 pub(crate) const SDK: &str = "@callboard/sdk";
-/// The package with the protobuf runtime.
+/// The protobuf runtime's package name.
 pub(crate) const PROTOBUF: &str = "@bufbuild/protobuf";
-/// Put between an imported name that is taken and its number.
+/// The separator between an imported name and the number that makes it unique.
 const SEPARATOR: &str = "$";
 
 /// The TypeScript back end.
@@ -38,7 +39,7 @@ impl Language for TypeScript {
         &[Parameter {
             name: "import_extension",
             values: &["js", "ts", "none"],
-            help: "how imports of generated files end; ts is for type stripping (default: js)",
+            help: "file extension in imports of generated files; use ts for type stripping (default: js)",
         }]
     }
 
@@ -48,8 +49,8 @@ impl Language for TypeScript {
 
     fn taken_actions(&self) -> &'static [(&'static str, &'static str)] {
         &[
-            ("initial", "the method that makes an actor's first state"),
-            ("then", "what JavaScript calls to wait for a promise"),
+            ("initial", "the method that creates an actor's initial state"),
+            ("then", "the method that JavaScript calls to await a promise"),
         ]
     }
 
@@ -90,14 +91,14 @@ impl Language for TypeScript {
     }
 }
 
-/// Knows where the code of each proto file is imported from.
+/// Maps proto files to the modules that their code is imported from.
 struct Modules {
-    /// With its dot, or empty.
+    /// The file extension for imports, including the dot, or empty.
     extension: String,
 }
 
 impl Modules {
-    /// The module with the messages of `file`, seen from the output of `from`.
+    /// Returns the module that contains the messages of `file`, as imported from the output of `from`.
     fn messages(&self, from: &File, file: &File) -> String {
         if !file.generate && file.is_well_known() {
             return format!("{PROTOBUF}/wkt");
@@ -110,7 +111,7 @@ impl Modules {
     }
 }
 
-/// Puts header, import lines and body together.
+/// Combines the header, import lines and body into an output file.
 fn assemble(file: &File, suffix: &str, imports: &Imports, body: &Printer) -> OutputFile {
     let mut out = Printer::new("  ");
     out.comment(CommentStyle::Slashes, &header(&file.path));
@@ -135,7 +136,7 @@ fn assemble(file: &File, suffix: &str, imports: &Imports, body: &Printer) -> Out
     OutputFile { path: format!("{}{suffix}.ts", file.stem()), content: out.finish() }
 }
 
-/// A string literal.
+/// Returns a TypeScript string literal.
 fn quoted(text: &str) -> String {
     let mut literal = String::with_capacity(text.len() + 2);
     literal.push('"');

@@ -1,4 +1,4 @@
-//! From a pool of descriptors to the model.
+//! Builds the model from a descriptor pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,11 +21,11 @@ use crate::{
     },
 };
 
-/// Builds the model of all files in `pool`; those named in `targets` are marked for generation.
+/// Builds the model of all files in `pool`, and marks the files named in `targets` for generation.
 ///
 /// # Errors
-/// [`Error::Protos`] if options contradict each other or name unknown things, [`Error::Usage`] if a target is not in the
-/// pool, [`Error::Descriptors`] if a descriptor cannot be brought into canonical form.
+/// [`Error::Protos`] if options conflict or refer to unknown names, [`Error::Usage`] if a target is not in the pool,
+/// [`Error::Descriptors`] if a descriptor cannot be converted to canonical form.
 pub(crate) fn build(mut pool: Pool, targets: &BTreeSet<String>) -> Result<Model, Error> {
     for target in targets {
         if !pool.has(target) {
@@ -50,7 +50,8 @@ pub(crate) fn build(mut pool: Pool, targets: &BTreeSet<String>) -> Result<Model,
     Ok(Model { files, types })
 }
 
-/// Imports first. Descriptor sets promise that order, but pools filled from several sources do not.
+/// Returns the pool's files in dependency order. Descriptor sets guarantee that order, but a pool filled from several
+/// sources does not.
 fn in_import_order(pool: &DescriptorPool) -> Vec<FileDescriptor> {
     fn visit(file: &FileDescriptor, seen: &mut BTreeSet<String>, order: &mut Vec<FileDescriptor>) {
         if !seen.insert(file.name().to_owned()) {
@@ -161,7 +162,7 @@ impl Builder<'_> {
             outer.iter().cloned().chain([message.name().to_owned()]).collect();
         let oneofs: Vec<_> = message.oneofs().filter(|oneof| !oneof.is_synthetic()).collect();
         let raw = message.descriptor_proto();
-        // Fields in the order of the file: the pool sorts them by number.
+        // List fields in declaration order; the pool sorts them by number.
         let fields: Vec<Field> = raw
             .field
             .iter()
@@ -206,7 +207,8 @@ impl Builder<'_> {
         }
     }
 
-    /// proto3 promises that a message has a form in JSON, so no compiler takes two fields of one name there.
+    /// Reports fields that have the same JSON name. Every compiler rejects them, because proto3 guarantees that a
+    /// message has a JSON representation.
     fn json_names(&mut self, fields: &[Field]) {
         let mut seen: BTreeMap<&str, &Field> = BTreeMap::new();
         for field in fields {
@@ -260,7 +262,7 @@ impl Builder<'_> {
             full_name: item.full_name().to_owned(),
             outer: outer.to_vec(),
             index: index.to_vec(),
-            // In the order of the file: the pool sorts values by number.
+            // List values in declaration order; the pool sorts them by number.
             values: raw
                 .value
                 .iter()

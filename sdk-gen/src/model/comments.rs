@@ -1,19 +1,20 @@
-//! The comments that a host registers with an actor type: protobuf's runtimes leave them out of descriptors.
+//! Collects the comments that a host registers with an actor type. They are passed separately because protobuf runtimes
+//! omit comments from descriptors.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{ActorSettings, Comments, File, Model, Service, Shape, ValueType};
 
-/// Most comments of one type: a Java method, which lists them, has at most 64 KiB of code.
+/// The maximum number of comments per actor type. One Java method lists them all, and is limited to 64 KiB of bytecode.
 const COMMENTS_MAX: usize = 2048;
-/// Longest comment, in bytes: a Java constant has at most 64 KiB, in an encoding of its own.
+/// The maximum length of a comment in bytes. A Java string constant is limited to 64 KiB in Java's modified UTF-8.
 const COMMENT_BYTES_MAX: usize = 16 * 1024;
-/// Most bytes of names and comments of one type, which every node keeps.
+/// The maximum total size in bytes of one actor type's names and comments, which every node stores.
 const COMMENTS_BYTES_MAX: usize = 128 * 1024;
 
 impl Model {
-    /// The comments of an actor service, of its methods, and of all that they and its state reach, by full name. Beyond the
-    /// limits, those farthest from the service are left out.
+    /// Returns the comments of an actor service, its methods, and all types reachable from the methods and the state,
+    /// keyed by full name. If a limit is exceeded, the comments farthest from the service are omitted.
     pub fn actor_comments(
         &self,
         service: &Service,
@@ -29,7 +30,7 @@ impl Model {
         waiting.extend(&settings.state_type);
         let mut seen = BTreeSet::new();
         while let Some(name) = waiting.pop_front() {
-            // Built-in files have other comments with each compiler, and the output must not depend on that.
+            // Skip built-in files: their comments vary between compilers, and the output must not.
             if !seen.insert(name) || self.file_of(name).is_none_or(File::is_provided) {
                 continue;
             }

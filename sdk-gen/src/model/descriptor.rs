@@ -1,8 +1,8 @@
-//! Brings file descriptors into one canonical form.
+//! Converts file descriptors to a canonical form.
 //!
-//! protoc, buf and protox describe the same file with different bytes: with or without default JSON names, custom options
-//! in one record or several. Generated code embeds descriptors, so without a canonical form its text would depend on the
-//! compiler that happened to run.
+//! protoc, buf and protox encode the same file differently: with or without default JSON names, and with custom options
+//! in one record or several. Generated code embeds descriptors, so without a canonical form it would depend on the
+//! compiler.
 
 use callboard_schema::editions;
 use prost::Message as _;
@@ -18,13 +18,13 @@ use crate::{
     frontend::{embedded, pool::plain},
 };
 
-/// Re-encodes files with the extensions of a whole pool known.
+/// Re-encodes files in canonical form, with access to all extensions in the pool.
 pub(super) struct Canonical {
     file: MessageDescriptor,
     actor: ExtensionDescriptor,
     actor_id: ExtensionDescriptor,
     options_file: String,
-    /// The file that declares Spawn's options, if anyone imports it.
+    /// The file that declares Spawn's options, if any file imports it.
     spawn_file: Option<String>,
 }
 
@@ -59,7 +59,7 @@ impl Canonical {
         })
     }
 
-    /// The canonical bytes of a file, and its imports in them. `built` is its model.
+    /// Returns the canonical encoding of a file and the imports that the encoding lists. `built` is the file's model.
     pub(super) fn encode(
         &self,
         file: &FileDescriptor,
@@ -90,13 +90,15 @@ impl Canonical {
         Ok((message.encode_to_vec(), dependencies))
     }
 
-    /// Removes default JSON names, options of extension ranges and empty option messages everywhere but at methods, where
-    /// protoc keeps them, and translates `actor_id`. What protoc's own module of a file holds must be the same: a process
-    /// that loads both refuses the second if they differ.
+    /// Removes default JSON names, extension range options and empty option messages, and translates Spawn's
+    /// `actor_id`. Empty method options are kept, as protoc keeps them.
+    ///
+    /// The result must equal the descriptor in protoc's own module for the file. Otherwise a process that loads both
+    /// modules rejects the second.
     fn tidy(&self, message: &mut DynamicMessage) {
         match message.descriptor().full_name() {
             "google.protobuf.FieldDescriptorProto" => tidy_names(message),
-            // They are for those who write extensions, and not every compiler passes them on.
+            // Only authors of extensions need these options, and some compilers drop them.
             "google.protobuf.DescriptorProto.ExtensionRange" => {
                 message.clear_field_by_name("options");
             }
@@ -110,7 +112,7 @@ impl Canonical {
             _ => {}
         }
         for (field, value) in message.fields_mut() {
-            // The values of options are user data: nothing in them is ours to tidy.
+            // Option values are user data, so do not normalise their contents.
             if field.name() != "options" {
                 match value {
                     Value::Message(inner) => self.tidy(inner),
@@ -137,7 +139,7 @@ impl Canonical {
         }
     }
 
-    /// Replaces `(spawn.actors.actor)` by the `(callboard.options.v1.actor)` that means the same.
+    /// Replaces `(spawn.actors.actor)` with the equivalent `(callboard.options.v1.actor)`.
     fn translate_services(&self, message: &mut DynamicMessage, built: &File) {
         let Some(services) = message.get_field_by_name_mut("service") else {
             return;
@@ -172,8 +174,8 @@ impl Canonical {
         let Some(index) = imports.iter().position(|import| import == spawn) else {
             return;
         };
-        // With both imported, the index of every public import stays right only if none is removed; the second
-        // mention of the options file is dropped where no public import follows it.
+        // If the file already imports Callboard's options, remove the Spawn import and adjust the indexes of public
+        // imports. Otherwise replace the Spawn import in place.
         let mut imports = imports;
         if imports.contains(&self.options_file) {
             imports.remove(index);
@@ -186,7 +188,8 @@ impl Canonical {
     }
 }
 
-/// The built-in descriptor.proto is from before editions were released, when `NONE` was 1. It is 3, and 1 is reserved.
+/// Renumbers `utf8_validation = NONE` from 1 to 3. The built-in descriptor.proto predates the release of editions and
+/// uses 1, which is reserved in the released version.
 fn renumber_utf8_validation(options: &mut DynamicMessage) {
     if options.has_field_by_name("features")
         && let Some(Value::Message(features)) = options.get_field_by_name_mut("features")
@@ -196,7 +199,7 @@ fn renumber_utf8_validation(options: &mut DynamicMessage) {
     }
 }
 
-/// Makes maps look like the repeated entries that they are on the wire, so that their order survives.
+/// Treats maps as repeated entries, as they are on the wire, so that re-encoding preserves their order.
 fn forget_maps(message: &mut DescriptorProto) {
     if let Some(options) = &mut message.options {
         options.map_entry = None;
@@ -204,7 +207,7 @@ fn forget_maps(message: &mut DescriptorProto) {
     message.nested_type.iter_mut().for_each(forget_maps);
 }
 
-/// Gives a field the name that was written, and no JSON name that it has on its own.
+/// Restores a field's original name, and removes its JSON name if that is the default.
 fn tidy_names(field: &mut DynamicMessage) {
     let text = |name: &str| {
         field
@@ -222,7 +225,7 @@ fn tidy_names(field: &mut DynamicMessage) {
     field.set_field_by_name("name", Value::String(name));
 }
 
-/// The JSON name that protobuf gives a field on its own: underscores go, the letter behind each is capital.
+/// Returns protobuf's default JSON name for a field: each underscore is removed and the next letter is capitalised.
 fn default_json_name(name: &str) -> String {
     let mut json_name = String::with_capacity(name.len());
     let mut capital = false;

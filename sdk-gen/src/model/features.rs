@@ -1,5 +1,6 @@
-//! What the features of edition 2023 mean for a declaration, and where they cannot stand. protoc checks that for the files
-//! that it reads; for sources nobody else does before a runtime refuses to load the generated code.
+//! Resolves the edition 2023 features of a declaration, and checks that they are set only where allowed. protoc
+//! performs this check on the files that it reads. For files compiled from source, a violation would otherwise surface
+//! only when a runtime rejects the generated code.
 
 use callboard_schema::editions::{Features, Presence};
 use prost_reflect::{
@@ -18,12 +19,13 @@ const OF_FIELDS: [&str; 4] =
     ["field_presence", "repeated_field_encoding", "utf8_validation", "message_encoding"];
 const OF_ENUMS: [&str; 2] = ["enum_type", "json_format"];
 
-/// The features of a field, extension or enum: none that matters to them can be set between it and its file.
+/// Returns the features of a field, extension or enum. Only the file's options and the declaration's own options apply,
+/// because no relevant feature can be set on the scopes between them.
 fn resolve(file: &FileDescriptor, options: &DynamicMessage) -> Features {
     Features::EDITION_2023.with(&file.options()).with(options)
 }
 
-/// The presence of a field in any dialect.
+/// Returns the presence of a field in any syntax or edition.
 pub(super) fn presence(pool: &Pool, field: &FieldDescriptor) -> Presence {
     let file = field.parent_file();
     if field.is_required() {
@@ -40,7 +42,7 @@ pub(super) fn presence(pool: &Pool, field: &FieldDescriptor) -> Presence {
     }
 }
 
-/// Whether unknown numbers are no values of the enum.
+/// Returns true if the enum is closed, meaning that it does not accept unknown numbers.
 pub(super) fn is_closed(pool: &Pool, item: &EnumDescriptor) -> bool {
     let file = item.parent_file();
     match pool.syntax(&file) {
@@ -49,7 +51,7 @@ pub(super) fn is_closed(pool: &Pool, item: &EnumDescriptor) -> bool {
     }
 }
 
-/// Whether the message promises to have a form in JSON.
+/// Returns true if the message is guaranteed to have a JSON representation.
 pub(super) fn has_json(pool: &Pool, message: &MessageDescriptor) -> bool {
     fn of(message: &MessageDescriptor) -> Features {
         match message.parent_message() {
@@ -63,14 +65,14 @@ pub(super) fn has_json(pool: &Pool, message: &MessageDescriptor) -> bool {
     }
 }
 
-/// The faults in the features of a file.
+/// Returns the errors in a file's features.
 pub(super) fn check(pool: &Pool, file: &FileDescriptor, source: &Source) -> Vec<Diagnostic> {
     if pool.syntax(file) != Syntax::Edition2023 {
         return Vec::new();
     }
     let mut checker = Checker { pool, file, source, faults: Vec::new() };
     if Features::EDITION_2023.with(&file.options()).presence == Presence::Required {
-        checker.fault(&[8], "a whole file cannot be LEGACY_REQUIRED", "say it at each field");
+        checker.fault(&[8], "a whole file cannot be LEGACY_REQUIRED", "set it on each field instead");
     }
     file.messages().for_each(|message| checker.message(&message));
     file.enums().for_each(|item| checker.enumeration(&item));
@@ -82,7 +84,7 @@ pub(super) fn check(pool: &Pool, file: &FileDescriptor, source: &Source) -> Vec<
     checker.faults
 }
 
-/// The names of the features that a declaration sets itself.
+/// Returns the names of the features that are set directly on a declaration.
 fn own(options: &DynamicMessage) -> Vec<String> {
     let features = options.get_field_by_name("features");
     let set =
@@ -105,7 +107,7 @@ impl Checker<'_> {
     fn only(&mut self, allowed: &[&str], options: &DynamicMessage, path: &[i32]) {
         for name in own(options).iter().filter(|name| !allowed.contains(&name.as_str())) {
             let message = format!("features.{name} cannot be set here");
-            self.fault(path, &message, "set it for the file, or at what it is about");
+            self.fault(path, &message, "set it on the file, or on a declaration that it applies to");
         }
     }
 
@@ -172,7 +174,7 @@ impl Checker<'_> {
             ("message_encoding = DELIMITED, which is not supported", "use LENGTH_PREFIXED")
         } else if options.has_field_by_name("packed") {
             (
-                "the option packed, which editions do not have",
+                "the option packed, which editions do not allow",
                 "use features.repeated_field_encoding",
             )
         } else if is_implicit && raw.default_value.is_some() {

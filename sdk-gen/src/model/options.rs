@@ -1,4 +1,4 @@
-//! Callboard's options and those of Spawn, merged into [`ActorSettings`].
+//! Converts Callboard and Spawn options to [`ActorSettings`].
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use crate::error::{Diagnostic, Position};
 
 /// The option of `google.protobuf.ServiceOptions` that makes a service an actor type.
 const ACTOR: &str = "callboard.options.v1.actor";
-/// The same in Spawn.
+/// Spawn's equivalent of [`ACTOR`].
 const SPAWN_ACTOR: &str = "spawn.actors.actor";
 
 /// Spawn's kinds by number; see the embedded `spawn/actors/actor.proto`.
 const SPAWN_KINDS: [&str; 7] =
     ["UNKNOW_KIND", "NAMED", "UNNAMED", "POOLED", "PROXY", "TASK", "PROJECTION"];
 
-/// The value of an extension in an options message, if it is set.
+/// Returns the value of an extension in an options message, if it is set.
 pub(super) fn extension(options: &DynamicMessage, full_name: &str) -> Option<Value> {
     options
         .extensions()
@@ -24,13 +24,13 @@ pub(super) fn extension(options: &DynamicMessage, full_name: &str) -> Option<Val
         .map(|(_, value)| value.clone())
 }
 
-/// True if the boolean extension is set and true.
+/// Returns true if the boolean extension is set to true.
 pub(super) fn flag(options: &DynamicMessage, full_name: &str) -> bool {
     extension(options, full_name).and_then(|value| value.as_bool()).unwrap_or(false)
 }
 
-/// What the service is, by its options. Faults are added to `faults`, and the best reading is returned all the same so
-/// that one run reports everything.
+/// Determines from its options whether a service is an actor type. Records any errors and still returns a best-effort
+/// result, so that one run reports all errors.
 pub(super) fn service_kind(
     service: &ServiceDescriptor,
     position: &Position,
@@ -43,7 +43,7 @@ pub(super) fn service_kind(
         faults.push(Diagnostic::new(
             position,
             format!("service {} has both ({ACTOR}) and ({SPAWN_ACTOR})", service.name()),
-            "keep one of them; they mean the same",
+            "remove one of them; they are equivalent",
         ));
     }
     let settings = match (own, spawn) {
@@ -54,7 +54,7 @@ pub(super) fn service_kind(
     ServiceKind::Actor(settings)
 }
 
-/// Reads fields of an options message by name; a missing field is the default of its type.
+/// Reads the fields of an options message by name. A missing field has its type's default value.
 struct Fields<'a>(&'a DynamicMessage);
 
 impl Fields<'_> {
@@ -140,7 +140,7 @@ fn own_settings(
     settings
 }
 
-/// A pool has bounds and no state; other kinds may have a state, and no bounds.
+/// Checks that a pooled type has no state and valid bounds, and that other kinds have no bounds.
 fn check_pool(settings: &ActorSettings, position: &Position, faults: &mut Vec<Diagnostic>) {
     let (min, max) = (settings.pool_min, settings.pool_max);
     if settings.kind != ActorKind::Pooled {
@@ -160,7 +160,7 @@ fn check_pool(settings: &ActorSettings, position: &Position, faults: &mut Vec<Di
         faults.push(Diagnostic::new(
             position,
             format!("pool_min {min} is above pool_max {max}"),
-            "let the pool have at least as many instances as are always in memory",
+            "raise pool_max or lower pool_min",
         ));
     }
 }
@@ -173,8 +173,8 @@ fn stateful_pool(position: &Position, option: &str) -> Diagnostic {
     )
 }
 
-/// Spawn's words in ours: a kind that is not said is NAMED; an actor with `stateful` or a `state_type` keeps its state,
-/// on an interval if one is given and durably otherwise; any other has no durable state.
+/// Translates Spawn's options to Callboard's settings. The kind defaults to NAMED. An actor with `stateful` or a
+/// `state_type` uses snapshots if an interval is given, and is durable otherwise. Any other actor is volatile.
 fn spawn_settings(
     message: &DynamicMessage,
     service: &ServiceDescriptor,
@@ -235,10 +235,11 @@ fn spawn_settings(
 }
 
 fn unknown_number(position: &Position, option: &str, number: u64, known: &str) -> Diagnostic {
-    Diagnostic::new(position, format!("{option} {number} is not known"), format!("use {known}"))
+    Diagnostic::new(position, format!("unknown {option} {number}"), format!("use {known}"))
 }
 
-/// Finds the message that `state_type` names, from the innermost scope of the service outwards, as protobuf does.
+/// Resolves the message that `state_type` names, searching from the service's innermost scope outwards as protobuf
+/// does.
 fn resolve_state_type(
     name: &str,
     service: &ServiceDescriptor,
@@ -262,7 +263,7 @@ fn resolve_state_type(
     if found.is_none() {
         faults.push(Diagnostic::new(
             position,
-            format!("state_type \"{name}\" names no message"),
+            format!("state_type \"{name}\" is not a known message"),
             format!(
                 "write the message's full name or its name within package \"{package}\", and import its file"
             ),
@@ -271,7 +272,7 @@ fn resolve_state_type(
     found.cloned()
 }
 
-/// The file and everything that it imports, directly or not: what else the run has does not count.
+/// Returns the paths of the file and of all its direct and indirect imports.
 fn imported(file: &FileDescriptor) -> BTreeSet<String> {
     let mut seen = BTreeSet::new();
     let mut waiting = vec![file.clone()];

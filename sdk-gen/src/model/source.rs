@@ -36,7 +36,7 @@ impl Source {
         self.locations.get(path).map(|(_, _, comments)| comments.clone()).unwrap_or_default()
     }
 
-    /// The comment above `syntax` (path 12), else the one above `package` (path 2).
+    /// Returns the comment above `syntax` (path 12), or the comment above `package` (path 2) if there is none.
     pub(crate) fn file_comments(&self) -> Comments {
         let syntax = self.comments(&[12]);
         if syntax.lines().is_empty() { self.comments(&[2]) } else { syntax }

@@ -1,5 +1,5 @@
-//! Which protos still exist. It tells the output of a proto that is gone, which is removed, from that of another run, which
-//! stays.
+//! Determines which protos still exist. The output of a deleted proto is removed, while the output of a run for other
+//! protos is kept.
 
 use std::{
     collections::BTreeSet,
@@ -9,18 +9,18 @@ use std::{
 
 use crate::{frontend::descriptor_set, lang::HEADER_FROM};
 
-/// Where the protos of a run come from.
+/// The sources of a run's protos.
 #[derive(Debug, Clone, Default)]
 pub struct Origins {
-    /// Import paths of the protos that were generated. All of their output is in the run.
+    /// The import paths of the protos that this run generated. The run contains all of their output.
     pub generated: BTreeSet<String>,
-    /// Folders that import paths start from, and descriptor sets.
+    /// The include directories and descriptor sets.
     pub roots: Vec<PathBuf>,
 }
 
 impl Origins {
-    /// True if the proto that `text` was generated from was removed, or makes other files now. `recorded` are the roots of
-    /// earlier runs, as seen from `folder`.
+    /// Returns true if the proto that `text` was generated from has been deleted, or has been regenerated without this
+    /// file. `recorded` lists the roots of earlier runs, relative to `folder`.
     pub(super) fn is_stale(&self, text: &str, folder: &Path, recorded: &BTreeSet<String>) -> bool {
         let Some(proto) = proto_of(text) else {
             return true;
@@ -30,14 +30,14 @@ impl Origins {
             || !self.roots.iter().cloned().chain(earlier).any(|root| holds(&root, proto))
     }
 
-    /// The roots that generated protos were in, as seen from `folder`.
+    /// Returns the roots that contain generated protos, relative to `folder`.
     pub(super) fn seen_from(&self, folder: &Path) -> BTreeSet<String> {
         let used = |root: &&PathBuf| self.generated.iter().any(|proto| holds(root, proto));
         self.roots.iter().filter(used).filter_map(|root| relative(folder, root)).collect()
     }
 }
 
-/// The proto that a generated file names in its header.
+/// Returns the proto path in a generated file's header.
 fn proto_of(text: &str) -> Option<&str> {
     let (_, rest) = text.split_once(HEADER_FROM)?;
     rest.lines().next()?.strip_suffix('.')
@@ -45,14 +45,14 @@ fn proto_of(text: &str) -> Option<&str> {
 
 fn holds(root: &Path, proto: &str) -> bool {
     if root.is_file() {
-        // A set that cannot be read says nothing about its protos.
+        // If the descriptor set cannot be read, assume that it still contains the proto.
         descriptor_set::names(root).is_none_or(|names| names.contains(proto))
     } else {
         root.join(proto).is_file()
     }
 }
 
-/// The way from a folder to a path, so that a manifest means the same in every checkout.
+/// Returns `path` relative to `folder`, so that a manifest is valid in every checkout.
 fn relative(folder: &Path, path: &Path) -> Option<String> {
     let (folder, path) = (fs::canonicalize(folder).ok()?, fs::canonicalize(path).ok()?);
     let shared = folder.components().zip(path.components()).take_while(|(a, b)| a == b).count();

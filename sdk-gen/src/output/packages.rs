@@ -1,18 +1,19 @@
-//! Finds the npm packages that generated TypeScript imports and the project has not installed.
+//! Finds the npm packages that generated TypeScript imports but the project has not installed.
 //!
-//! The SDK depends on the protobuf runtime, but a linked SDK and pnpm keep their dependencies out of the project's reach.
-//! Python and Java have no such case: the SDK's dependencies are visible to all code that can import the SDK.
+//! The SDK depends on the protobuf runtime, but the project cannot import that dependency if the SDK is linked or
+//! installed with pnpm. Python and Java do not have this problem: any code that can import the SDK can import its
+//! dependencies.
 
 use std::path::Path;
 
 use crate::lang::{OutputFile, typescript};
 
-/// The packages that `files` import and that Node.js would not find from `folder`.
+/// Returns the packages that `files` import and that Node.js would not find from `folder`.
 pub(crate) fn uninstalled(folder: &Path, files: &[OutputFile]) -> Vec<String> {
     // Node.js resolves from a file's real path.
     let Ok(folder) = folder.canonicalize() else { return Vec::new() };
     let is_above = |path: &str| folder.ancestors().any(|above| above.join(path).exists());
-    // Yarn's Plug'n'Play has no folders to look at, and names a missing dependency itself.
+    // Yarn's Plug'n'Play has no `node_modules` to check, and reports missing dependencies itself.
     if is_above(".pnp.cjs") {
         return Vec::new();
     }

@@ -1,4 +1,4 @@
-//! `XActor`: the class that an actor extends.
+//! Generates `XActor`, the base class that an actor implementation extends.
 
 use super::{Unit, names, scope::Scope};
 use crate::printer::{CommentStyle, Printer};
@@ -12,7 +12,7 @@ pub(super) fn print(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printe
     let parameters = if generic { format!("<{state}>") } else { String::new() };
     unit.document_class(
         printer,
-        "Extend this class, and offer yours to a host with its constructor.",
+        "Extend this class, and register your subclass's constructor with a host.",
     );
     unit.suppress(scope, printer);
     let open = format!("public abstract class {class}{parameters} implements {actor}<{state}> {{");
@@ -48,7 +48,7 @@ fn constructor(class: &str, state: &str, scope: &mut Scope<'_>, printer: &mut Pr
     printer.line(format!("private final {type_class}<{state}> stateClass;")).blank();
     printer.comment(
         CommentStyle::JavaDoc,
-        &["Keeps the state as JSON, because the proto names no message for it."],
+        &["Stores the state as JSON, because the proto file declares no state type."],
     );
     let open = format!("protected {class}({type_class}<{state}> stateClass) {{");
     printer.block(open, "}", |printer| {
@@ -58,7 +58,7 @@ fn constructor(class: &str, state: &str, scope: &mut Scope<'_>, printer: &mut Pr
 }
 
 fn initial(generic: bool, state: &str, printer: &mut Printer) {
-    printer.comment(CommentStyle::JavaDoc, &["The state of an actor that has none yet."]);
+    printer.comment(CommentStyle::JavaDoc, &["Returns the initial state of a new actor."]);
     if generic {
         printer.line(format!("protected abstract {state} initial();"));
         return;

@@ -1,4 +1,4 @@
-//! `XClient` and `XRef`: how callers see an actor.
+//! Generates `XClient` and `XRef`, the classes that callers use to call an actor.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(super) fn print_client(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut
     let caller = scope.sdk("Caller");
     unit.document_class(
         printer,
-        "Finds actors for a caller: a client, the context of a turn, or a test kit.",
+        "Creates actor references for a caller: a client, a turn's context, or a test kit.",
     );
     unit.suppress(scope, printer);
     printer.block(format!("public final class {class} {{"), "}", |printer| {
@@ -22,7 +22,7 @@ pub(super) fn print_client(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut
             printer.line("this.caller = caller;");
         });
         printer.blank();
-        printer.comment(CommentStyle::JavaDoc, &["Calls through this caller."]);
+        printer.comment(CommentStyle::JavaDoc, &["Returns a client that makes its calls through the given caller."]);
         let open = format!("public static {class} of({caller} caller) {{");
         printer.block(open, "}", |printer| {
             printer.line(format!("return new {class}(caller);"));
@@ -36,7 +36,7 @@ fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let (string, id) = (scope.lang("String"), scope.sdk("ActorId"));
     printer.blank();
     if unit.settings.kind == ActorKind::Named {
-        printer.comment(CommentStyle::JavaDoc, &["The actor: there is one."]);
+        printer.comment(CommentStyle::JavaDoc, &["Returns a reference to the only actor of this type."]);
         printer.block(format!("public {reference} ref() {{"), "}", |printer| {
             printer
                 .line(format!("return new {reference}(caller, {id}.of({def}.TYPE, {def}.TYPE));"));
@@ -44,19 +44,19 @@ fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
         return;
     }
     if unit.settings.kind == ActorKind::Pooled {
-        printer.comment(CommentStyle::JavaDoc, &["Any instance of the pool."]);
+        printer.comment(CommentStyle::JavaDoc, &["Returns a reference that calls any instance in the pool."]);
         printer.block(format!("public {reference} ref() {{"), "}", |printer| {
             printer.line(format!("return new {reference}(caller, {id}.of({def}.TYPE));"));
         });
         return;
     }
-    printer.comment(CommentStyle::JavaDoc, &["The actor with this key."]);
+    printer.comment(CommentStyle::JavaDoc, &["Returns a reference to the actor with this key."]);
     let open = format!("public {reference} ref({string} key) {{");
     printer.block(open, "}", |printer| {
         printer.line(format!("return new {reference}(caller, {id}.of({def}.TYPE, key));"));
     });
     printer.blank();
-    printer.comment(CommentStyle::JavaDoc, &["The actor with this key in another system."]);
+    printer.comment(CommentStyle::JavaDoc, &["Returns a reference to the actor with this key in another system."]);
     let open = format!("public {reference} ref({string} system, {string} key) {{");
     printer.block(open, "}", |printer| {
         printer.line(format!("return new {reference}(caller, new {id}(system, {def}.TYPE, key));"));
@@ -68,7 +68,7 @@ fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
             continue;
         };
         printer.blank();
-        printer.comment(CommentStyle::JavaDoc, &["The actor that the request names."]);
+        printer.comment(CommentStyle::JavaDoc, &["Returns a reference to the actor whose key is in the request."]);
         let input = scope.message(&method.input);
         let open = format!("public {reference} ref({input} request) {{");
         printer.block(open, "}", |printer| {
@@ -81,10 +81,10 @@ pub(super) fn print_ref(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Pr
     let class = unit.class("Ref");
     let (caller, id) = (scope.sdk("Caller"), scope.sdk("ActorId"));
     let base = scope.sdk("ActorRef");
-    unit.document_class(printer, "One actor as its callers see it.");
+    unit.document_class(printer, "A reference for calling one actor.");
     unit.suppress(scope, printer);
     printer.block(format!("public final class {class} extends {base} {{"), "}", |printer| {
-        printer.comment(CommentStyle::JavaDoc, &["The actor with this id."]);
+        printer.comment(CommentStyle::JavaDoc, &["Creates a reference to the actor with this id."]);
         printer.block(format!("public {class}({caller} caller, {id} id) {{"), "}", |printer| {
             printer.line("super(caller, id);");
         });
@@ -94,7 +94,7 @@ pub(super) fn print_ref(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Pr
     });
 }
 
-/// Blocking and with a future, or as a stream; each with and without options.
+/// Prints the methods for an action: blocking and async, or streaming. Each has an overload with call options.
 fn calls(unit: &Unit<'_>, method: &Method, scope: &mut Scope<'_>, printer: &mut Printer) {
     let (input, output) = (scope.message(&method.input), scope.message(&method.output));
     let options = scope.sdk("CallOptions");
@@ -104,16 +104,16 @@ fn calls(unit: &Unit<'_>, method: &Method, scope: &mut Scope<'_>, printer: &mut 
     let deprecated = scope.lang("Deprecated");
     let variants = if method.server_streaming {
         let stream = format!("{}<{output}>", scope.sdk("ActionStream"));
-        vec![(name, stream, "stream", "Its messages. Closing them early cancels the action.")]
+        vec![(name, stream, "stream", "Returns the stream of messages. Closing it early cancels the action.")]
     } else {
         let future = scope.class("java.util.concurrent", "CompletableFuture");
         vec![
-            (name.clone(), output.clone(), "call", "Waits for the reply."),
+            (name.clone(), output.clone(), "call", "Calls the action and waits for the reply."),
             (
                 format!("{name}Async"),
                 format!("{future}<{output}>"),
                 "callAsync",
-                "Completes with the reply.",
+                "Calls the action and returns a future for the reply.",
             ),
         ]
     };

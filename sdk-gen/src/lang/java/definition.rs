@@ -1,4 +1,4 @@
-//! `XDef`: the constants with which an actor type is registered and called.
+//! Generates `XDef`, the constants used to register and call an actor type.
 
 use super::{Unit, names, scope::Scope};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 
 pub(super) fn print(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let class = unit.class("Def");
-    unit.document_class(printer, "What hosts and callers agree on: names, actions and settings.");
+    unit.document_class(printer, "The actor type's names, actions and settings, shared by hosts and callers.");
     unit.suppress(scope, printer);
     printer.block(format!("public final class {class} {{"), "}", |printer| {
         let string = scope.lang("String");
@@ -66,7 +66,7 @@ fn definition(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let steps = steps(unit, scope);
     if unit.settings.state_type.is_none() {
         let type_class = scope.lang("Class");
-        printer.comment(CommentStyle::JavaDoc, &["The actor type, for a class of states."]);
+        printer.comment(CommentStyle::JavaDoc, &["Returns the actor type's definition for the given state class."]);
         let open = format!(
             "public static <{state}> {definition}<{actor}<{state}>, {state}> definition({type_class}<{state}> stateClass) {{"
         );
@@ -78,14 +78,14 @@ fn definition(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
         });
         return;
     }
-    printer.comment(CommentStyle::JavaDoc, &["The actor type."]);
+    printer.comment(CommentStyle::JavaDoc, &["The actor type's definition."]);
     printer.line(format!("public static final {definition}<{actor}, {state}> DEFINITION ="));
     printer.line(format!("    {definition}.<{actor}, {state}>builder("));
     printer.line(format!("            TYPE, {codecs}.protobuf({state}.getDefaultInstance()))"));
     printer.lines(steps.iter().map(|step| format!("        {step}")));
 }
 
-/// The calls that fill the builder. What is the server's default is not said.
+/// Returns the builder calls for the definition. Settings that have the server's default value are omitted.
 fn steps(unit: &Unit<'_>, scope: &mut Scope<'_>) -> Vec<String> {
     let actor = unit.class("Actor");
     let file = scope.class(&unit.file.java.package, &names::outer_class(unit.file));
@@ -147,7 +147,8 @@ fn steps(unit: &Unit<'_>, scope: &mut Scope<'_>) -> Vec<String> {
     steps
 }
 
-/// One call for all comments: the compiler's stack does not hold a chain of thousands.
+/// Returns a single builder call with all comments. A chain of thousands of calls would overflow the Java compiler's
+/// stack.
 fn comments(unit: &Unit<'_>) -> Vec<String> {
     let comments = unit.model.actor_comments(unit.service, unit.settings);
     if comments.is_empty() {
@@ -160,7 +161,7 @@ fn comments(unit: &Unit<'_>) -> Vec<String> {
     std::iter::once(".comments(".to_owned()).chain(entries).collect()
 }
 
-/// A string literal. Names of protos are ASCII, actor type names and comments are any text.
+/// Returns a Java string literal. Proto names are ASCII, but actor type names and comments can be any text.
 fn literal(text: &str) -> String {
     let mut result = String::from("\"");
     for unit in text.encode_utf16() {
@@ -169,7 +170,7 @@ fn literal(text: &str) -> String {
                 result.push('\\');
                 result.push(c);
             }
-            // Java reads Unicode escapes first, so that these two would end the line.
+            // Java expands Unicode escapes before parsing, so a Unicode escape for these two would end the line.
             Some('\n') => result.push_str("\\n"),
             Some('\r') => result.push_str("\\r"),
             Some(c @ ' '..='~') => result.push(c),

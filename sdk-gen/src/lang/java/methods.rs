@@ -1,4 +1,4 @@
-//! `XMethods`: the gRPC method descriptors of a service.
+//! Generates `XMethods`, the gRPC method descriptors of a service.
 
 use super::{names, scope::Scope, source};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     printer::{CommentStyle, Printer},
 };
 
-/// The file for a service; none if it has no methods.
+/// Returns the file for a service, or `None` if the service has no methods.
 pub(super) fn file(model: &Model, file: &File, service: &Service) -> Option<OutputFile> {
     if service.methods.is_empty() {
         return None;
@@ -19,7 +19,7 @@ pub(super) fn file(model: &Model, file: &File, service: &Service) -> Option<Outp
     if !lines.is_empty() {
         lines.push(String::new());
     }
-    lines.push("The methods, as gRPC wants them described.".to_owned());
+    lines.push("The service's gRPC method descriptors.".to_owned());
     printer.comment(CommentStyle::JavaDoc, &lines);
     if deprecated(model, service) {
         let annotation = scope.lang("SuppressWarnings");

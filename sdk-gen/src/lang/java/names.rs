@@ -1,11 +1,13 @@
-//! How Java spells what protos name: the rules of protoc where its classes are meant, our own for methods and constants.
+//! Maps proto names to Java names. Message classes follow protoc's rules; methods and constants follow this generator's
+//! rules.
 
 use crate::{
     model::{File, Message, Model},
     names,
 };
 
-/// Words that cannot be method names, literals included. `yield` can, but not where it is called without a receiver.
+/// Keywords and literals that cannot be method names. `yield` is a valid method name, but cannot be called without a
+/// receiver.
 const RESERVED: &[&str] = &[
     "abstract",
     "assert",
@@ -66,24 +68,24 @@ const RESERVED: &[&str] = &[
 /// Constants of a `Def` class that are not actions.
 const DEF_CONSTANTS: &[&str] = &["TYPE", "SERVICE", "DEFINITION"];
 
-/// The method for an rpc.
+/// Returns the method name for an rpc.
 pub(super) fn method(rpc: &str) -> String {
     let name = names::camel(rpc);
     if RESERVED.contains(&name.as_str()) { name + "_" } else { name }
 }
 
-/// The constant for an rpc in its `Def` class.
+/// Returns the name of the constant for an rpc in its `Def` class.
 pub(super) fn constant(rpc: &str) -> String {
     let name = names::screaming(rpc);
     if DEF_CONSTANTS.contains(&name.as_str()) { name + "_" } else { name }
 }
 
-/// The getter of a field, as protoc names it.
+/// Returns the name of the getter that protoc generates for a field.
 pub(super) fn getter(field: &str) -> String {
     format!("get{}", protoc_camel(field))
 }
 
-/// The class that protoc makes for a file as a whole.
+/// Returns the name of the outer class that protoc generates for a file.
 pub(super) fn outer_class(file: &File) -> String {
     if let Some(name) = &file.java.outer_classname {
         return name.clone();
@@ -96,10 +98,10 @@ pub(super) fn outer_class(file: &File) -> String {
     if clashes { name + "OuterClass" } else { name }
 }
 
-/// Where a message's class is: its package, and its name with the classes around it.
+/// Returns the package of a message's class, and its name including the enclosing classes.
 pub(super) fn class_of(model: &Model, full_name: &str) -> (String, String) {
     let (Some(file), Some(message)) = (model.file_of(full_name), model.message(full_name)) else {
-        // Front ends resolve every name before a model exists.
+        // Not expected: front ends resolve every name before they build a model.
         return (String::new(), full_name.to_owned());
     };
     let mut path = message.outer.clone();
@@ -110,7 +112,7 @@ pub(super) fn class_of(model: &Model, full_name: &str) -> (String, String) {
     (file.java.package.clone(), path.join("."))
 }
 
-/// True if a message or one around it is deprecated, so that naming its class is reported by the compiler.
+/// Returns true if a message or its enclosing message is deprecated, so that using its class causes a compiler warning.
 pub(super) fn is_deprecated(model: &Model, full_name: &str) -> bool {
     let Some(message) = model.message(full_name) else {
         return false;
@@ -124,7 +126,8 @@ fn enclosing<'a>(model: &'a Model, message: &Message) -> Option<&'a Message> {
     model.message(&message.full_name[..outer])
 }
 
-/// protoc's own change to camel case: a letter behind a digit or a separator becomes capital, others stay.
+/// Converts to camel case as protoc does: capitalises a letter after a digit or separator, and leaves other letters
+/// unchanged.
 fn protoc_camel(name: &str) -> String {
     let mut result = String::with_capacity(name.len());
     let mut raise = true;

@@ -1,4 +1,4 @@
-//! `_actor.py`: what users import for an actor service.
+//! Generates `_actor.py`, the module that users import for an actor service.
 
 use super::{Language, Python, begin, doc, literal, modules, stubs::constant};
 use crate::{
@@ -37,8 +37,7 @@ struct Actors<'a> {
 }
 
 impl Actors<'_> {
-    /// Takes the names that this file declares, then those of the messages, so that only names of the SDK ever need an
-    /// alias within one file.
+    /// Reserves the names that this file declares, then the message names, so that only SDK names ever need an alias.
     fn reserve(&mut self) {
         let file = self.file;
         for (service, settings) in file.actors() {
@@ -61,7 +60,7 @@ impl Actors<'_> {
         }
     }
 
-    /// The name of a message's class in this file.
+    /// Imports a message's class and returns its name in this file.
     fn message(&mut self, full_name: &str) -> String {
         let Some((message, home)) =
             self.model.message(full_name).zip(self.model.file_of(full_name))
@@ -148,7 +147,7 @@ impl Actors<'_> {
                 });
             }
         });
-        super::doc(p, &empty(), false, &format!("What actor type {} is.", settings.type_name));
+        super::doc(p, &empty(), false, &format!("The definition of actor type {}.", settings.type_name));
     }
 
     fn settings(&mut self, settings: &ActorSettings) -> String {
@@ -195,7 +194,7 @@ impl Actors<'_> {
         format!("{class}({})", given.join(", "))
     }
 
-    /// The Python type of the actor's state.
+    /// Returns the Python type of the actor's state.
     fn state_class(&mut self, settings: &ActorSettings) -> String {
         match &settings.state_type {
             Some(state) => self.message(state),
@@ -208,7 +207,7 @@ impl Actors<'_> {
         let caller = self.sdk_type("Caller");
         let name = &service.name;
         p.blanks(2).line(format!("class {name}Ref({base}):")).indent(|p| {
-            let about = format!("One {name} actor: its actions, as calls that wait for the reply.");
+            let about = format!("A reference to one {name} actor. Each call waits for the reply.");
             doc(p, &empty(), false, &about);
             p.blank().line("__slots__ = ()").blank();
             constructor(p, "caller", &caller, settings);
@@ -225,7 +224,7 @@ impl Actors<'_> {
         let name = &service.name;
         p.blanks(2).line(format!("class {name}Send({base}):")).indent(|p| {
             let about =
-                format!("One {name} actor: its actions, as calls that only wait to be accepted.");
+                format!("A reference to one {name} actor. Each call waits only until it is accepted.");
             doc(p, &empty(), false, &about);
             p.blank().line("__slots__ = ()").blank();
             constructor(p, "sender", &sender, settings);
@@ -246,7 +245,7 @@ impl Actors<'_> {
         let output = self.message(&method.output);
         let unpack = self.imports.type_only(TYPING_EXTENSIONS, "Unpack", "_");
         let name = Python.action_name(&method.name);
-        // Only a message without fields can be left out: with fields, leaving it out is more often a mistake.
+        // The request is optional only if its message has no fields. Otherwise, omitting it is usually a mistake.
         let optional =
             self.model.message(&method.input).is_some_and(|message| message.fields.is_empty());
         let request = if optional {
@@ -283,7 +282,7 @@ impl Actors<'_> {
         let name = &service.name;
         let key = key_parameter(settings);
         p.blanks(2).line(format!("class {name}Client:")).indent(|p| {
-            doc(p, &empty(), false, &format!("Makes references to {name} actors for one client."));
+            doc(p, &empty(), false, &format!("Creates references to {name} actors for one client."));
             p.blank().line("__slots__ = (\"_client\",)").blank();
             p.line(format!("def __init__(self, client: {sender}) -> None:"));
             p.indent(|p| {
@@ -291,13 +290,13 @@ impl Actors<'_> {
             });
             p.blank().line(format!("def ref(self, {key}) -> {name}Ref:"));
             p.indent(|p| {
-                p.line("\"\"\"The actor with this key, for calls that wait for the reply.\"\"\"");
+                p.line("\"\"\"Returns a reference whose calls wait for the reply.\"\"\"");
                 p.line(format!("return {name}Ref(self._client, key)"));
             });
             p.blank().line(format!("def send(self, {key}) -> {name}Send:"));
             p.indent(|p| {
                 p.line(
-                    "\"\"\"The actor with this key, for calls that only wait to be accepted.\"\"\"",
+                    "\"\"\"Returns a reference whose calls wait only until they are accepted.\"\"\"",
                 );
                 p.line(format!("return {name}Send(self._client, key)"));
             });
@@ -324,7 +323,7 @@ impl Actors<'_> {
             p.line(format!("reference = {name}Ref"));
             p.blank().line(format!("def initial(self) -> {state}:"));
             p.indent(|p| {
-                p.line("\"\"\"The state of an actor that has none yet.\"\"\"");
+                p.line("\"\"\"Returns the initial state of a new actor.\"\"\"");
                 let empty =
                     settings.state_type.as_ref().map_or("{}".to_owned(), |_| format!("{state}()"));
                 p.line(format!("return {empty}"));
@@ -365,7 +364,8 @@ fn constructor(p: &mut Printer, parameter: &str, class: &str, settings: &ActorSe
     });
 }
 
-/// A NAMED actor has one key, its type name, which nobody needs to write; instances of a pool have none.
+/// Returns the declaration of the `key` parameter. The key of a NAMED actor defaults to its type name, and the key of a
+/// pooled actor defaults to the empty string.
 fn key_parameter(settings: &ActorSettings) -> String {
     match settings.kind {
         ActorKind::Named => format!("key: str = {}", literal(&settings.type_name)),

@@ -1,4 +1,4 @@
-//! `_pb2.py`: registers the file's descriptor and makes its classes.
+//! Generates `_pb2.py`, which registers the file's descriptor and creates its classes.
 
 use super::{begin, escaped, is_keyword, literal, modules};
 use crate::{
@@ -6,10 +6,10 @@ use crate::{
     printer::Printer,
 };
 
-/// How many characters of the descriptor stand in one line.
+/// The maximum number of descriptor characters per output line.
 const CHUNK: usize = 88;
 
-/// Gives enums what people know from protoc's modules. A value that has one of the names keeps it.
+/// Adds the API of protoc's enum wrappers to an enum. An enum value with the same name takes precedence.
 const ENUM_API: &str = "\
 def _with_api(enumeration, descriptor):
     api = _enum_type_wrapper.EnumTypeWrapper(descriptor)
@@ -18,12 +18,12 @@ def _with_api(enumeration, descriptor):
             setattr(enumeration, name, getattr(api, name))
     return enumeration";
 
-/// An older protobuf refuses the descriptor without saying what would help.
+/// A version check, because older protobuf runtimes reject an edition descriptor with an unhelpful error.
 const NEEDS_EDITIONS: &str = "\
 from google.protobuf import __version__ as _version
 
 if [int(_part) for _part in _version.split(\".\")[:2]] < [5, 27]:
-    raise ImportError(f\"{__name__} is of edition 2023, which needs protobuf 5.27 or later, not {_version}\")";
+    raise ImportError(f\"{__name__} uses edition 2023, which needs protobuf 5.27 or later, not {_version}\")";
 
 pub(super) fn print(file: &File, model: &Model) -> String {
     let mut p = begin(file, &format!("Messages and enums of {}.", file.path));
@@ -52,7 +52,7 @@ pub(super) fn print(file: &File, model: &Model) -> String {
             p.append(definition);
         });
     } else {
-        p.line("# The official module may be older, and not know them all.");
+        p.line("# The official module may be older and lack some of these declarations.");
         for definition in definitions(file) {
             p.line("with _contextlib.suppress(KeyError, AttributeError, NameError):").indent(|p| {
                 p.append(&definition);
@@ -62,7 +62,7 @@ pub(super) fn print(file: &File, model: &Model) -> String {
     p.finish()
 }
 
-/// Everything that the file declares, each with the lines that make it.
+/// Returns the code for each of the file's declarations.
 fn definitions(file: &File) -> Vec<Printer> {
     let mut all = Vec::new();
     let mut add = |print: &dyn Fn(&mut Printer)| {
@@ -111,7 +111,7 @@ fn imports(p: &mut Printer, file: &File, model: &Model) {
     if !file.all_enums().is_empty() {
         p.line("from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper");
     }
-    // Importing a dependency registers its descriptor, without which this one is refused.
+    // Importing a dependency registers its descriptor, which must happen before this one is added.
     let mut dependencies = file.descriptor_dependencies.clone();
     dependencies.sort();
     for dependency in &dependencies {
@@ -122,16 +122,16 @@ fn imports(p: &mut Printer, file: &File, model: &Model) {
     p.lines(modules::reexports(file, model));
 }
 
-/// Adds the descriptor to the pool that all modules share.
+/// Prints the code that adds the descriptor to the default pool.
 fn register(p: &mut Printer, file: &File) {
     let name = literal(&file.path);
     p.blank().line("_pool = _descriptor_pool.Default()");
     if let Some(official) = modules::official(file) {
         p.line("try:").indent(|p| {
-            p.line("# The official module of this file, if there is one, does not load behind another.");
+            p.line("# Import the official module first, if any: it fails to load after another copy.");
             p.line(format!("_importlib.import_module({})", literal(&official)));
         });
-        p.line("except Exception:  # It is not there, or made for another protobuf.").indent(|p| {
+        p.line("except Exception:  # Not installed, or built for another protobuf version.").indent(|p| {
             p.line("pass");
         });
     }
@@ -141,7 +141,7 @@ fn register(p: &mut Printer, file: &File) {
         });
     });
     p.line("except TypeError as _refused:").indent(|p| {
-        p.line("# Another module may have brought another version of this file. It counts, if it has the same types.");
+        p.line("# Another module may have registered a different version of this file. Use it if it has the same types.");
         p.line("try:").indent(|p| {
             p.line(format!("_known = _pool.FindFileByName({name})"));
         });
@@ -165,7 +165,7 @@ fn register(p: &mut Printer, file: &File) {
     p.blank();
 }
 
-/// `HTTP_FIELD_NUMBER` of a field or extension `http`.
+/// Returns the name of a field number constant, such as `HTTP_FIELD_NUMBER` for a field or extension `http`.
 pub(super) fn number_constant(field: &str) -> String {
     format!("{}_FIELD_NUMBER", field.to_uppercase())
 }
@@ -194,8 +194,8 @@ fn enumeration(p: &mut Printer, item: &Enum, target: &str, qualified: &str, owne
     });
 }
 
-/// The name of an enum's value in Python. Members called `mro` and those that begin with underscores mean something to
-/// Python's enums.
+/// Returns the Python name of an enum value. `mro` and names that begin with an underscore are escaped, because
+/// Python's enums reserve them.
 pub(super) fn value_name(name: &str) -> String {
     if name.starts_with('_') {
         format!("V{name}")
@@ -214,7 +214,7 @@ fn class_path_of(message: &Message) -> String {
     class_path(&message.outer, &message.name)
 }
 
-/// The bytes as Python literals of about one line each.
+/// Formats bytes as Python literals of about one line each.
 fn bytes_literals(data: &[u8]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut line = String::new();

@@ -1,4 +1,4 @@
-//! Where generated modules are, and how one imports another.
+//! Computes the paths of generated modules and the imports between them.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +12,16 @@ use crate::{
     printer::Printer,
 };
 
-/// Where the Python SDK keeps the modules of Callboard's own protos, and of the built-in ones of `google.api`.
+/// The Python SDK package that contains the modules for Callboard's protos and the built-in `google.api` protos.
 const SDK_ROOT: &str = "callboard.protocol";
 
-/// The module that comes with googleapis-common-protos or another package of Google's, for files that may have one.
+/// Returns the name of the module that googleapis-common-protos or another Google package may provide for this file.
 pub(super) fn official(file: &File) -> Option<String> {
     let is_official = file.path.starts_with("google/") && !file.is_well_known();
     is_official.then(|| format!("{}_pb2", module_path(file).replace('/', ".")))
 }
 
-/// The import statements that make the names of publicly imported files names of this one too.
+/// Returns the import statements that re-export the names of publicly imported files.
 pub(super) fn reexports(file: &File, model: &Model) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let mut lines = Vec::new();
@@ -40,7 +40,7 @@ pub(super) fn reexports(file: &File, model: &Model) -> Vec<String> {
         }
         for item in &imported.enums {
             add(&module, escaped(&item.name));
-            // Those of protobuf itself are made by protoc, whose stubs do not escape anything.
+            // Skip the values of well-known enums: protoc generates their stubs and does not escape names.
             if !imported.is_well_known() {
                 item.values.iter().for_each(|value| add(&module, value_name(&value.name)));
             }
@@ -54,36 +54,37 @@ pub(super) fn reexports(file: &File, model: &Model) -> Vec<String> {
     lines
 }
 
-/// The path of a file's modules without their endings: `acme/v1/my_counter` for `acme/v1/my-counter.proto`.
+/// Returns the path of a file's modules without a suffix: `acme/v1/my_counter` for `acme/v1/my-counter.proto`.
 pub(super) fn module_path(file: &File) -> String {
     file.stem().replace('-', "_")
 }
 
-/// True if one part of a path can be part of a module's name.
+/// Returns true if a path component is valid in a module name.
 pub(super) fn is_importable(part: &str) -> bool {
     let mut characters = part.chars();
     let starts = characters.next().is_some_and(|first| first == '_' || first.is_alphabetic());
     starts && !is_keyword(part) && characters.all(|c| c == '_' || c.is_alphanumeric())
 }
 
-/// How a file's code is imported: `from {from} import {module} as {alias}`.
+/// The parts of the statement `from {from} import {module} as {alias}`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ModuleImport {
-    /// The package, relative where both files are generated together.
+    /// The package. Relative if both files are generated together.
     pub(super) from: String,
-    /// The module in it.
+    /// The module within the package.
     pub(super) module: String,
-    /// The name in the importing file. Its parts make it unique, the underscore keeps it apart from proto names.
+    /// The name in the importing file. It includes the full path to be unique, and starts with an underscore to avoid
+    /// proto names.
     pub(super) alias: String,
 }
 
 impl ModuleImport {
-    /// The import statement.
+    /// Returns the import statement.
     pub(super) fn statement(&self) -> String {
         format!("from {} import {} as {}", self.from, self.module, self.alias)
     }
 
-    /// The module as `from` of another import: `.counter_pb2` or `..v1.counter_pb2`.
+    /// Returns the qualified module name for use after `from`, such as `.counter_pb2` or `..v1.counter_pb2`.
     pub(super) fn qualified(&self) -> String {
         if self.from.ends_with('.') {
             format!("{}{}", self.from, self.module)
@@ -93,7 +94,7 @@ impl ModuleImport {
     }
 }
 
-/// How `importer` imports the module of `imported` that ends with `_{ending}`.
+/// Returns the import by which `importer` refers to the `_{ending}` module of `imported`.
 pub(super) fn import(importer: &File, imported: &File, ending: &str) -> ModuleImport {
     let path = format!("{}_{ending}", module_path(imported));
     let (folder, module) = path.rsplit_once('/').unwrap_or(("", &path));
@@ -110,7 +111,7 @@ pub(super) fn import(importer: &File, imported: &File, ending: &str) -> ModuleIm
     ModuleImport { from, module: module.to_owned(), alias: format!("_{}", path.replace('/', "_")) }
 }
 
-/// The folder as seen from the folder of `importer`: `.` if it is the same, `..v2`, `...type.v1`.
+/// Returns a directory as a package path relative to `importer`, such as `.`, `..v2` or `...type.v1`.
 fn relative(importer: &File, folder: &str) -> String {
     let path = module_path(importer);
     let here: Vec<&str> = path.split('/').collect();
@@ -121,7 +122,7 @@ fn relative(importer: &File, folder: &str) -> String {
     format!("{dots}{}", there[shared..].join("."))
 }
 
-/// The import statements of a file: absolute ones, then relative ones, with only what `wanted` takes.
+/// Prints the import statements for the symbols that `wanted` selects: absolute imports first, then relative imports.
 pub(super) fn print_imports(
     p: &mut Printer,
     imports: &Imports,

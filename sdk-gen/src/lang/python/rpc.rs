@@ -1,4 +1,4 @@
-//! `_rpc.py`: the methods of gRPC services, with their paths and types.
+//! Generates `_rpc.py`, which lists the methods of gRPC services with their paths and types.
 
 use super::{Language, Python, begin, doc, escaped, literal, modules};
 use crate::{

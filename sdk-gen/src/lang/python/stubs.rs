@@ -1,4 +1,4 @@
-//! `_pb2.pyi`: what type checkers and editors know of the messages.
+//! Generates `_pb2.pyi`, the message stubs for type checkers and editors.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,8 @@ pub(super) fn print(file: &File, model: &Model) -> String {
     p.finish()
 }
 
-/// What `_with_api` adds at run time. Type checkers take it for methods of the enum itself, not of its values.
+/// The API that `_with_api` adds at run time. It is declared as a metaclass, so that type checkers see the methods on
+/// the enum and not on its values.
 const ENUM_API: &str = "\
 class _EnumType(_enum.EnumMeta):
     DESCRIPTOR: _descriptor.EnumDescriptor
@@ -60,9 +61,9 @@ struct Stub<'a> {
     file: &'a File,
     model: &'a Model,
     imports: BTreeSet<modules::ModuleImport>,
-    /// Names that mean something else inside of classes: fields, nested types and whatever else they declare.
+    /// Names that are declared inside classes, such as fields and nested types, and so can shadow top-level names.
     shadowed: BTreeSet<&'a str>,
-    /// Top-level types that are referred to where their name is shadowed.
+    /// Top-level types that need an alias because their name is shadowed.
     aliases: BTreeSet<String>,
 }
 
@@ -175,7 +176,7 @@ impl<'a> Stub<'a> {
     fn field(&mut self, p: &mut Printer, field: &Field) {
         if is_keyword(&field.name) {
             p.line(format!(
-                "# Field {0} is a word of Python: use getattr and setattr with \"{0}\".",
+                "# Field {0} is a Python keyword: use getattr and setattr with \"{0}\".",
                 field.name
             ));
             return;
@@ -225,7 +226,7 @@ impl<'a> Stub<'a> {
             p.line("def __init__(self) -> None: ...");
             return;
         }
-        // A field called self would be the parameter twice.
+        // A field named `self` would collide with the receiver parameter.
         let me = if fields.iter().any(|field| field.name == "self") { "_self" } else { "self" };
         p.line("def __init__(");
         p.indent(|p| {
@@ -275,17 +276,17 @@ impl<'a> Stub<'a> {
         }
     }
 
-    /// The type of a value that is read.
+    /// Returns the type that reading a value produces.
     fn value(&mut self, value: &ValueType) -> String {
         match value {
             ValueType::Scalar(kind) => scalar(*kind).to_owned(),
             ValueType::Message(name) => self.type_of(name),
-            // Reading answers plain numbers; numbers that the enum does not know are kept.
+            // Enum fields are read as plain integers, and unknown numbers are preserved.
             ValueType::Enum(_) => "_builtins.int".to_owned(),
         }
     }
 
-    /// The type of a value that is given to a constructor.
+    /// Returns the type that a constructor accepts for a value.
     fn given(&mut self, value: &ValueType) -> String {
         match value {
             ValueType::Enum(name) => format!("{} | _builtins.int", self.type_of(name)),
@@ -332,7 +333,7 @@ fn scalar(kind: Scalar) -> &'static str {
     }
 }
 
-/// `_INCREMENTOR_ADD` for the action Add of the service Incrementor.
+/// Returns the name of an action's constant, such as `_INCREMENTOR_ADD` for action Add of service Incrementor.
 pub(super) fn constant(service: &str, method: &str) -> String {
     format!("_{}_{}", names::screaming(service), names::screaming(method))
 }

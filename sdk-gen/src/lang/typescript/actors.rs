@@ -1,4 +1,4 @@
-//! The layer of actors: one `_actor.ts` for each proto file with actor services.
+//! Generates the actor layer: one `_actor.ts` for each proto file with actor services.
 
 use super::{
     Modules, PROTOBUF, SDK, SEPARATOR, assemble,
@@ -21,7 +21,7 @@ pub(super) fn print(model: &Model, modules: &Modules, file: &File) -> OutputFile
             imports.reserve(format!("{}{suffix}", service.name));
         }
     }
-    // Names that the printed code declares or uses as they are.
+    // Names that the generated code declares or uses without importing them.
     for name in ["State", "Promise", "AsyncIterable", "AsyncGenerator"] {
         imports.reserve(name);
     }
@@ -86,7 +86,7 @@ impl Writer<'_> {
         }
     }
 
-    /// The type of what may be given for a message: the message, or an object with some of its fields.
+    /// Returns the type accepted in place of a message: the message itself, or an object with some of its fields.
     fn init_type(&mut self, full_name: &str) -> String {
         let schema = self.schema(full_name);
         let shape = self.imports.type_only(PROTOBUF, "MessageInitShape", SEPARATOR);
@@ -131,7 +131,7 @@ impl Writer<'_> {
         self.out.blank().comment(
             CommentStyle::JsDoc,
             &[format!(
-                "What the server, hosts and callers know of the actor type {}.",
+                "The definition of actor type {}, shared by the server, hosts and callers.",
                 quoted(&actor.settings.type_name)
             )],
         );
@@ -162,7 +162,7 @@ impl Writer<'_> {
             None => ("<State>".to_owned(), "State".to_owned()),
         };
         for (suffix, symbol, what) in
-            [("Ctx", "Ctx", "that may change state"), ("ReadCtx", "ReadCtx", "that only read")]
+            [("Ctx", "Ctx", "that may change state"), ("ReadCtx", "ReadCtx", "that are read-only")]
         {
             let base = self.sdk_type(symbol);
             self.out
@@ -177,13 +177,13 @@ impl Writer<'_> {
         let name = &service.name;
         let base = self.sdk("Actor");
         let mut body = Printer::new("  ");
-        body.line("/** What this class implements. */")
+        body.line("/** The actor type that this class implements. */")
             .line(format!("static readonly def = {name}Def;"))
             .blank();
         let (head, argument) = match actor.state {
             Some(state) => {
                 let init = self.init_type(state);
-                body.line("/** The state of an actor that has none yet: an empty message, unless overridden. */")
+                body.line("/** Returns the initial state of a new actor. Defaults to an empty message. */")
                     .block(format!("override initial(): {init} {{"), "}", |out| {
                         out.line("return {};");
                     });
@@ -211,7 +211,7 @@ impl Writer<'_> {
         });
     }
 
-    /// What the method that runs an action returns.
+    /// Returns the return type of the method that implements an action.
     fn answer(&mut self, method: &Method, request: &str) -> String {
         let mut reply = self.init_type(&method.output);
         if method.server_streaming {
@@ -221,7 +221,7 @@ impl Writer<'_> {
             reply.push_str(" | void");
         }
         if !method.is_read_only() {
-            // A pipe or a forward that takes what this action gets, and answers what its caller expects.
+            // The action may instead return a pipe or a forward, whose request and reply types must match its own.
             let next = self.sdk_type("Next");
             let answer = self.message_type(&method.output);
             reply.push_str(&format!(" | {next}<{request}, {answer}>"));
@@ -258,7 +258,7 @@ impl Writer<'_> {
                     ));
                 });
         }
-        self.out.blank().line(format!("/** A reference to one {name}. */")).block(
+        self.out.blank().line(format!("/** A reference to one {name} actor. */")).block(
             format!("export class {name}Ref extends {base} {{"),
             "}",
             |out| {
@@ -273,10 +273,10 @@ impl Writer<'_> {
         let type_name = quoted(&actor.settings.type_name);
         let (doc, parameter) = match actor.settings.kind {
             ActorKind::Named => {
-                ("The only actor of the type.", format!("key: string = {type_name}"))
+                ("Returns a reference to the only actor of this type.", format!("key: string = {type_name}"))
             }
-            ActorKind::Unnamed => ("The actor with this key.", "key: string".to_owned()),
-            ActorKind::Pooled => ("Any instance of the pool.", "key: string = \"\"".to_owned()),
+            ActorKind::Unnamed => ("Returns a reference to the actor with this key.", "key: string".to_owned()),
+            ActorKind::Pooled => ("Returns a reference that calls any instance in the pool.", "key: string = \"\"".to_owned()),
         };
         self.out.blank().comment(
             CommentStyle::JsDoc,

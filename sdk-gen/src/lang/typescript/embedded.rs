@@ -1,4 +1,5 @@
-//! What the printed code needs of a file's descriptor: its bytes as text, and which numbers JavaScript gets as strings.
+//! Extracts data from a file's descriptor for the generated code: its base64 encoding, and the numeric fields that are
+//! strings in JavaScript.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use prost_types::{
 
 use crate::model::File;
 
-/// The descriptor as `fileDesc` takes it: base64 without padding. The runtime puts the imports in itself.
+/// Returns the descriptor in the form that `fileDesc` expects: base64 without padding. The runtime adds the imports
+/// itself.
 pub(super) fn embedded(file: &File) -> String {
     base64(&file.descriptor)
 }
@@ -29,7 +31,7 @@ fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// Fields and extensions with `jstype = JS_STRING`, by full name: the runtime gives them as strings.
+/// Returns the full names of fields and extensions with `jstype = JS_STRING`, which the runtime represents as strings.
 pub(super) fn long_strings(file: &File) -> BTreeSet<String> {
     fn add(scope: &str, fields: &[FieldDescriptorProto], found: &mut BTreeSet<String>) {
         for field in fields {
@@ -48,7 +50,7 @@ pub(super) fn long_strings(file: &File) -> BTreeSet<String> {
         }
     }
     let mut found = BTreeSet::new();
-    // The descriptor comes from this process and always decodes; an unreadable one would only lose this refinement.
+    // This process encoded the descriptor, so it always decodes. A failure would only cause `jstype` to be ignored.
     if let Ok(descriptor) = FileDescriptorProto::decode(file.descriptor.as_slice()) {
         add(&file.package, &descriptor.extension, &mut found);
         for message in &descriptor.message_type {

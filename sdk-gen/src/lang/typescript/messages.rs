@@ -1,4 +1,4 @@
-//! The layer of messages: one `_pb.ts` for each proto file, in the form that protobuf-es calls `codegenv2`.
+//! Generates the message layer: one `_pb.ts` for each proto file, in protobuf-es's `codegenv2` format.
 
 use std::collections::BTreeSet;
 
@@ -126,7 +126,7 @@ impl Writer<'_> {
             &call,
             &runtime_index(self.file, &message.outer, &message.name),
             &format!(
-                "Describes the message {}. Use `create({schema})` to make one.",
+                "Describes the message {}. Use `create({schema})` to create one.",
                 message.full_name
             ),
         );
@@ -189,7 +189,7 @@ impl Writer<'_> {
         self.out.line("  | { case: undefined; value?: undefined };");
     }
 
-    /// The type of a field, and whether it is a single message.
+    /// Returns the type of a field, and whether the field is a singular message.
     fn shape(&mut self, message: &Message, field: &Field) -> (String, bool) {
         if let Shape::Singular(ValueType::Message(name)) = &field.shape
             && field.oneof.is_some()
@@ -199,7 +199,7 @@ impl Writer<'_> {
         self.typing(&format!("{}.{}", message.full_name, field.name), &field.shape)
     }
 
-    /// The type of a field or extension outside of a oneof.
+    /// Returns the type of a field or extension that is not in a oneof, and whether it is a singular message.
     fn typing(&mut self, full_name: &str, shape: &Shape) -> (String, bool) {
         match shape {
             Shape::Singular(ValueType::Message(name)) => match wrapped(name) {
@@ -240,7 +240,7 @@ impl Writer<'_> {
         }
     }
 
-    /// The local name of the type with this full name.
+    /// Returns the local name of the type with this full name, importing it if needed.
     fn type_reference(&mut self, full_name: &str) -> String {
         let name = local_type(self.model, full_name);
         match self.model.file_of(full_name) {
@@ -325,7 +325,8 @@ impl Writer<'_> {
             .line(format!("  {call}({}, {index});", self.names.file));
     }
 
-    /// What `getExtension` and `setExtension` take. `path` leads to it in the descriptor.
+    /// Prints an extension descriptor for use with `getExtension` and `setExtension`. `path` is its index path in the
+    /// file descriptor.
     fn extension(&mut self, extension: &Extension, path: &[usize]) {
         let name = self.names.extensions[&extension.full_name].clone();
         let extendee = self.type_reference(&extension.extendee);
@@ -351,7 +352,7 @@ impl Writer<'_> {
     }
 }
 
-/// The type's name in the file that declares it.
+/// Returns the type's name in the file that declares it.
 pub(super) fn local_type(model: &Model, full_name: &str) -> String {
     if let Some(message) = model.message(full_name) {
         return naming::type_name(&message.outer, &message.name);
@@ -362,7 +363,7 @@ pub(super) fn local_type(model: &Model, full_name: &str) -> String {
         .unwrap_or_default()
 }
 
-/// The name of a message's descriptor in the file that declares it.
+/// Returns the name of a message's descriptor in the file that declares it.
 pub(super) fn local_schema(file: &File, full_name: &str) -> String {
     FileNames::of(file).schemas.remove(full_name).unwrap_or_default()
 }
@@ -385,7 +386,7 @@ fn scalar_type(scalar: Scalar) -> &'static str {
     }
 }
 
-/// Where the runtime finds a message or enum: like its place in the descriptor, but map entries do not count.
+/// Returns the index path by which the runtime finds a message or enum. Unlike a descriptor path, it skips map entries.
 fn runtime_index(file: &File, outer: &[String], name: &str) -> Vec<usize> {
     let (mut messages, mut enums) = (&file.messages, &file.enums);
     let mut index = Vec::new();
@@ -400,7 +401,7 @@ fn runtime_index(file: &File, outer: &[String], name: &str) -> Vec<usize> {
     index
 }
 
-/// protobuf-es shows single wrapper messages as the value that they wrap.
+/// Returns the scalar type of a wrapper message. protobuf-es represents a singular wrapper field as the wrapped value.
 fn wrapped(full_name: &str) -> Option<Scalar> {
     Some(match full_name.strip_prefix("google.protobuf.")? {
         "DoubleValue" => Scalar::Double,

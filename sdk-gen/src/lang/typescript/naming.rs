@@ -1,4 +1,5 @@
-//! What things are called in TypeScript: the rules of protobuf-es, so that its output and ours are interchangeable.
+//! Maps proto names to TypeScript names. Follows the rules of protobuf-es, so that the output of both generators is
+//! interchangeable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,22 +69,22 @@ const RESERVED: &[&str] = &[
 /// Properties that every object has.
 const OBJECT_PROPERTIES: [&str; 4] = ["constructor", "toJSON", "toString", "valueOf"];
 
-/// More methods that every object has. protobuf-es takes them as fields; a class that implements an action of that name
-/// would override them.
+/// Other methods that every object has. protobuf-es allows them as field names, but an action with such a name would
+/// override the method.
 const OBJECT_METHODS: [&str; 4] =
     ["hasOwnProperty", "isPrototypeOf", "propertyIsEnumerable", "toLocaleString"];
 
-/// Makes a word an identifier.
+/// Escapes a name for use as an identifier.
 pub(super) fn identifier(name: &str) -> String {
     escaped(name, RESERVED.contains(&name))
 }
 
-/// Makes a word a property or method.
+/// Escapes a name for use as a property or method.
 pub(super) fn property(name: &str) -> String {
     escaped(name, OBJECT_PROPERTIES.contains(&name))
 }
 
-/// The method of an rpc of an actor service.
+/// Returns the method name for an rpc of an actor service.
 pub(super) fn action(rpc: &str) -> String {
     let name = names::camel(rpc);
     let reserved = [OBJECT_PROPERTIES, OBJECT_METHODS].concat().contains(&name.as_str());
@@ -94,7 +95,7 @@ fn escaped(name: &str, reserved: bool) -> String {
     if reserved { format!("{name}$") } else { name.to_owned() }
 }
 
-/// The type of a message or enum.
+/// Returns the type name for a message or enum.
 pub(super) fn type_name(outer: &[String], name: &str) -> String {
     identifier(&joined(outer, name))
 }
@@ -104,7 +105,7 @@ fn joined(outer: &[String], name: &str) -> String {
     parts.join("_")
 }
 
-/// The constants that a `_pb.ts` file exports, by full name of what they describe.
+/// The constants that a `_pb.ts` file exports, keyed by the full name of the proto declaration.
 #[derive(Debug, Default)]
 pub(super) struct FileNames {
     /// The descriptor of the file.
@@ -120,8 +121,8 @@ pub(super) struct FileNames {
 }
 
 impl FileNames {
-    /// Names everything in `file`. A name that is taken gets `$`, `$1` and so on: types first, then the file, then the
-    /// rest in the order of the descriptor.
+    /// Assigns a name to every declaration in `file`. A name that is already taken gets the suffix `$`, `$1` and so on.
+    /// Types are named first, then the file, then the rest in descriptor order.
     pub(super) fn of(file: &File) -> Self {
         let mut names = FileNames::default();
         for message in file.all_messages() {
@@ -182,7 +183,7 @@ fn file_symbol(file: &File) -> String {
     symbol
 }
 
-/// The names of an enum's values, without the prefix that all of them share with the enum.
+/// Returns the names of an enum's values. If all of them start with the enum's name, that prefix is removed.
 pub(super) fn value_names(item: &Enum) -> Vec<String> {
     let mut prefix = String::new();
     for (index, character) in item.name.chars().enumerate() {

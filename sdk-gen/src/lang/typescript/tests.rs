@@ -1,4 +1,5 @@
-//! The committed output is the golden file: what is generated now must be what the compilers and the SDK's own tests saw.
+//! Tests of the TypeScript back end. The committed output serves as golden files, because the TypeScript compiler and
+//! the SDK's tests check it.
 
 use std::{
     fs,
