@@ -440,6 +440,30 @@ impl Schedules {
     /// Fires a schedule now. Repeating a non-empty request id does not fire it again.
     ///
     /// # Errors
+    /// The same as [`pause`](Self::pause), and `QuotaExceeded` if too many triggers are pending.
+    pub async fn trigger(
+        &self,
+        system: &str,
+        name: &str,
+        request_id: &str,
+    ) -> Result<Arc<Schedule>, CallError> {
+        check::name(name)?;
+        let request = match request_id {
+            "" => uuid::Uuid::now_v7().as_u128(),
+            given => {
+                check::request_id(given)?;
+                xxh3_128(given.as_bytes())
+            }
+        };
+        let trigger = Triggered { of: named(system, name), request };
+        let triggered = self.change(Change::Trigger(trigger)).await?;
+        triggered.ok_or_else(|| vanished(name))
+    }
+
+    /// Deletes a schedule. Succeeds if the schedule does not exist. Repeating a request id has no effect, even if a new
+    /// schedule has taken the name. An empty request id is never treated as a repeat.
+    ///
+    /// # Errors
     /// `InvalidArgument` if the name is invalid, or `StoreUnavailable`, which can be retried.
     pub async fn delete(
         &self,
