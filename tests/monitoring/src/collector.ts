@@ -1,4 +1,5 @@
-// Receives OTLP/HTTP and reads it by the official protos. It can also be gone, hang, or refuse.
+// A test collector that receives OTLP/HTTP and decodes it with the official protos. It can also simulate being down,
+// hanging or rejecting requests.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -11,7 +12,7 @@ import { createFileRegistry, fromBinary, toBinary, toJson } from "@bufbuild/prot
 import { protoCamelCase } from "@bufbuild/protobuf/reflect";
 import { type DescriptorProto, FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 
-/** Python's descriptors leave out the names that fields have in JSON. */
+/** Fills in the JSON names of fields, which Python's descriptors omit. */
 function nameFields({ field: fields, nestedType }: DescriptorProto): void {
   fields.forEach((field) => (field.jsonName = protoCamelCase(field.name)));
   nestedType.forEach(nameFields);
@@ -22,7 +23,7 @@ const descriptors = fromBinary(FileDescriptorSetSchema, readFileSync("build/otlp
 descriptors.file.flatMap(({ messageType }) => messageType).forEach(nameFields);
 const protos = createFileRegistry(descriptors);
 
-// The requests as protobuf's JSON has them: ids in base64, numbers of 64 bits as text, defaults left out.
+// The requests in protobuf's JSON mapping: ids are base64, 64-bit numbers are strings, and defaults are omitted.
 type Attributes = { key: string; value: Record<string, string | number | boolean> }[];
 interface Ids {
   traceId: string;
@@ -58,7 +59,7 @@ interface Sent {
   resourceMetrics?: { scopeMetrics: { metrics: SentMetric[] }[] }[];
 }
 
-/** Ids are hexadecimal, as in a traceparent. */
+/** A received span. Its ids are hexadecimal, as in a traceparent header. */
 export interface Span extends Ids {
   readonly service: string | undefined;
   readonly name: string;
@@ -70,7 +71,7 @@ export interface Span extends Ids {
   readonly attributes: Readonly<Record<string, string>>;
   readonly links: readonly Ids[];
   readonly failed: boolean;
-  /** The attributes of its event `exception`. */
+  /** The attributes of the span's `exception` event. */
   readonly exception: Readonly<Record<string, string>>;
 }
 
@@ -85,7 +86,7 @@ const idsOf = ({ traceId, spanId }: Ids): Ids => ({ traceId: hex(traceId), spanI
 const flat = (attributes: Attributes = []): Record<string, string> =>
   Object.fromEntries(attributes.map(({ key, value }) => [key, String(Object.values(value)[0])]));
 
-/** The span of a caller, and the header that names it. */
+/** Generates the ids of a caller's span and the matching traceparent header. */
 export function caller(flags: "00" | "01" = "01"): Ids & { traceparent: string } {
   const [traceId, spanId] = [randomBytes(16).toString("hex"), randomBytes(8).toString("hex")];
   return { traceId, spanId, traceparent: `00-${traceId}-${spanId}-${flags}` };
@@ -102,13 +103,13 @@ function decode({ method, url = "", headers }: IncomingMessage, body: Buffer): S
   assert.equal(headers["content-type"], "application/x-protobuf");
   const message = fromBinary(schema, body);
   const known = toBinary(schema, message, { writeUnknownFields: false });
-  assert.equal(known.length, toBinary(schema, message).length, "every field is one of OTLP");
+  assert.equal(known.length, toBinary(schema, message).length, "the request has no unknown fields");
   return toJson(schema, message) as Sent;
 }
 
 export class Collector {
   readonly spans: Span[] = [];
-  /** The points of the newest export of metrics. */
+  /** The data points of the most recent metrics export. */
   points: Point[] = [];
   /** The exemplars of all exports, each with the name of its metric. */
   readonly exemplars: (Ids & { name: string })[] = [];
@@ -117,7 +118,7 @@ export class Collector {
 
   readonly #unreadable: unknown[] = [];
   readonly #sockets = new Set<Socket>();
-  // Without time limits: whoever gives up on a request that hangs is the node.
+  // The server has no timeouts, so the node must be the side that abandons a hanging request.
   readonly #http = createServer({ keepAliveTimeout: 0, requestTimeout: 0 }, (request, response) => {
     buffer(request).then((body) => this.#answer(request, body, response), () => response.destroy());
   });
@@ -134,7 +135,7 @@ export class Collector {
   async #begin(): Promise<void> {
     await this.comeBack();
     this.#port = (this.#listener.address() as AddressInfo).port;
-    // A connection to itself keeps the port from being given to another program while nobody listens.
+    // An open connection reserves the port, so that no other program can take it while the listener is closed.
     const outgoing = connect(this.#port, "127.0.0.1");
     const [accepted] = (await once(this.#listener, "connection")) as [Socket];
     this.#anchor = [outgoing, accepted].map((socket) => socket.on("error", () => {}));
@@ -152,7 +153,7 @@ export class Collector {
     return this.spans.filter(({ traceId }) => traceId === id);
   }
 
-  /** From here on connections are refused. */
+  /** Stops listening, so that connections are refused until `comeBack` is called. */
   leave(): void {
     this.#listener.close();
     this.#sockets.forEach((socket) => socket.destroy());
@@ -185,7 +186,7 @@ export class Collector {
   #keep({ resourceSpans = [], resourceMetrics }: Sent): void {
     for (const { resource, scopeSpans } of resourceSpans) {
       for (const span of scopeSpans.flatMap(({ spans }) => spans)) {
-        // An exporter may send again what it heard no answer to in time.
+        // Skip duplicates: an exporter may resend spans after a response timeout.
         if (!this.spans.some(({ spanId, name }) => spanId === hex(span.spanId) && name === span.name)) {
           this.spans.push({
             ...idsOf(span),

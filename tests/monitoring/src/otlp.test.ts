@@ -1,4 +1,4 @@
-// What a node sends to an OTLP collector, and what it does when that fails it.
+// Tests the data that a node exports to an OTLP collector, and the node's behaviour when the collector fails.
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 
@@ -18,7 +18,10 @@ const Relay = defineActor({
   },
 });
 
-/** A node with a host that knows nothing of OpenTelemetry, and the collector that the variable `endpoint` names. */
+/**
+ * Starts a collector, a node and a host without OpenTelemetry. The node gets the collector's URL in the environment
+ * variable named by `endpoint`.
+ */
 async function stage(
   t: TestContext,
   settings: Environment,
@@ -70,7 +73,7 @@ test("with otlp.sample=1 a call begins a trace, unless its caller has decided ag
   assert.notEqual(begun[0]?.traceId, begun[1]?.traceId);
 });
 
-test("with otlp.sample=0 only callers begin traces, and a traceparent that is none fails no call", async (t) => {
+test("with otlp.sample=0 only callers begin traces, and an invalid traceparent does not fail the call", async (t) => {
   const { node, collector } = await stage(t, { CALLBOARD__OTLP__SAMPLE: "0", CALLBOARD__OTLP__METRICS_MS: "0" });
   for (let calls = 0; calls < 20; calls++) {
     await node.call("Counter/a/add", 1);
@@ -91,7 +94,7 @@ test("with otlp.sample=0 only callers begin traces, and a traceparent that is no
   assert.deepEqual(new Set(collector.requests.map(({ path }) => path)), new Set(["/v1/traces"]));
 });
 
-test("what a host without OpenTelemetry awaits and tells stays in the trace", async (t) => {
+test("awaited and one-way calls from a host without OpenTelemetry stay in the trace", async (t) => {
   const { node, collector } = await stage(t, { CALLBOARD__OTLP__SAMPLE: "0" });
   const { traceId } = await traced(node, collector, "Relay/a/pass");
   await eventually(() => {
@@ -104,7 +107,7 @@ test("what a host without OpenTelemetry awaits and tells stays in the trace", as
   });
 });
 
-test("a span says whose turn it was and whether it failed, under the name of the service", async (t) => {
+test("a span has the service name, identifies the actor and reports failure", async (t) => {
   const { node, collector } = await stage(t, { CALLBOARD__OTLP__SERVICE_NAME: "actors" });
   const key = '<b>"ä"\u202e';
   const good = await traced(node, collector, `Counter/${encodeURIComponent(key)}/add`);
@@ -156,11 +159,11 @@ test("metrics go to the collector of the standard variables, with its headers an
   );
 });
 
-test("calls go on while the collector is gone, refuses or hangs; drops are counted, and it is used when it is back", async (t) => {
+test("calls succeed while the collector is down, rejects or hangs; drops are counted and exports resume", async (t) => {
   const { node, collector } = await stage(t, { CALLBOARD__OTLP__SAMPLE: "1", CALLBOARD__OTLP__METRICS_MS: "1000" });
   let total = 0;
   const add = async (): Promise<void> => assert.equal(await node.call("Counter/a/add", 1), ++total);
-  /** Makes calls until a signal has lost more. A call that fails ends the test at once. */
+  /** Makes calls until the drop counter of `signal` increases. A failed call fails the test immediately. */
   const untilDropped = async (signal: string): Promise<void> => {
     const before = await dropped(node, signal);
     for (let calls = 0; calls < 20; calls++) {
@@ -169,7 +172,7 @@ test("calls go on while the collector is gone, refuses or hangs; drops are count
     await eventually(async () => assert.ok((await dropped(node, signal)) > before, `${signal} are dropped`));
     await add();
   };
-  // What is sent while the node still gives up on the request before may be lost with it.
+  // Retry, because spans that are exported while the previous request is timing out may be dropped with it.
   const untilUsedAgain = (key: string): Promise<void> =>
     eventually(async () => {
       await node.call(`Counter/${key}/add`, 1);
@@ -190,7 +193,7 @@ test("calls go on while the collector is gone, refuses or hangs; drops are count
     await untilUsedAgain(mood);
   }
 
-  // The node has to end, too, while a request hangs.
+  // The node must also be able to shut down while an export hangs.
   collector.mood = "hangs";
   const before = collector.requests.length;
   await add();

@@ -1,4 +1,4 @@
-// A node under a few calls, scraped by Prometheus: the dashboard shows them, and faults raise alerts.
+// Prometheus scrapes a node under light load. Checks that the dashboard shows the calls and that faults raise alerts.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
@@ -11,7 +11,7 @@ import { startPrometheus } from "./prometheus.js";
 import { commandsOf, dashboard, found, queries, rules, seriesOf } from "./shipped.js";
 import { Counter, type Environment, eventually, host, run, startNode } from "./stage.js";
 
-/** What a healthy node that is alone, without TLS, encryption and a collector, need not have. */
+/** Metrics that may be absent on a healthy standalone node without TLS, encryption or a collector. */
 const ELSEWHERE = new Set([
   "callboard_calls_given_up_total",
   "callboard_commit_failures_total",
@@ -40,17 +40,17 @@ async function someCalls(): Promise<void> {
   assert.equal((await node.send("Counter/a/refuse", null)).status, 400);
 }
 
-/** A query as Grafana sends it for all systems and types. */
+/** Substitutes the dashboard variables in a query, as Grafana does when all systems and types are selected. */
 const filled = (query: string): string =>
   query.replaceAll("$job", "callboard").replaceAll(/\$(system|type)/g, ".*").replaceAll("$__rate_interval", "10m");
 
-/** Alerts that are pending or firing, of a name and with these labels. */
+/** Returns the pending or firing alerts that have the given name and labels. */
 async function raised(alertname: string, labels: Environment): Promise<{ annotations: Environment }[]> {
   const { alerts } = await prometheus.ask<{ alerts: { labels: Environment; annotations: Environment }[] }>("alerts");
   return alerts.filter((alert) => Object.entries({ alertname, ...labels }).every(([name, value]) => alert.labels[name] === value));
 }
 
-/** Waits for an alert, and types the first command that it advises; what that prints. */
+/** Waits for an alert, runs the first command that it recommends, and returns the command's output. */
 function followAdvice(alertname: string, labels: Environment): Promise<string> {
   return eventually(async () => {
     const [alert] = await raised(alertname, labels);
@@ -70,7 +70,7 @@ test("Prometheus loads and evaluates every rule", async () => {
   });
 });
 
-test("every metric that the dashboard or a rule names is scraped, or else is one that the server can make", async () => {
+test("every metric in the dashboard or a rule is scraped, or is defined in the server's source", async () => {
   const named = new Set([...queries, ...rules].flatMap(({ expr }) => seriesOf(expr)));
   await eventually(async () => {
     const scraped = await prometheus.ask<string[]>("label/__name__/values");
@@ -89,7 +89,7 @@ test("promtool finds nothing wrong with the metrics of turns, types, lease and s
     return text;
   });
   const { status, stderr } = spawnSync("promtool", ["check", "metrics"], { input, encoding: "utf8" });
-  // 3 is for remarks on style, 1 for text that cannot be read.
+  // Exit code 3 means lint warnings; 1 means that the input could not be parsed.
   assert.ok(status === 0 || status === 3, stderr);
   assert.deepEqual(stderr.split("\n").filter((line) => ours.test(line)), []);
 });

@@ -1,4 +1,4 @@
-// Prometheus, scraping one node by the rules of monitoring/.
+// Runs Prometheus against one node, with the alert rules from monitoring/.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,7 +16,7 @@ export interface Sample {
 }
 
 export interface Prometheus {
-  /** The data of an answer of its HTTP API. */
+  /** Sends a request to the Prometheus HTTP API and returns the `data` field of the response. */
   ask<T>(path: string, parameters?: Environment): Promise<T>;
   query(query: string): Promise<Sample[]>;
   stop(): Promise<void>;

@@ -1,4 +1,4 @@
-// The alert rules by themselves: what promtool says, and whether their advice can be typed.
+// Tests the alert rules without a node: promtool must accept them, and the commands that they recommend must be valid.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -27,7 +27,7 @@ test("the texts of an alert use only labels that it has", () => {
   }
 });
 
-test("each alert says what it means and what to type, and the command line knows those words", async () => {
+test("each alert has a description and recommends a valid command", async () => {
   const manual = readFileSync("../../docs/monitoring.md", "utf8");
   for (const { alert, labels, annotations } of rules) {
     assert.ok(labels.severity && labels.look_at && annotations.summary && annotations.description, alert);
@@ -35,7 +35,7 @@ test("each alert says what it means and what to type, and the command line knows
     const commands = commandsOf((annotations.action ?? "").replaceAll(/{{.*?}}/g, "name"));
     assert.notDeepEqual(commands, [], alert);
     for (const words of commands) {
-      // A command or a flag that does not exist is refused before --help is reached.
+      // The CLI rejects an unknown command or flag before it handles --help.
       await run("callboard", [...words, "--help"]);
     }
   }

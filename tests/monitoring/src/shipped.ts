@@ -1,4 +1,5 @@
-// What monitoring/ ships, as the tests read it. They run in tests/monitoring.
+// Loads the alert rules and the dashboard from monitoring/. Paths are relative to tests/monitoring, where the tests
+// run.
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 
@@ -23,11 +24,11 @@ export const rules = groups.flatMap((group) => group.rules);
 export const dashboard = JSON.parse(readFileSync("../../monitoring/dashboard.json", "utf8")) as Dashboard;
 export const queries = dashboard.panels.flatMap(({ title, targets = [] }) => targets.map((target) => ({ title, ...target })));
 
-/** The first group of each match. */
+/** Returns the first capture group of each match. */
 export const found = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map((match) => match[1] ?? "");
 
-/** The series of Callboard that a query names. */
+/** Returns the names of the Callboard series in a query. */
 export const seriesOf = (query: string): string[] => found(query, /\b(callboard_\w+)/g);
 
-/** The commands that an alert advises, each as the words after `callboard`. */
+/** Returns the commands that an alert recommends, each as the list of arguments after `callboard`. */
 export const commandsOf = (action: string): string[][] => found(action, /`callboard ([^`]+)`/g).map((line) => line.split(" "));

@@ -1,4 +1,4 @@
-// The first actor of the trace, as a program of its own: a page calls it, and it awaits the stock.
+// The host program of the first actor in the trace. A web page calls Shop, which awaits a call to Stock.
 import { defineActor, jsonAction, serve } from "@callboard/sdk";
 import { trace } from "@opentelemetry/api";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-proto";

@@ -1,4 +1,4 @@
-// A node of its own for a test, programs beside it, and waiting for what they tell by and by.
+// Test helpers that start a node, run other programs, and poll for results.
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -13,18 +13,18 @@ export type Environment = Readonly<Record<string, string>>;
 const PATIENCE_MS = 180_000;
 const POLL_MS = 250;
 
-/** Without what would point a program at the collector or the cluster of whoever runs the tests. */
+/** The environment without variables that would point a program at the developer's own collector or cluster. */
 export const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(OTEL|CALLBOARD)_/.test(name)));
 
-/** Runs a program; what it printed. */
+/** Runs a program and returns its stdout. */
 export async function run(program: string, words: readonly string[], env: Environment = {}): Promise<string> {
   return (await promisify(execFile)(program, words, { env: { ...inherited, ...env } })).stdout;
 }
 
-/** Words for `setpriv`: the program behind them ends with this process, however that ends. */
+/** Arguments that make `setpriv` kill its program when this process exits for any reason. */
 export const TIED = ["--pdeathsig", "KILL"];
 
-/** Asks until `check` throws no more: scrapes and exports come at their own pace and announce nothing. */
+/** Retries `check` until it stops throwing. Scrapes and exports are periodic, so there is no event to wait for. */
 export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
   const end = performance.now() + PATIENCE_MS;
   for (;;) {
@@ -42,11 +42,11 @@ export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
 export interface Node {
   /** The gateway, as host:port. */
   readonly address: string;
-  /** Health and metrics, as host:port. */
+  /** The address of the health and metrics endpoints, as host:port. */
   readonly adminAddress: string;
   /** Calls "Type/key/action" over HTTP. */
   send(path: string, argument: unknown, headers?: Environment): Promise<Response>;
-  /** The same for a call that has to succeed; its reply. */
+  /** Like `send`, but asserts that the call succeeds and returns its reply. */
   call(path: string, argument: unknown, headers?: Environment): Promise<unknown>;
   /** The text of /metrics. */
   metrics(): Promise<string>;
@@ -54,7 +54,7 @@ export interface Node {
 }
 
 export async function startNode(settings: Environment = {}): Promise<Node> {
-  // The node ends with `cat`, and that with this process.
+  // The node exits when `cat` does, and `cat` exits when this process closes its stdin.
   const words = "-q -o jsonl dev --ephemeral --port 0 --admin-port 0 -- cat".split(" ");
   const node = spawn("callboard", words, { env: { ...inherited, ...settings }, stdio: ["pipe", "pipe", "inherit"] });
   const exit = once(node, "exit");
@@ -65,7 +65,7 @@ export async function startNode(settings: Environment = {}): Promise<Node> {
     fetch(`http://${address}/v1/default/${path}`, {
       method: "POST",
       body: JSON.stringify(argument),
-      // No connection is kept: one that the node closes for idleness just then would fail a call.
+      // Disable keep-alive: a call would fail if the node closed an idle connection just as it was reused.
       headers: { "callboard-timeout": "3m", connection: "close", ...headers },
     });
   return {
@@ -81,7 +81,7 @@ export async function startNode(settings: Environment = {}): Promise<Node> {
     metrics: async () => (await fetch(`http://${adminAddress}/metrics`, { headers: { connection: "close" } })).text(),
     async stop() {
       node.stdin.end();
-      assert.deepEqual(await exit, [0, null], "the node has lived to the end");
+      assert.deepEqual(await exit, [0, null], "the node exits cleanly");
     },
   };
 }
@@ -100,7 +100,7 @@ export const Counter = defineActor({
   },
 });
 
-/** A host in this process. */
+/** Starts a host in this process. */
 export function host(node: Node, actors: Parameters<typeof serve>[0]["actors"]): ReturnType<typeof serve> {
   return serve({ server: node.address, handleSignals: false, logger: silentLogger, actors });
 }

@@ -1,4 +1,5 @@
-// One trace from a page in Chromium over three actors in three languages, each host with its own OpenTelemetry SDK.
+// Follows one trace from a page in Chromium through three actors in three languages. Each host has its own
+// OpenTelemetry SDK.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -26,7 +27,7 @@ function startHost(service: string, ...words: string[]): () => Promise<unknown> 
     OTEL_EXPORTER_OTLP_PROTOCOL: "http/protobuf",
     OTEL_TRACES_SAMPLER: "parentbased_always_off",
     OTEL_BSP_SCHEDULE_DELAY: "200",
-    // A span is lost after 10 s otherwise, and the first export of each host still has its code to load.
+    // The default timeout of 10 s can lose spans, because each host's first export must load the exporter's code.
     OTEL_EXPORTER_OTLP_TIMEOUT: "180000",
     OTEL_BSP_EXPORT_TIMEOUT: "180000",
     OTEL_METRICS_EXPORTER: "none",
@@ -58,7 +59,7 @@ after(async () => {
 
 const page = await browser.newPage();
 await page.goto(`http://127.0.0.1:${(site.address() as AddressInfo).port}/`, { timeout: 180_000 });
-// Also lets each host load what a first turn needs, so that the turns of the story are not tried twice on a busy machine.
+// Warm up each host, so that the traced turns do not time out and get retried on a busy machine.
 for (const path of ["Ledger/warm/note", "Stock/warm/take", "Shop/warm/buy"]) {
   await eventually(() => node.call(path, 1));
 }
@@ -71,7 +72,10 @@ function buy(key: string, traceparent: string): Promise<unknown> {
   }, request);
 }
 
-/** The spans below one, a line each, in the order of a turn: clocks of several programs are no order to rely on. */
+/**
+ * Renders the descendants of a span, one per line. Siblings are sorted by turn phase, because timestamps from different
+ * processes are not comparable.
+ */
 function tree(spans: readonly Span[], parent: string, indent = ""): string[] {
   const rank = ({ name }: Span): number => ["wait", "host", "commit"].indexOf(name);
   return spans
@@ -100,7 +104,7 @@ Shop/buy (callboard, SERVER)
           commit (callboard, INTERNAL)
   commit (callboard, INTERNAL)`.trim();
 
-/** Waits until a trace is whole; its spans. */
+/** Waits until a trace is complete and returns its spans. */
 function whole({ traceId, spanId }: ReturnType<typeof caller>): Promise<Span[]> {
   return eventually(() => {
     const spans = collector.trace(traceId);
@@ -113,7 +117,7 @@ test("a page's call is one trace through TypeScript, Python and Java", async () 
   const click = caller();
   assert.equal(await buy("tea", click.traceparent), 2);
   const spans = await whole(click);
-  assert.equal(spans.length, STORY.split("\n").length, "no span hangs loose");
+  assert.equal(spans.length, STORY.split("\n").length, "every span is part of the tree");
 
   const ofNode = spans.filter(({ service }) => service === "callboard");
   const named = (name: string, parent?: Span): Span =>
@@ -133,7 +137,8 @@ test("a call that neither the page nor the node samples leaves no span, at the n
   const [quiet, loud] = [caller("00"), caller()];
   assert.equal(await buy("coffee", quiet.traceparent), 2);
   assert.equal(await node.call("Shop/coffee/buy", 2), 4);
-  // The same actors run this one afterwards: when its spans are there, those of the others would be.
+  // This sampled call runs later on the same actors. Once its spans arrive, any spans of the earlier calls would have
+  // arrived too.
   assert.equal(await buy("coffee", loud.traceparent), 6);
   await whole(loud);
   assert.deepEqual(collector.trace(quiet.traceId), []);

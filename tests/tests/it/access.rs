@@ -1,4 +1,4 @@
-//! A node that asks who its callers are: every method for every role, and what strangers get.
+//! Tests authentication and authorization: every method with every role, and with missing or invalid credentials.
 
 use std::{
     collections::BTreeMap,
@@ -40,7 +40,7 @@ use crate::{
 
 pub(crate) const ADMIN: &str = "the key of this test's operator";
 
-/// A node that asks, and somebody who may do everything.
+/// Starts a node that requires authentication and has `ADMIN` as its admin key.
 pub(crate) async fn asking() -> LocalNode {
     LocalNode::start_with(|config| {
         config.access.required = true;
@@ -58,7 +58,7 @@ pub(crate) fn with_token<T>(message: T, token: Option<&str>) -> Request<T> {
     request
 }
 
-/// Makes a key for somebody who has one role everywhere.
+/// Creates an API key that has `role` on all targets, and returns its secret.
 pub(crate) async fn key_for(node: &LocalNode, role: Role) -> String {
     let everywhere = Rule { role: role.into(), ..Rule::default() };
     let name = role.as_str_name().to_lowercase();
@@ -68,7 +68,7 @@ pub(crate) async fn key_for(node: &LocalNode, role: Role) -> String {
     made.into_inner().secret
 }
 
-/// What a caller hears who makes a request that would go far.
+/// Calls `method` with a plausible request and returns the status of the first response.
 async fn ask(
     channel: Channel,
     method: &MethodDescriptor,
@@ -94,11 +94,12 @@ pub(crate) fn needs(method: &MethodDescriptor) -> Permission {
     Permission::try_from(said).expect("a permission")
 }
 
-/// What the roles are for, written down once more: a mistake in the server's table would hide in a test that used it.
+/// Returns whether `role` grants the permission. This duplicates the server's table on purpose, because a test that
+/// used that table could not detect mistakes in it.
 fn may(role: Role, needed: Permission) -> bool {
     use Permission as P;
     match role {
-        // The tests of end users cover the parts of the role caller.
+        // These roles are subsets of the caller role. The `end_users` tests cover them.
         Role::Unspecified | Role::Publisher | Role::Subscriber | Role::Scheduler => false,
         Role::Caller => matches!(needed, P::Call),
         Role::Host => matches!(needed, P::Host),
@@ -122,7 +123,7 @@ async fn every_method_lets_in_whoever_has_the_role_and_nobody_else() {
         [ErrorKind::Unauthenticated, ErrorKind::PermissionDenied].contains(&kind).then_some(kind)
     };
     let mut tried = 0;
-    // What changes the cluster is asked for last by those who may.
+    // For each method, authorized roles are tried last, because their requests may change the cluster.
     for method in methods() {
         let needed = needs(&method);
         let name = method.full_name();
@@ -145,7 +146,7 @@ async fn every_method_lets_in_whoever_has_the_role_and_nobody_else() {
         }
         tried += 1;
     }
-    assert!(tried > 40, "{tried} methods are not all of the protocol");
+    assert!(tried > 40, "only {tried} methods were tried");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,7 +157,7 @@ async fn thousands_of_wrong_keys_open_nothing_and_keep_nobody_else_out() {
         for number in 0..100 {
             let key = format!("cb_{guess:08}{number:08}");
             let answer = systems.list_systems(with_token(ListSystemsRequest {}, Some(&key))).await;
-            assert_eq!(answer.expect_err("nobody has it").code(), Code::Unauthenticated);
+            assert_eq!(answer.expect_err("the key does not exist").code(), Code::Unauthenticated);
         }
     };
     let mut systems = SystemsServiceClient::new(node.channel().await);
@@ -164,7 +165,7 @@ async fn thousands_of_wrong_keys_open_nothing_and_keep_nobody_else_out() {
     let working = async {
         for _ in 0..300 {
             let request = with_token(ListSystemsRequest {}, Some(ADMIN));
-            systems.list_systems(request).await.expect("whoever has a key is served");
+            systems.list_systems(request).await.expect("a valid key is accepted");
         }
     };
     tokio::join!(guessing, working);
@@ -211,7 +212,7 @@ async fn what_a_turn_calls_is_done_for_its_caller_and_stays_in_the_systems_of_it
     let Some(turn_call_result::Outcome::Error(error)) = result.outcome else {
         panic!("{result:?}")
     };
-    assert_eq!(error.reason, "PERMISSION_DENIED", "nobody lets the host into that system");
+    assert_eq!(error.reason, "PERMISSION_DENIED", "the host has no access to that system");
     session.call(to("", 1)).await;
     let inner = session.turn().await;
     assert_eq!(inner.metadata["callboard-principal"], "key:role_caller");
@@ -268,7 +269,7 @@ async fn a_revoked_key_ends_the_session_of_its_host_at_once() {
     assert_eq!(error.kind, ErrorKind::Unauthenticated);
 }
 
-/// A real OpenID provider, and a token of it for `jwt:shop` in the group `support`.
+/// A real OpenID provider, and a token that it issued for `jwt:shop` in the group `support`.
 struct Issuer {
     program: Child,
     name: String,
@@ -289,7 +290,7 @@ impl Issuer {
             .expect("Node runs");
         let lines = BufReader::new(program.stdout.take().expect("it is piped")).lines();
         let token = lines.map_while(Result::ok).find(|line| line.starts_with("ey"));
-        let token = token.expect("the issuer tells a token once it serves");
+        let token = token.expect("the issuer prints a token when it is ready");
         Self { program, name: format!("http://127.0.0.1:{port}"), token }
     }
 }

@@ -1,4 +1,4 @@
-//! Bad input from callers: a typed error, nothing lost, and the node serves on.
+//! Tests invalid input from callers. The node must return a typed error, lose no data and keep serving.
 
 use std::collections::HashMap;
 

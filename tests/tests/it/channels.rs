@@ -1,4 +1,5 @@
-//! Channels: what is said reaches every actor that listens, as its type asked for, and those who listen from outside.
+//! Tests channels. A published message must reach external subscribers, and every subscribed actor according to its
+//! type's delivery mode.
 
 mod actors;
 mod listeners;
@@ -32,7 +33,7 @@ use callboard_tests::{
 use callboard_transport::status::from_status;
 use callboard_types::{CallError, Tick};
 
-/// A counter that adds what is said on `news`.
+/// Returns the definition of a counter type that adds each number published to `news`.
 pub(super) fn hearer(name: &str, durability: Durability, deliver: Deliver) -> Definition {
     let subscription = ChannelSubscription {
         channel: "news".to_owned(),
@@ -44,7 +45,7 @@ pub(super) fn hearer(name: &str, durability: Durability, deliver: Deliver) -> De
     heard
 }
 
-/// Hosts of a type at every node. Returns how many turns each has answered.
+/// Connects a host of the type to every node. Returns each host's count of completed turns.
 async fn hosts(mesh: &Mesh, nodes: u64, of: &Definition) -> Vec<Arc<AtomicUsize>> {
     let mut answered = Vec::new();
     for node in 1..=nodes {
@@ -64,7 +65,7 @@ pub(super) fn news(text: &str) -> PublishRequest {
     }
 }
 
-/// Says something at a node.
+/// Publishes a message through the given node.
 pub(super) async fn publish(
     mesh: &Mesh,
     node: u64,
@@ -75,7 +76,7 @@ pub(super) async fn publish(
     answer.map(tonic::Response::into_inner).map_err(|status| from_status(&status))
 }
 
-/// Gives actors a first commit that leaves their total at 0.
+/// Creates the actors by committing a total of 0 for each key.
 async fn found(mesh: &Mesh, name: &str, keys: &[String]) {
     let mut stream = mesh.caller(1).await.stream().await;
     for batch in keys.chunks(500) {
@@ -87,21 +88,21 @@ async fn found(mesh: &Mesh, name: &str, keys: &[String]) {
     }
 }
 
-/// The total of a counter; 0 if it has no state.
+/// Returns the total of a counter, or 0 if it has no state.
 async fn state(caller: &Caller, name: &str, key: &str) -> i64 {
     let state = caller.state(actor(name, key)).await.expect("read").state;
     let text = state.map(|state| String::from_utf8_lossy(&state.data).into_owned());
     text.map_or(0, |text| text.parse().expect("a number"))
 }
 
-/// Waits until every actor has this total. One that has more got something twice.
+/// Waits until every actor has the expected total. Panics on a higher total, which means a duplicate delivery.
 async fn totals(mesh: &Mesh, name: &str, keys: &[String], expected: i64) {
     let caller = mesh.caller(1).await;
     let all = async {
         for key in keys {
             loop {
                 let total = state(&caller, name, key).await;
-                assert!(total <= expected, "{key} got something twice: {total}");
+                assert!(total <= expected, "{key} received a duplicate: {total}");
                 if total == expected {
                     break;
                 }
@@ -179,7 +180,8 @@ async fn a_node_that_is_killed_in_the_middle_goes_on_when_it_is_back() {
     }
     let mut client = GatewayServiceClient::new(node.channel().await);
     client.publish(news("1")).await.expect("said");
-    // Some actors have it, some have not, and nobody knows which when the node is back.
+    // Kill the node when only some actors have processed the message. After the restart, it has no record of its
+    // progress.
     for _ in 0..10 {
         let turn = host.turn().await;
         host.reply(&turn, "1", Some("1")).await;
@@ -312,17 +314,18 @@ async fn a_node_gets_one_copy_for_all_its_shards() {
     hosts(&mesh, 2, &hearer("Counter", Durability::Durable, Deliver::Every)).await;
     let key = mesh.key_on("Counter", 2, 0);
     found(&mesh, "Counter", std::slice::from_ref(&key)).await;
-    // Connected, and every shard is claimed: an attempt that is given up on a busy machine would be a second copy.
+    // Open the connection and claim every shard first. Otherwise an attempt could time out on a busy machine, and its
+    // retry would send a second copy.
     publish(&mesh, 1, news("0")).await.expect("said");
     let (before, begun) = (mesh.bytes_to(2), Tick::now());
     let padded = format!("1{}", " ".repeat(200_000));
     publish(&mesh, 1, news(&padded)).await.expect("said");
     let sent = mesh.bytes_to(2) - before;
-    // An attempt that a busy machine has not answered after two seconds is made again.
+    // On a busy machine, an attempt that gets no response within two seconds is retried.
     let attempts = 1 + Tick::now().micros_since(begun) / 2_000_000;
     let most = 100_000 + attempts * 200_000;
     assert!((200_000..most).contains(&sent), "one copy for 32 shards: {sent} bytes");
-    // The padding is no number to the counter, so it adds nothing.
+    // The counter cannot parse the padded message as a number, so that message adds nothing.
     publish(&mesh, 2, news("10")).await.expect("said");
     totals(&mesh, "Counter", &[key], 10).await;
 }

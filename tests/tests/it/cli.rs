@@ -1,4 +1,4 @@
-//! The client commands against a real node: what people see, what scripts read, and the exit codes.
+//! Tests the client commands against a real node: human-readable output, JSON output and exit codes.
 
 mod advice;
 mod schedules;
@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use crate::{host::CounterHost, node::Node};
 
-/// A node with one host of `Counter`, and the command line pointed at it.
+/// A node with one `Counter` host, and helpers that run the CLI against it.
 struct Stage {
-    // Dropped first, so that the host does not see the node go.
+    // Declared first so that the host stops before the node does.
     _host: CounterHost,
     node: Node,
 }
@@ -37,7 +37,7 @@ impl Stage {
         serde_json::from_slice(&output.stdout).expect("stdout is one JSON document")
     }
 
-    /// Runs a command that must fail; its exit code and its error document.
+    /// Runs a command that must fail. Returns its exit code and its JSON error.
     #[track_caller]
     fn failure(&self, arguments: &[&str]) -> (Option<i32>, Value) {
         let output = self.run(&[&["-o", "json"], arguments].concat());
@@ -70,7 +70,7 @@ fn a_call_with_the_same_key_is_applied_once() {
     let second = stage.json(&add);
     assert_eq!(first["reply"], json!({"total": 2}));
     assert_eq!(first["requestId"], "order-17");
-    assert_eq!(second, first, "the stored outcome answers");
+    assert_eq!(second, first, "the retry returns the stored outcome");
     let other = ["invoke", "Counter/u1", "add", "-d", r#"{"amount": 3}"#, "--key", "order-17"];
     let (exit, error) = stage.failure(&other);
     assert_eq!((exit, &error["reason"]), (Some(6), &json!("REQUEST_ID_REUSED")));
@@ -81,7 +81,7 @@ fn an_accepted_call_runs_although_nobody_waits() {
     let stage = Stage::new();
     let accepted = stage.json(&["invoke", "Counter/u1", "add", "-d", "{}", "--async"]);
     assert_eq!((&accepted["accepted"], &accepted["durable"]), (&json!(true), &json!(true)));
-    // Calls of one caller to one actor run in order, so this reply counts the accepted call.
+    // Calls from one caller to one actor run in order, so this total includes the accepted call.
     let reply = stage.json(&["invoke", "Counter/u1", "add", "-d", r#"{"amount": 1}"#]);
     assert_eq!(reply["reply"]["total"], 2);
 }

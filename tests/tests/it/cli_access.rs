@@ -1,4 +1,4 @@
-//! `callboard keys …` and `callboard access …`, on a node that is a process of its own.
+//! Tests `callboard keys` and `callboard access` against a node in a separate process.
 
 use std::{process::Command, sync::Arc};
 
@@ -48,7 +48,7 @@ fn a_key_is_shown_once_and_holds_over_restarts_until_it_is_revoked() {
     assert_eq!(shell.fails(&["keys", "revoke", "web"]), (Some(3), "UNKNOWN_ACCESS".into()));
 }
 
-/// Types a command of `callboard` into a shell.
+/// Runs a `callboard` command line through `sh`.
 #[track_caller]
 fn typed(node: &Node, command: &str) {
     let line = format!("{} {command}", node::callboard().display());
@@ -86,7 +86,7 @@ fn what_a_refusal_advises_helps_and_what_the_list_shows_takes_it_back() {
     }
 }
 
-/// Checks that a rule, as the command line shows it, gives the permission.
+/// Asserts that a rule, given as the CLI's JSON output, grants the permission.
 #[track_caller]
 fn assert_allows(rule: &Value, caller: &Caller, permission: Permission, target: &Target<'_>) {
     use callboard_types::access::{Effect, Role, Rule};

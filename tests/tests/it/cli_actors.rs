@@ -1,4 +1,4 @@
-//! `callboard actors …` from a shell: what operators do with single actors, on a node that is a process of its own.
+//! Tests the `callboard actors` commands for single actors, against a node in a separate process.
 
 use callboard_proto::types::v1::Durability;
 use callboard_tests::local::{
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::shell::Shell;
 
-/// Counters with a history, and such that are saved now and then.
+/// Registers two counter types: `Counter` keeps a history, and `Draft` uses snapshot durability.
 async fn counters(shell: &Shell) {
     let kept = Definition {
         history_revisions: 3,
@@ -56,7 +56,7 @@ async fn the_past_of_an_actor_is_listed_printed_and_restored() {
     assert!(exit == Some(2) && usage.contains("--revision"), "{usage}");
 
     let restored = shell.says(&["actors", "restore", "Counter/u1", "--revision", "3"]);
-    assert!(restored.contains("revision 3 again, at revision 6"), "{restored}");
+    assert!(restored.contains("to the state of revision 3; its new revision is 6"), "{restored}");
     assert_eq!(shell.json(&["state", "get", "Counter/u1"])["state"], 3);
     let forgotten = shell.fails(&["actors", "restore", "Counter/u1", "--revision", "1"]);
     assert_eq!(forgotten, (Some(3), "UNKNOWN_REVISION".to_owned()));
@@ -70,7 +70,7 @@ async fn actors_are_saved_sent_out_of_memory_and_deleted() {
 
     shell.json(&["invoke", "Draft/d1", "add", "-d", "5"]);
     let saved = shell.says(&["actors", "checkpoint", "Draft/d1"]);
-    assert!(saved.contains("Draft/d1 is saved at revision 1"), "{saved}");
+    assert!(saved.contains("saved Draft/d1 at revision 1"), "{saved}");
     assert_eq!(active("Draft/d1"), true);
     shell.json(&["invoke", "Draft/d1", "add", "-d", "1"]);
     for _ in 0..2 {
@@ -81,7 +81,7 @@ async fn actors_are_saved_sent_out_of_memory_and_deleted() {
 
     shell.json(&["invoke", "Counter/u1", "add", "-d", "7"]);
     let deleted = shell.says(&["actors", "delete", "Counter/u1"]);
-    assert!(deleted.contains("deleted, at revision 2"), "{deleted}");
+    assert!(deleted.contains("deleted Counter/u1 at revision 2"), "{deleted}");
     assert_eq!(shell.fails(&["state", "get", "Counter/u1"]).1, "NO_STATE");
     assert_eq!(shell.json(&["actors", "history", "Counter/u1"])["items"], json!([]));
     let (_, names, _) = shell.run(&["actors", "list", "Counter", "-o", "name"]);

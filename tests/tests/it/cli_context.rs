@@ -1,4 +1,4 @@
-//! `callboard context …`: names for ways to nodes, in a home of its own.
+//! Tests `callboard context` (connection profiles) with a temporary configuration directory.
 
 use std::{
     os::unix::fs::PermissionsExt as _,
@@ -48,19 +48,19 @@ fn a_context_stands_for_address_and_key_until_a_node_is_named() {
     let mode = std::fs::metadata(&file).expect("it is there").permissions().mode();
     assert_eq!(mode & 0o077, 0, "only its owner may read it");
 
-    // Which of the two nodes a command reaches.
+    // Runs a command and returns which of the two nodes it connected to.
     let reached = |arguments: &[&str], environment: &[(&str, &str)]| {
         let output = home.run(&[&["-v", "health"], arguments].concat(), environment);
         assert!(output.status.success(), "{output:?}");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         [&first, &second].map(|node| said.contains(node.address()))
     };
-    assert_eq!(reached(&[], &[]), [true, false], "the first one is in use at once");
+    assert_eq!(reached(&[], &[]), [true, false], "the first context becomes current");
     assert_eq!(reached(&["--context", "second"], &[]), [false, true]);
     assert_eq!(reached(&[], &[("CALLBOARD_CONTEXT", "second")]), [false, true]);
     assert_eq!(reached(&["--server", second.address()], &[]), [false, true]);
     let exported = [("CALLBOARD_SERVER", first.address())];
-    assert_eq!(reached(&["--context", "second"], &exported), [false, true], "what is typed counts");
+    assert_eq!(reached(&["--context", "second"], &exported), [false, true], "the flag takes precedence");
     assert!(home.run(&["context", "use", "second"], &[]).status.success());
     assert_eq!(reached(&[], &[]), [false, true]);
 
@@ -73,7 +73,7 @@ fn a_context_stands_for_address_and_key_until_a_node_is_named() {
     let unknown = home.run(&["health", "--context", "third"], &[]);
     assert_eq!(unknown.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&unknown.stderr).contains("context list"));
-    // A file that somebody broke never shows its tokens.
+    // The error for a malformed file must not contain its tokens.
     std::fs::write(&file, format!("current = \"first\"\ntoken = {TOKEN}\n")).expect("written");
     let broken = home.run(&["health"], &[]);
     let said = String::from_utf8_lossy(&broken.stderr);
@@ -104,5 +104,5 @@ async fn a_context_without_a_key_gets_no_token_that_is_exported_for_another_node
     assert_eq!(sent_and_warned(other.address(), &[]), (false, true));
     assert_eq!(sent_and_warned(other.address(), &["--token", TOKEN]), (true, false));
     assert_eq!(sent_and_warned(&format!("http://{address}/"), &[]), (true, false));
-    assert_eq!(sent_and_warned("", &[]), (true, true), "nothing says whose it is");
+    assert_eq!(sent_and_warned("", &[]), (true, true), "the token is not tied to a server");
 }

@@ -1,4 +1,4 @@
-//! `callboard dev` and `callboard serve` as a shell sees them: what starts, what is refused, what ends them.
+//! Tests `callboard dev` and `callboard serve` as processes: startup, rejected settings and shutdown.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -20,13 +20,13 @@ fn folder() -> TempDir {
     tempfile::tempdir().expect("a temporary folder can be made")
 }
 
-/// Arguments of a node with free ports and its data in a folder; it says on stdout where it listens.
+/// Returns the arguments for a node that uses free ports, stores its data in `folder` and prints its address on stdout.
 fn dev(folder: &TempDir) -> Vec<&str> {
     let data = folder.path().to_str().expect("the path is text");
     vec!["-o", "jsonl", "dev", "--port", "0", "--admin-port", "0", "--data", data]
 }
 
-/// Starts a node and waits until it serves. Its address, too.
+/// Starts a node and waits until it is ready. Returns the process and its address.
 fn start(folder: &TempDir) -> (Child, String) {
     until_ready(&mut callboard(&dev(folder)))
 }
@@ -35,7 +35,7 @@ fn until_ready(command: &mut Command) -> (Child, String) {
     let mut node = command.spawn().expect("the binary runs");
     let mut line = String::new();
     let stdout = node.stdout.take().expect("stdout is a pipe");
-    BufReader::new(stdout).read_line(&mut line).expect("the node says that it is ready");
+    BufReader::new(stdout).read_line(&mut line).expect("the node reports that it is ready");
     let ready: Value = serde_json::from_str(&line).expect("one JSON line");
     assert_eq!(ready["kind"], "Node");
     (node, ready["address"].as_str().expect("an address").to_owned())
@@ -60,17 +60,17 @@ fn a_running_node_logs_more_for_a_while_and_then_as_its_settings_say() {
     };
     let settings = log(&[]).0;
     assert!(settings.starts_with("warn"), "{settings}");
-    // Nobody reads the pipe of its log meanwhile: little may be written.
+    // The log pipe is not read until the node exits, so the filter must not produce enough output to fill it.
     let more = "warn,callboard_server=debug";
     assert_eq!(log(&[more]).0, more);
     assert_eq!(log(&[]).0, more);
-    assert!(log(&["callboard=loud"]).1.contains("callboard=loud"), "what cannot be read is named");
+    assert!(log(&["callboard=loud"]).1.contains("callboard=loud"), "the error names the invalid filter");
     assert_eq!(log(&["--reset"]).0, settings);
     assert_eq!(log(&[more, "--for", "100ms"]).0, more);
     while log(&[]).0 != settings {}
     terminate(&process);
     let written = stderr(&process.wait_with_output().expect("the node ends"));
-    assert_eq!(written.matches("the log has another filter").count(), 2, "{written}");
+    assert_eq!(written.matches("log filter changed").count(), 2, "{written}");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_command_beside_the_node_finds_it_and_its_exit_code_is_the_answer() {
 #[test]
 fn a_command_beside_the_node_is_asked_to_end_before_the_node_does() {
     let folder = folder();
-    // The command has time to use the node after it was asked to end.
+    // The script checks that the node still serves after the script receives SIGTERM.
     let script = format!(
         "trap '{} health -o name >&2; exit 0' TERM; echo up; while :; do sleep 0.05; done",
         node::callboard().display()
@@ -189,5 +189,5 @@ fn a_service_outlives_sighup_and_says_why_it_sends_no_telemetry() {
     terminate(&process);
     let output = process.wait_with_output().expect("the node ends");
     assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
-    assert!(stderr(&output).contains("it must look like http://"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("must be a URL such as http://"), "{}", stderr(&output));
 }

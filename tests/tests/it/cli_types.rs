@@ -1,4 +1,4 @@
-//! `callboard types …` from a shell: what a next version of a host can read, and types that are not needed any more.
+//! Tests `callboard types check`, which finds states that a new host version cannot read, and `callboard types remove`.
 
 use std::{path::Path, process::Command, sync::Arc};
 
@@ -14,7 +14,8 @@ fn counters() -> Definition {
     definition("Counter", Durability::Durable, &["add", "total?"])
 }
 
-/// A command that says where its node is and then does nothing: the test plays the program.
+/// Returns a shell script that writes its node's address to a FIFO and then sleeps. The test connects to that address
+/// as the host.
 fn program(folder: &Path) -> String {
     let pipe = folder.join("address");
     let made = Command::new("mkfifo").arg(&pipe).status().expect("mkfifo runs");
@@ -39,7 +40,7 @@ async fn states_that_a_next_version_cannot_read_are_listed_before_it_is_deployed
                 shell.run(&[&check[..], &["sh", "-c", &script]].concat())
             })
         };
-        // The program stays until it is asked to end.
+        // Keep the host connected until the check has finished.
         let mut next = None;
         if !expected.is_empty() {
             let address = tokio::fs::read_to_string(folder.path().join("address")).await;
@@ -78,13 +79,13 @@ async fn a_type_that_nobody_uses_is_removed_and_its_name_is_free() {
     assert_eq!(adding.await.expect("it ends").0, Some(0));
     host.session.finish();
     while host.next().await.is_some() {}
-    assert_eq!(shell.fails(&remove), refused, "an actor of it is stored");
+    assert_eq!(shell.fails(&remove), refused, "the type has a stored actor");
     shell.says(&["actors", "delete", "Counter/a"]);
     let named = Definition { kind: Kind::Named.into(), ..counters() };
     let mut other = ScriptedHost::connect(shell.channel().await, 10).await;
     other.register("default", vec![named.clone()]).await.expect_err("the kind is fixed");
     let said = shell.says(&remove);
-    assert!(said.contains("its name is free"), "{said}");
+    assert!(said.contains("its name can be reused"), "{said}");
     assert_eq!(shell.fails(&["types", "describe", "Counter"]).1, "UNKNOWN_TYPE");
     other.register("default", vec![named]).await.expect("the name is free");
     other.answer_all(counter);

@@ -1,4 +1,4 @@
-//! What people type and have in files, on its way from a shell to an actor and back.
+//! Tests that values pass unchanged from the command line to an actor and back.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::shell::Shell;
 
-/// Keeps its argument, and answers with it.
+/// The action `keep` stores its argument and returns it. Any other action returns the state.
 fn keep(turn: &Turn, state: Option<String>) -> (String, Option<String>) {
     let argument = turn.payload.as_ref().map(|payload| payload.data.to_vec());
     let argument = argument.map(|data| String::from_utf8_lossy(&data).into_owned());
@@ -22,7 +22,7 @@ async fn boxes(shell: &Shell) {
     shell.host(definition("Box", Durability::Durable, &["keep", "read?"])).await.answer_all(keep);
 }
 
-/// Everything that a command prints, without white space.
+/// Runs a command that must succeed, and returns its stdout with all white space removed.
 #[track_caller]
 fn printed(shell: &Shell, arguments: &[&str]) -> String {
     let (exit, stdout, stderr) = shell.run(arguments);
@@ -75,7 +75,7 @@ async fn a_call_to_be_made_later_that_nobody_can_take_is_a_dead_letter() {
     assert_eq!((&letter["target"], &letter["action"]), (&"Box/b".into(), &"remind".into()));
     assert_eq!((&letter["reason"], &letter["argument"]), (&"UNKNOWN_ACTION".into(), &7.5.into()));
     let id = letter["id"].as_str().expect("a name");
-    // A host that knows the action: the call is made again.
+    // Connect a host that has the action, then retry the dead letter.
     let able = definition("Box", Durability::Durable, &["keep", "read?", "remind"]);
     let mut able = shell.host(able).await;
     let retrying = {

@@ -1,6 +1,6 @@
-//! A cluster of real processes on one PostgreSQL: what callers see when nodes come, go, die and return.
+//! Tests clusters of real processes that share a PostgreSQL database, while nodes join, drain, crash and restart.
 
-#![expect(clippy::print_stderr, reason = "what a test measured, and the logs of one that fails")]
+#![expect(clippy::print_stderr, reason = "tests print measurements, and node logs on failure")]
 
 mod clocks;
 mod credentials;
@@ -21,8 +21,8 @@ use fleet::{Fleet, callboard};
 use serde_json::Value;
 use traffic::{Client, Hosts, Traffic};
 
-/// How long a cluster may take to be whole again in a debug build on a busy machine; what it takes on an idle one is
-/// measured by `make bench`.
+/// The time limit for a cluster to recover, sized for a debug build on a busy machine. `make bench` measures the real
+/// recovery time.
 const WHOLE_AGAIN: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -58,7 +58,7 @@ async fn a_node_that_is_killed_under_load_costs_no_acknowledged_add_and_no_call(
     let _hosts = Hosts::start(&fleet.gateways()).await;
     let traffic = Traffic::start(&fleet.gateways(), 24, 6).await;
     traffic.until_served(200).await;
-    // A follower, and then whoever leads.
+    // Kill a follower first, then the leader.
     let leader = fleet.leader().await;
     for victim in [(leader + 1) % 3, leader] {
         fleet.kill(victim);
@@ -111,7 +111,7 @@ async fn a_drained_node_owns_nothing_and_fails_no_call_and_takes_its_share_again
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_of_all_nodes_with_a_new_secret_fails_no_call() {
     let mut fleet = Fleet::start(3).await;
-    // So many calls, and so long, that no node's gateway is ever without one.
+    // Use many callers and slow turns, so that every gateway always has a call in flight.
     let _hosts = Hosts::start_working(&fleet.gateways(), Duration::from_millis(10)).await;
     let traffic = Traffic::start(&fleet.gateways(), 24, 60).await;
     traffic.until_served(100).await;
@@ -158,7 +158,7 @@ async fn a_watch_tells_of_nodes_that_go_and_come_back() {
     watch.until("node-up", number);
 }
 
-/// The command line against a node that is no cluster: every verb says what is wrong or does what it can.
+/// Cluster commands on a standalone node must either work or report a clear error.
 #[test]
 fn a_node_that_is_alone_shows_itself_as_a_cluster_of_one() {
     let node = crate::node::Node::start();

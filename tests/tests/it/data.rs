@@ -1,4 +1,4 @@
-//! Data that is moved, deleted, backed up and restored, through the command line.
+//! Tests the CLI commands that export, import, purge, back up and restore data.
 
 mod backup;
 pub(crate) mod bank;
@@ -28,7 +28,7 @@ use tokio::process::Command;
 
 const KEY: &str = "first:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
-/// Somebody with the command line, a node's address, and a folder to work in.
+/// Runs CLI commands against one node, in a temporary working directory.
 pub(crate) struct Operator {
     pub(crate) server: String,
     token: String,
@@ -56,7 +56,7 @@ impl Operator {
         fs::read(self.path(name)).expect("it was written")
     }
 
-    /// Runs a command whose words have no blanks. It may end with `< FILE`.
+    /// Runs a command line, which is split at spaces. A trailing `< FILE` redirects stdin.
     async fn run(&self, line: &str) -> Output {
         let (line, input) = match line.split_once(" < ") {
             Some((line, name)) => (line, fs::File::open(self.path(name)).expect("a file").into()),
@@ -93,22 +93,22 @@ impl Operator {
     }
 }
 
-/// An actor's line as an export has it.
+/// Returns one actor's line in the export format.
 pub(crate) fn line(actor_type: &str, key: &str, rest: &str) -> String {
     format!(r#"{{"system":"default","type":"{actor_type}","key":"{key}",{rest}}}"#) + "\n"
 }
 
-/// The field of a state that is a text of so many bytes.
+/// Returns a `state` field whose value is a JSON string of `bytes` bytes.
 pub(crate) fn state_of(bytes: usize) -> String {
     format!(r#""state":"{}""#, "x".repeat(bytes - 2))
 }
 
-/// A node that knows the types `Cart`, `Draft` and `Mood`, and has no host.
+/// Starts a node that has the types `Cart`, `Draft` and `Mood` registered, but no connected host.
 async fn shop(store: &str, keys: &str) -> (LocalNode, Operator) {
     let node = LocalNode::start_with(|config| {
         store.clone_into(&mut config.store.url);
         config.store.encryption_keys = Secret(keys.to_owned());
-        // Statements of a shared store may take two fifths of the lease.
+        // Use a long lease, because statements on a shared store time out after two fifths of it.
         (config.cluster.lease_ms, config.cluster.lease_margin_ms) = (20_000, 1_000);
     })
     .await;
@@ -124,7 +124,7 @@ async fn shop(store: &str, keys: &str) -> (LocalNode, Operator) {
     (node, operator)
 }
 
-/// An empty store of each kind, SQLite last.
+/// Returns the URL of an empty store of each kind, with SQLite last.
 async fn stores() -> Vec<String> {
     let made = tokio::task::spawn_blocking(|| {
         vec![Postgres::shared().database(), Mysql::mariadb().database(), String::new()]
@@ -138,5 +138,5 @@ async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, looking).await.unwrap_or_else(|_| panic!("never so: {what}"));
+    tokio::time::timeout(PATIENCE, looking).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }

@@ -1,4 +1,5 @@
-//! Dead letters on a real node, from the turn that set them going to their end: through the service, and from a shell.
+//! Tests how dead letters are created, listed, retried and dropped on a real node, through the gRPC service and the
+//! CLI.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use tonic::transport::Channel;
 
 use crate::shell::Shell;
 
-/// Dead letters as operators see them.
+/// A test client for the dead letter service.
 #[derive(Clone)]
 pub(crate) struct Letters(DeadLettersServiceClient<Channel>);
 
@@ -47,7 +48,7 @@ impl Letters {
         page.expect("listed").into_inner().letters
     }
 
-    /// Waits until there are so many, and sorts them by what they call.
+    /// Waits until there are exactly `count` dead letters, and returns them sorted by action.
     pub(crate) async fn until(&self, count: usize) -> Vec<DeadLetter> {
         let waited = tokio::time::timeout(PATIENCE, async {
             loop {
@@ -59,7 +60,7 @@ impl Letters {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        waited.await.expect("what cannot be delivered becomes a letter")
+        waited.await.expect("undeliverable calls become dead letters")
     }
 
     async fn retry(&self, id: &str) -> Result<(), CallError> {
@@ -75,12 +76,12 @@ impl Letters {
     }
 }
 
-/// Has an actor tell another one something.
+/// Makes the actor `Log/source` send the one-way calls that `what` describes.
 async fn tell(caller: &Caller, what: &str) {
     caller.invoke(call("Log", "source", "tell", what)).await.expect("told");
 }
 
-/// A type of actors that talk, with one more action.
+/// Returns the definition of `Log` with one additional action.
 fn with_action(name: &str) -> Definition {
     definition("Log", Durability::Durable, &["note", "tell", "pipe", "forward", "read?", name])
 }
@@ -116,7 +117,7 @@ async fn a_letter_whose_action_came_later_runs_once_however_often_it_is_retried(
     let (letters_now, caller) = (Letters::at(node.channel().await), node.caller().await);
     talk(node.host(talker("Log", Durability::Durable)).await);
     assert_eq!(kind(letters_now.retry(retried).await), ErrorKind::UnknownAction);
-    assert_eq!(letters_now.until(2).await, letters, "what cannot be delivered yet is kept");
+    assert_eq!(letters_now.until(2).await, letters, "an undeliverable dead letter is kept");
 
     talk(node.host(with_action("deaf")).await);
     let both = tokio::join!(letters_now.retry(retried), letters_now.retry(retried));
@@ -126,7 +127,7 @@ async fn a_letter_whose_action_came_later_runs_once_however_often_it_is_retried(
     assert_eq!(letters_now.list().await.len(), 1, "it has left the list");
     assert_eq!(kind(letters_now.retry(retried).await), ErrorKind::UnknownDeadLetter);
     assert_eq!(kind(letters_now.forget(retried).await), ErrorKind::UnknownDeadLetter);
-    // Accepted calls run in order, so this one finds whatever the letter did.
+    // Accepted calls run in order, so this reply includes the effect of the retried dead letter.
     let noted = caller.invoke(call("Log", "target", "note", "then")).await.expect("noted");
     assert_eq!(text(&noted), "told,then,");
 
@@ -158,7 +159,7 @@ async fn poison_that_kills_hosts_becomes_a_letter_and_runs_once_they_can_take_it
     letters.retry(&letter.id).await.expect("accepted");
     assert_eq!(letters.list().await, []);
     let noted = caller.invoke(call("Frail", "target", "note", "then")).await.expect("noted");
-    assert_eq!(text(&noted), "7,then,", "under an id that the crashes do not stand for");
+    assert_eq!(text(&noted), "7,then,", "the retry does not inherit the crash count");
 }
 
 #[tokio::test]
@@ -185,10 +186,10 @@ async fn an_accepted_call_that_kills_hosts_becomes_a_letter_and_runs_once_they_c
     node.restart().await;
     let (letters, caller) = (Letters::at(node.channel().await), node.caller().await);
     let stored = letters.list().await;
-    assert_eq!(stored.first(), Some(&letter), "it was stored with the end of the call");
+    assert_eq!(stored.first(), Some(&letter), "the dead letter was committed with the call's outcome");
     talk(node.host(frail()).await);
     poison.mode = InvokeMode::Sync as i32;
-    let stored = caller.invoke(poison).await.expect_err("what is stored is what it came to");
+    let stored = caller.invoke(poison).await.expect_err("the stored outcome is the error");
     assert_eq!(stored.kind, ErrorKind::TurnCrashedHost);
     letters.retry(&letter.id).await.expect("accepted");
     assert_eq!(letters.list().await, []);
@@ -252,7 +253,7 @@ async fn the_command_line_lists_retries_and_drops() {
     assert_eq!(sum["reply"], 10, "what was dropped is never delivered");
 }
 
-/// What `note` means to an actor that counts.
+/// Converts a turn to an `add` turn, so that the `counter` handler can serve `note`.
 fn as_add(turn: &Turn) -> Turn {
     Turn { action: "add".to_owned(), ..turn.clone() }
 }
@@ -262,7 +263,8 @@ async fn letters_are_listed_retried_and_dropped_in_bulk_by_filter() {
     let shell = Shell::start();
     talk(shell.host(talker("Log", Durability::Durable)).await);
     let caller = Caller::new(shell.channel().await);
-    // More than one batch, each to an actor of its own so that they fail at the same time.
+    // Create more dead letters than fit in one batch. Each call targets a different actor, so that they fail
+    // concurrently.
     for key in 0..130 {
         tell(&caller, &format!("Late/{key}/5..6")).await;
     }

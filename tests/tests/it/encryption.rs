@@ -1,4 +1,5 @@
-//! What actors are made of cannot be read where it is kept, and no node starts without the keys to it.
+//! Tests encryption at rest. Actor data must not appear in plaintext on disk, and a node must not start without its
+//! store's keys.
 
 use std::{fs, path::Path};
 
@@ -21,21 +22,21 @@ const FIRST: &str = "first:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const SECOND: &str = "second:0101010101010101010101010101010101010101010101010101010101010101";
 const CANARY: &str = "canary-in-the-coal-mine";
 
-/// Notes something at an actor. Returns everything that was ever noted there.
+/// Appends a note to an actor and returns all of its notes.
 async fn note(node: &LocalNode, what: &str) -> String {
     talk(node.host(talker("Log", Durability::Durable)).await);
     let reply = node.caller().await.invoke(call("Log", "a", "note", what)).await;
     text(&reply.expect("noted"))
 }
 
-/// Why a stopped node does not start with other keys.
+/// Starts a stopped node with different keys, expects it to fail, and returns the error.
 async fn refusal(node: &LocalNode, keys: &str) -> String {
     let mut config = node.config().clone();
     config.store.encryption_keys = Secret(keys.to_owned());
     Node::start(&config).await.expect_err("it does not start").to_string()
 }
 
-/// What the cluster agreed on, as `callboard backup` keeps it.
+/// Returns a backup of the cluster metadata, as `callboard backup` writes it.
 async fn back_up(node: &LocalNode) -> Vec<u8> {
     let mut cluster = ClusterServiceClient::new(node.channel().await);
     let sent = cluster.backup_control_plane(BackupControlPlaneRequest {}).await.expect("a stream");
@@ -43,7 +44,7 @@ async fn back_up(node: &LocalNode) -> Vec<u8> {
     pieces.into_iter().flat_map(|piece| piece.chunk).collect()
 }
 
-/// How many files of a store hold a text.
+/// Returns the number of files in `folder` that contain `text`.
 fn files_with(folder: &Path, text: &str) -> usize {
     let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry"));
     let files = entries.map(|entry| entry.path()).filter(|path| path.is_file());
@@ -54,7 +55,7 @@ fn files_with(folder: &Path, text: &str) -> usize {
     files.filter(holds).count()
 }
 
-/// A state, a reply, an argument, a call that became a dead letter, and one that is made later.
+/// Covers a state, a reply, an argument, a dead letter and a delayed call.
 #[tokio::test]
 async fn what_actors_wrote_is_not_found_in_the_files_of_an_encrypted_store() {
     for keys in ["", FIRST] {
@@ -72,7 +73,7 @@ async fn what_actors_wrote_is_not_found_in_the_files_of_an_encrypted_store() {
             node.caller().await.invoke(later.clone()).await.expect("accepted")
         };
         let schedule = made(&node).await.schedule;
-        assert_eq!(made(&node).await.schedule, schedule, "a repetition is known, encrypted or not");
+        assert_eq!(made(&node).await.schedule, schedule, "a retry is deduplicated, with or without encryption");
         let backup = tempfile::tempdir().expect("a folder");
         fs::write(backup.path().join("backup"), back_up(&node).await).expect("written");
         node.stop().await;

@@ -1,4 +1,4 @@
-//! What an end user can and cannot do and read, with rules that bind actors and channels to the caller.
+//! Tests the permissions of end users, under rules that restrict each caller to its own actors and channels.
 
 use std::process::Command;
 
@@ -32,7 +32,7 @@ use crate::{
 
 const SECRET: &str = "postgres://shop:hunter2@db";
 
-/// Makes an API key with rules as (role, type, key).
+/// Creates an API key with rules given as (role, type, key), and returns its secret.
 async fn key(node: &LocalNode, name: &str, rules: &[(Role, &str, &str)]) -> String {
     let rule = |(role, actor_type, key): &(Role, &str, &str)| Rule {
         role: (*role).into(),
@@ -47,7 +47,7 @@ async fn key(node: &LocalNode, name: &str, rules: &[(Role, &str, &str)]) -> Stri
     made.expect("a key").into_inner().secret
 }
 
-/// A host of the type `Lot`, whose action `close` is internal.
+/// Connects a host of the type `Lot`, whose action `close` is internal.
 async fn lots(node: &LocalNode) -> ScriptedHost {
     let mut lot = definition("Lot", Durability::Durable, &["close", "bid"]);
     lot.actions[0].internal = true;
@@ -150,7 +150,7 @@ async fn only_actors_and_trusted_schedules_call_an_internal_action() {
 
     let caller = node.caller().await.with_token(&bidder);
     let unknown = caller.invoke(call("Lot", "1", "bdi", "1")).await.expect_err("misspelt");
-    assert!(unknown.message.ends_with("it has: bid"), "{}", unknown.message);
+    assert!(unknown.message.ends_with("available actions: bid"), "{}", unknown.message);
     let bid = tokio::spawn(async move { caller.invoke(call("Lot", "1", "bid", "1")).await });
     let turn = host.turn().await;
     assert_eq!(turn.action, "bid", "no refused call was run");
@@ -190,7 +190,7 @@ async fn crash(host: &ScriptedHost, turn: &Turn) {
     .await;
 }
 
-/// The errors of one call that is made, and retried, in each way that the gateway offers.
+/// Sends the same request through each of the gateway's three invoke methods, and returns the errors.
 async fn errors(caller: &Caller, request: &InvokeRequest) -> [CallError; 3] {
     let mut stream = caller.stream().await;
     stream.send(vec![(1, request.clone())]).await;

@@ -1,4 +1,4 @@
-//! Types that change: what is admitted, what stays described, and rollouts.
+//! Tests changes to actor types: compatibility policies, merged descriptors and rollouts.
 
 mod carts;
 mod descriptors;
@@ -41,7 +41,7 @@ async fn the_policy_says_which_breaks_are_refused_and_old_hosts_always_come_back
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn what_is_registered_covers_both_versions_in_whichever_order_hosts_come_back() {
     let mut shell = Shell::start();
-    // At once, so that one is planned on a view without the other.
+    // Register concurrently, so that one registration is planned on a cluster view that lacks the other.
     let _hosts = tokio::join!(V1.serve(&shell), V2.serve(&shell));
     let both = hash(&shell);
     assert!(both.is_string());
@@ -77,7 +77,7 @@ async fn the_number_of_a_removed_field_is_taken_until_the_type_is_pruned() {
     let old = V1.serve(&shell).await;
     let _new = Cart { state: "int32 adds = 1;", ..V2 }.serve(&shell).await;
     let prune = || shell.json(&["types", "prune", "Cart"])["removed"].clone();
-    assert_eq!(prune(), json!(["Audit", "shop.State.audits"]), "a host has them still");
+    assert_eq!(prune(), json!(["Audit", "shop.State.audits"]), "a connected host still uses them");
     let reusing = Cart { state: "int32 adds = 1; int32 price = 2;", ..V2 };
     let error = reusing.offer(&shell).await.expect_err("stored audits would become prices");
     assert!(error.message.contains("price reuses its number 2"), "{error}");

@@ -1,4 +1,5 @@
-//! Schedules that are due, over several nodes: each occurrence is fired by the owner of its target, once in effect.
+//! Tests the firing of schedules on several nodes. The owner of the target actor fires each occurrence, and the
+//! occurrence is applied once.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -26,7 +27,7 @@ async fn counters(mesh: &Mesh, nodes: u64, durability: Durability) {
 
 async fn ends(mesh: &Mesh, count: usize) -> Vec<OccurrenceEnd> {
     let ends = tokio::time::timeout(PATIENCE, mesh.schedules().ends(count)).await;
-    ends.unwrap_or_else(|_| panic!("{count} occurrences did not end"))
+    ends.unwrap_or_else(|_| panic!("{count} occurrences did not complete"))
 }
 
 async fn total(mesh: &Mesh, key: &str) -> String {
@@ -63,7 +64,8 @@ async fn ends_that_nobody_agreed_on_are_not_fired_again_and_reported_later() {
     while total(&mesh, &key).await != "1" {
         tokio::task::yield_now().await;
     }
-    // Its shard goes to the other node, which finds the occurrence still due: it fires under the same request id.
+    // Move the shard to the other node. That node sees the occurrence as still due and fires it with the same request
+    // id.
     mesh.script().give("Counter", callboard_types::shard_of(&key, 64), 2);
     mesh.schedules().set_leaderless(false);
     let end = ends(&mesh, 1).await.remove(0);
@@ -141,13 +143,13 @@ async fn a_delayed_call_is_made_when_it_is_due_and_its_repetition_is_the_same_ca
     assert!(!reply.1.expect("accepted").schedule.is_empty());
     let ended = ends(&mesh, 2).await;
     assert!(ended.iter().all(|end| end.fired_at.0 >= begun + 200 && end.error.is_none()));
-    // The same call made at once is known as well.
+    // The same call without a delay is deduplicated too.
     let at_once = InvokeRequest { delay_ms: 0, ..later.clone() };
     caller.invoke(at_once).await.expect("applied before");
     assert_eq!(total(&mesh, &later.actor.expect("set").key).await, "7");
     let mut both = call("Counter", "a", "add", "5");
     (both.delay_ms, both.due_at_ms) = (1, 1);
-    let error = caller.invoke(both).await.expect_err("which of the two?");
+    let error = caller.invoke(both).await.expect_err("a delay and a due time are mutually exclusive");
     assert_eq!(error.kind, ErrorKind::InvalidArgument);
 }
 

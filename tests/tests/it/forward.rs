@@ -1,4 +1,5 @@
-//! Calls between nodes: every node takes calls to every actor, whatever moves, breaks or hangs meanwhile.
+//! Tests call forwarding. Every node must accept calls to every actor, even while shards move and connections break or
+//! hang.
 
 mod faults;
 mod hosts;
@@ -27,7 +28,7 @@ use callboard_types::{ErrorKind, shard_of};
 
 use self::load::Load;
 
-/// A counter whose hosts are at every node of a mesh.
+/// Connects a `Counter` host to every node of a mesh.
 async fn counters(mesh: &Mesh, nodes: u64, durability: Durability) {
     for node in 1..=nodes {
         let host = mesh.host(node, definition("Counter", durability, &["add", "total?"])).await;
@@ -204,7 +205,7 @@ async fn a_gateway_with_an_old_view_costs_a_redirect_and_no_failure() {
     assert_eq!(text(&reply), "2");
     let request = call("Counter", &key, "add", "1");
     let answer = tokio::spawn(async move { caller.invoke(request).await });
-    // Node 2 has redirected it once its own counter of calls says so; node 1 learns later.
+    // Node 2 redirects the call to node 3. The call then waits until node 1 receives the new cluster view.
     let redirected = at_3.invoke(call("Counter", &key, "total", "")).await.expect("read");
     assert_eq!(text(&redirected), "2");
     assert!(!answer.is_finished());
@@ -222,7 +223,8 @@ async fn an_owner_that_hears_of_its_shard_late_makes_callers_wait_and_not_fail()
     let caller = mesh.caller(1).await;
     let request = call("Counter", &key, "add", "1");
     let mut answer = tokio::spawn(async move { caller.invoke(request).await });
-    // Longer than a receiver waits for its sender's view: the call comes back, and goes there again.
+    // Wait longer than a receiver waits to catch up with the sender's view, so that the call is returned and forwarded
+    // again.
     let early = tokio::time::timeout(Duration::from_millis(700), &mut answer).await;
     assert!(early.is_err(), "{early:?}");
     mesh.script().hold(3, false);
@@ -260,7 +262,7 @@ async fn a_call_to_a_shard_that_nobody_owns_waits_for_an_owner() {
     let caller = mesh.caller(1).await;
     let mut hopeless = call("Counter", &key, "add", "1");
     hopeless.timeout_ms = 150;
-    let error = caller.invoke(hopeless).await.expect_err("nobody took it");
+    let error = caller.invoke(hopeless).await.expect_err("the shard has no owner");
     assert_eq!(error.kind, ErrorKind::NotOwner, "{error}");
     let request = call("Counter", &key, "add", "1");
     let answer = tokio::spawn(async move { caller.invoke(request).await });
@@ -295,7 +297,7 @@ async fn json_of_a_caller_is_converted_again_when_descriptors_changed_on_the_way
     });
     let key = mesh.key_on("Echo", 2, 0);
     mesh.script().hold(1, true);
-    // Other descriptors under the same definition: node 1 does not know them yet.
+    // Register different descriptors for the same definition. Node 1 does not have them yet.
     let mut newer = mesh.host_unready(2).await;
     let kind = definition("Echo", Durability::Volatile, &["say"]);
     newer
@@ -317,7 +319,7 @@ async fn json_of_a_caller_is_converted_again_when_descriptors_changed_on_the_way
     assert!(text(&reply).contains("hi"), "{reply:?}");
 }
 
-/// A descriptor set with one empty file.
+/// Returns a descriptor set with one empty file.
 fn empty_file(name: &str) -> Vec<u8> {
     use prost::Message as _;
     let file = prost_types::FileDescriptorProto {

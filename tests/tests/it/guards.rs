@@ -1,5 +1,5 @@
-//! What the product must refuse, asked of real nodes: what belongs to others, what is no request, and what would tell a
-//! secret. What each layer refuses by itself is tested beside it.
+//! Security tests against real nodes: isolation between systems, malformed messages, secrets in logs, and idle clients.
+//! Each layer also has unit tests for its own checks.
 
 mod junk;
 mod neighbours;

@@ -1,5 +1,5 @@
-//! Whatever a text in a request holds, the node answers and serves on. The requests are made from the protocol's
-//! descriptors, so that a field that is added is among them.
+//! Puts awkward values into every text field of every request, and checks that the node responds and keeps serving. The
+//! requests are generated from the protocol's descriptors, so new fields are covered automatically.
 
 use std::{fmt, time::Duration};
 
@@ -25,12 +25,12 @@ use tonic::{Code, Request, Status, client::Grpc, transport::Channel};
 
 use crate::requests::{Raw, message, methods, path};
 
-/// Requests that are under way at a time.
+/// The number of concurrent requests.
 const AT_A_TIME: usize = 16;
-/// No request waits for anything that could take as long.
+/// The response timeout. It is longer than any legitimate wait.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
-/// What texts hold that were typed, pasted, cut or made by a program.
+/// Returns awkward strings: empty, very long, or with control characters, SQL or unusual Unicode.
 fn hard_values() -> Vec<String> {
     let lone_surrogates = String::from_utf16_lossy(&[0xd83d, 0x61, 0xde00]);
     let plain = [
@@ -48,7 +48,7 @@ fn hard_values() -> Vec<String> {
     plain.into_iter().map(ToOwned::to_owned).chain([lone_surrogates, long]).collect()
 }
 
-/// A text field somewhere in a request: the fields that lead to it, itself last.
+/// The path from a request to one of its text fields. The last element is the text field.
 type Place = Vec<FieldDescriptor>;
 
 /// One request to be sent.
@@ -66,7 +66,8 @@ impl fmt::Display for Asked {
     }
 }
 
-/// Every text field of a message. Messages inside their own kind are not entered again.
+/// Collects the path of every text field of a message. It does not recurse into a message type that is already on the
+/// path.
 fn places(message: &MessageDescriptor, way: &mut Place, found: &mut Vec<Place>) {
     for field in message.fields() {
         way.push(field.clone());
@@ -81,7 +82,8 @@ fn places(message: &MessageDescriptor, way: &mut Place, found: &mut Vec<Place>) 
     }
 }
 
-/// Sends a request and waits for the first answer or the end. A host says hello first.
+/// Sends a request and waits for the first response or the end of the stream. For a host session, it sends `Hello`
+/// first.
 async fn ask(channel: Channel, asked: &Asked) -> Result<(), CallError> {
     let method = &asked.method;
     let request = message(&method.input(), &asked.place, &asked.hard).encode_to_vec();
@@ -98,7 +100,7 @@ async fn ask(channel: Channel, asked: &Asked) -> Result<(), CallError> {
             .streaming(Request::new(stream::iter(messages)), path(method), Raw)
             .await?
             .into_inner();
-        // A host's stream ends when it has said everything; others may go on for ever.
+        // Read a host stream to its end, which follows the last request. Other streams may never end.
         while answers.message().await?.is_some() && method.name() == "Connect" {}
         Ok::<(), Status>(())
     };
@@ -110,7 +112,7 @@ async fn ask(channel: Channel, asked: &Asked) -> Result<(), CallError> {
     })
 }
 
-/// Sends everything to a node and says how many requests that were.
+/// Sends all requests to a node, checks that it still serves, and returns the number of requests.
 async fn withstands(mut node: LocalNode) -> usize {
     let counter_type = || definition("Counter", Durability::Durable, &["add", "total?"]);
     let host = node.host(counter_type()).await;
@@ -156,7 +158,7 @@ async fn withstands(mut node: LocalNode) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_text_in_a_request_stops_a_node_on_sqlite() {
     let sent = Box::pin(withstands(LocalNode::start().await)).await;
-    assert!(sent > 1_000, "{sent} requests are not all of the protocol");
+    assert!(sent > 1_000, "only {sent} requests were sent");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -165,7 +167,7 @@ async fn no_text_in_a_request_stops_a_node_on_postgres() {
     let database = database.await.expect("a database");
     let node = LocalNode::start_with(|config| config.store.url = database).await;
     let sent = Box::pin(withstands(node)).await;
-    assert!(sent > 1_000, "{sent} requests are not all of the protocol");
+    assert!(sent > 1_000, "only {sent} requests were sent");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

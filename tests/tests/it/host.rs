@@ -1,5 +1,5 @@
-//! A host in Rust, as small as the protocol allows: it runs the JSON actor type `Counter`, so that tests of the surfaces
-//! need no SDK. It lives in a thread of its own and ends with its value.
+//! A minimal Rust host for the JSON actor type `Counter`, so that tests of the CLI and the APIs need no SDK. It runs on
+//! its own thread until it is dropped.
 
 use std::thread;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tonic::transport::Endpoint;
 
-/// A connected host. Dropping it breaks the session without a farewell, as a crash does.
+/// A connected host. Dropping it closes the session without draining, as a crash would.
 pub(crate) struct CounterHost {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<thread::JoinHandle<()>>,
@@ -21,12 +21,12 @@ pub(crate) struct CounterHost {
 // === impl CounterHost ===
 
 impl CounterHost {
-    /// Connects to a node and returns once the node has taken the type.
+    /// Connects to a node and returns once the type is registered.
     pub(crate) fn start(server: &str) -> Self {
         Self::at(Endpoint::from_shared(format!("http://{server}")).expect("an address"))
     }
 
-    /// The same, where the address alone does not say how to connect.
+    /// Like [`Self::start`], but takes an endpoint, for example one with TLS settings.
     pub(crate) fn at(endpoint: Endpoint) -> Self {
         let (stop, stopped) = oneshot::channel();
         let (ready, registered) = std::sync::mpsc::sync_channel(1);
@@ -46,11 +46,11 @@ impl CounterHost {
 
 impl Drop for CounterHost {
     fn drop(&mut self) {
-        // The session may have ended already, with a panic that the join shows.
+        // The session may already have panicked. The join below reports that.
         let _ = self.stop.take().map(|stop| stop.send(()));
         let ended = self.thread.take().map(thread::JoinHandle::join);
         if !thread::panicking() {
-            ended.expect("joined once").expect("the host lives until it is dropped");
+            ended.expect("joined once").expect("the host runs until it is dropped");
         }
     }
 }
@@ -63,7 +63,7 @@ async fn session(endpoint: Endpoint, ready: std::sync::mpsc::SyncSender<()>) -> 
     let types = vec![definition("Counter", Durability::Durable, &["add", "fail", "total?"])];
     let register = Register { register_id: 1, types, ..Register::default() };
     session.register(register).await.expect("the node takes the type");
-    ready.send(()).expect("somebody waits for the host");
+    ready.send(()).expect("the test is waiting for the host");
     let count = |turn: Turn, context: Context<'_>| count(&turn, context);
     loop {
         if let Err(ended) = session.serve(&count).await {

@@ -1,4 +1,4 @@
-//! Seeing what is going on: stuck actors, failures, counters and live traces, by API and from a shell.
+//! Tests the observability features through the API and the CLI: stuck actors, failures, statistics and live traces.
 
 mod actors;
 mod cluster;
@@ -31,19 +31,19 @@ use crate::{
     shell::Shell,
 };
 
-/// Far more than a busy machine needs for anything here.
+/// The timeout for waits in these tests. It is generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn counters() -> Definition {
     definition("Counter", Durability::Durable, &["add", "total?"])
 }
 
-/// A call that waits as long as a test may take.
+/// Returns an `add` call whose timeout is longer than any test.
 fn add(key: &str, amount: &str) -> InvokeRequest {
     InvokeRequest { timeout_ms: 300_000, ..call("Counter", key, "add", amount) }
 }
 
-/// Asks until there is an answer.
+/// Polls until the closure returns a value, and panics on timeout.
 async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let found = async {
         loop {
@@ -53,10 +53,10 @@ async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_| panic!("never so: {what}"))
+    tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
 }
 
-/// Answers a turn as a host does whose action threw.
+/// Completes a turn with the result that a host sends when the action throws an exception.
 pub(crate) async fn crash(host: &ScriptedHost, turn: &Turn, message: &str, stack_trace: &str) {
     let error = CallError {
         code: 2,
@@ -107,7 +107,7 @@ async fn an_error_in_a_host_is_found_with_its_stack_trace_which_no_caller_sees()
     assert!(stack.starts_with(kept) && (8_190..=8_192).contains(&kept.len()), "{}", kept.len());
     let (_, shown, _) = shell.run(&["failures"]);
     assert!(shown.contains("\n        at add (bank.ts:7)\n"), "{shown}");
-    assert!(!shown.contains(['\u{1b}', '\u{202e}']), "text stays text: {shown:?}");
+    assert!(!shown.contains(['\u{1b}', '\u{202e}']), "control characters are escaped: {shown:?}");
     let failing = shell.json(&["actors", "list", "--failing"]);
     assert_eq!(failing["items"][0]["trouble"]["message"], "no money", "{failing}");
     assert_eq!(shell.json(&["failures", "Counter/other"])["items"], serde_json::json!([]));
@@ -159,7 +159,7 @@ async fn a_turn_that_times_out_and_one_that_loses_its_host_are_failures_too() {
     let request = ListFailuresRequest { r#type: "Slow".into(), ..ListFailuresRequest::default() };
     let attempts = insight.list_failures(request).await.expect("listed").into_inner().failures;
     let pause = attempts[0].arrived_at_micros - attempts[1].arrived_at_micros;
-    assert!(pause > 2_000_000, "the pause before the last attempt is no wait: {attempts:?}");
+    assert!(pause > 2_000_000, "the backoff before the last attempt must not count as queue time: {attempts:?}");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Calls from the gateway to a host and back.
+//! Tests calls from the gateway to a host, and their deduplication by request id.
 
 use callboard_proto::types::v1::Durability;
 use callboard_tests::local::{
@@ -99,7 +99,7 @@ async fn an_id_that_the_caller_chose_is_applied_once_whatever_time_comes_with_it
     let mut node = LocalNode::start().await;
     let counter_type = definition("Counter", Durability::Durable, &["add", "total?"]);
     node.host(counter_type.clone()).await.answer_all(counter);
-    // What every SDK makes of a caller's own key: each call has the time at which it is made.
+    // Imitate an SDK that is given an idempotency key: every attempt has the same id but a new creation time.
     let drawn = uuid::Uuid::now_v7().to_string();
     let keyed = |key: &str| {
         let mut keyed = call("Counter", "a", "add", "1");

@@ -1,4 +1,4 @@
-//! Tests of the whole: each module tells the stories of one surface, over the real binary and real processes.
+//! Whole-system tests. Each module tests one feature or interface against real nodes.
 
 mod access;
 mod bad_input;

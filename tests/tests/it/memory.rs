@@ -1,4 +1,5 @@
-//! A node whose memory is small for what it is asked: it refuses with the time to wait, lets go of what it can, and lives.
+//! Tests a node whose load exceeds its memory limit. It must reject calls with a retry delay, evict actors and keep
+//! running.
 
 use std::{
     collections::BTreeSet,
@@ -30,17 +31,17 @@ use tempfile::TempDir;
 
 use crate::node;
 
-/// The size of an argument or a state that fills memory.
+/// The size of a large argument or state, in bytes.
 const BIG: usize = 1_000_000;
 
-/// A node that may fill as little as any.
+/// Starts a node with the smallest allowed memory limit.
 async fn small_node() -> LocalNode {
     LocalNode::start_with(|config| config.limits.memory = "64MB".parse().expect("a size")).await
 }
 
-/// A call that waits as long as it is told before it is tried again.
+/// Makes a call, and retries it after the suggested delay while the node is full.
 async fn insist(caller: &Caller, request: &InvokeRequest) -> Result<String, CallError> {
-    // Megabytes go through the store here, which a busy machine writes slowly.
+    // Use a long timeout, because a busy machine is slow to store megabytes of data.
     let request = InvokeRequest { timeout_ms: 60_000, ..request.clone() };
     loop {
         match caller.invoke(request.clone()).await {
@@ -83,7 +84,7 @@ async fn calls_that_fill_the_memory_are_refused_until_there_is_room_and_the_acce
     for _ in 0..accepted {
         runs.recv().await.expect("every accepted call runs");
     }
-    insist(&caller, &call("Blob", "after", "put", &argument)).await.expect("there is room again");
+    insist(&caller, &call("Blob", "after", "put", &argument)).await.expect("memory is available again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -121,10 +122,10 @@ async fn replies_that_nobody_reads_fill_no_more_than_the_memory_and_none_is_lost
     let mut stream = caller.stream().await;
     let calls = (0..CALLS).map(|id| (id, call("Teller", &format!("t{id}"), "tell", "")));
     let mut calls: Vec<_> = calls.collect();
-    // A busy machine takes long to store so much.
+    // Use a long timeout, because a busy machine is slow to store this much data.
     calls.iter_mut().for_each(|(_, request)| request.timeout_ms = 120_000);
     stream.send(calls.clone()).await;
-    // Unread replies hold up everything else on their connection.
+    // Use a second connection, because unread replies block the first one.
     let other = node.caller().await;
     for (_, request) in &calls {
         while !other.state(request.actor.clone().expect("named")).await.expect("read").exists {
@@ -142,7 +143,7 @@ async fn replies_that_nobody_reads_fill_no_more_than_the_memory_and_none_is_lost
             }
         }
     }
-    assert!(dropped.len() > 60, "only {} replies had no room", dropped.len());
+    assert!(dropped.len() > 60, "only {} replies were dropped", dropped.len());
     for id in dropped {
         let (_, request) = &calls[usize::try_from(id).expect("small")];
         assert_eq!(insist(&caller, request).await.expect("its stored reply").len(), BIG);
@@ -150,14 +151,14 @@ async fn replies_that_nobody_reads_fill_no_more_than_the_memory_and_none_is_lost
     assert_eq!(runs.load(Ordering::Relaxed), CALLS, "none ran twice");
 }
 
-// === larger than the process ===
+// === backlogs larger than the memory limit ===
 
-/// What the node's process may have as data.
+/// The data size limit of the node's process (`ulimit -d`).
 const PROCESS_KIB: usize = 600 * 1_024;
 /// The size of a call's argument in the backlog.
 const CALL: usize = 100_000;
 
-/// `callboard dev` as a process that dies if it takes more memory than it may.
+/// A `callboard dev` process that dies if it exceeds `PROCESS_KIB` of memory.
 struct Capped {
     process: Child,
     address: SocketAddr,
@@ -178,13 +179,13 @@ impl Capped {
             .expect("the binary runs");
         let mut line = String::new();
         let stdout = process.stdout.take().expect("stdout is a pipe");
-        BufReader::new(stdout).read_line(&mut line).expect("the node says where it listens");
+        BufReader::new(stdout).read_line(&mut line).expect("the node prints its address");
         let ready: serde_json::Value = serde_json::from_str(&line).expect("the node is ready");
         let address = ready["address"].as_str().expect("an address");
         Self { process, address: address.parse().expect("an address"), data }
     }
 
-    /// Kills the process and starts another on its folder.
+    /// Kills the process and starts a new one on the same data directory.
     fn crash(mut self) -> Self {
         assert!(self.process.try_wait().expect("a child").is_none(), "it has died by itself");
         self.process.kill().expect("it runs");
@@ -201,7 +202,7 @@ impl Drop for Capped {
     }
 }
 
-/// `CALLBOARD_BACKLOG_CALLS` makes the backlog longer.
+/// Set `CALLBOARD_BACKLOG_CALLS` to test a longer backlog.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_larger_than_the_memory_waits_in_the_store_and_each_call_runs_once() {
     let asked = std::env::var("CALLBOARD_BACKLOG_CALLS").ok();
@@ -247,10 +248,10 @@ async fn a_backlog_larger_than_the_memory_waits_in_the_store_and_each_call_runs_
     assert_eq!(last, (calls.div_ceil(4) + 1).to_string());
 }
 
-/// Calls that one turn sets going.
+/// The number of one-way calls that each turn sends.
 const TOLD: usize = 30;
 
-/// Lets every turn tell something large to other actors.
+/// Serves turns that each send large one-way calls to `Sink` actors.
 fn tell_much(host: ScriptedHost) {
     let told = "x".repeat(CALL);
     host.serve(move |turn, _| {
@@ -281,7 +282,7 @@ async fn what_turns_set_going_waits_in_the_store_if_it_is_larger_than_the_memory
         async move { insist(caller, &tell).await }
     });
     let told: Result<Vec<_>, _> = told.buffer_unordered(8).try_collect().await;
-    assert_eq!(told.expect("all are told").len(), turns);
+    assert_eq!(told.expect("all turns succeed").len(), turns);
     let node = tokio::task::spawn_blocking(|| node.crash()).await.expect("started again");
 
     let (ran, mut runs) = tokio::sync::mpsc::unbounded_channel();

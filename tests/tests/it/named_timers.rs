@@ -1,4 +1,5 @@
-//! Timers that a turn sets, replaces or cancels in its own commit, and the list of an actor's pending calls.
+//! Tests named timers, which a turn sets, replaces or cancels in its own commit, and the list of an actor's pending
+//! calls.
 
 use std::process::Command;
 
@@ -50,7 +51,7 @@ async fn answer(host: &ScriptedHost, turn: &Turn, workflow: Workflow) {
     host.send(vec![Frame::Result(result)]).await;
 }
 
-/// Runs one turn of `Lot/1` that has this workflow.
+/// Runs one turn of `Lot/1` that returns the given workflow.
 async fn bid(
     node: &LocalNode,
     host: &mut ScriptedHost,
@@ -116,7 +117,7 @@ async fn a_timer_that_already_waits_in_the_mailbox_does_not_run_after_it_was_rep
         .await
         .expect("set");
     let first = host.turn().await;
-    // The second timer is due, and reaches the actor behind this bid.
+    // The second timer is already due, and enters the mailbox after this bid.
     let caller = node.caller().await;
     let bidding = tokio::spawn(async move { caller.invoke(call("Lot", "1", "bid", "1")).await });
     while described(&node).await.waiting.is_empty() {}
@@ -159,7 +160,7 @@ async fn an_operator_sees_and_cancels_timers_and_delayed_tells() {
 async fn the_cli_cancels_a_timer_by_its_name() {
     let node = LocalNode::start().await;
     let mut host = node.host(lot()).await;
-    // These are due first, and fill the list of pending calls.
+    // These timers are due first, so they fill the list of pending calls and hide `close`.
     let earlier = (0..limits::PENDING_SHOWN_MAX).map(|number| set(&number.to_string(), "1", HOUR));
     bid(&node, &mut host, changing(earlier.chain([set("close", "1", 2 * HOUR)]).collect()))
         .await

@@ -1,4 +1,4 @@
-//! The real binary as tests use it: where it is, and a node of one's own.
+//! Finds or builds the `callboard` binary, and runs it as a node for a test.
 
 use std::{
     env,
@@ -14,14 +14,15 @@ use tempfile::TempDir;
 
 use crate::tidy::root;
 
-/// Cargo's target folder.
+/// Returns Cargo's target directory.
 pub(crate) fn target() -> PathBuf {
-    let own = env::current_exe().expect("a test knows where it runs");
+    let own = env::current_exe().expect("the test executable has a path");
     let folder = own.ancestors().nth(3).expect("a test lies in target/PROFILE/deps");
     folder.to_owned()
 }
 
-/// The `callboard` binary that `CALLBOARD` names. Without that variable, it is built from the current sources.
+/// Returns the path of the `callboard` binary from the `CALLBOARD` variable. If that is not set, builds the binary
+/// first.
 pub(crate) fn callboard() -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT
@@ -29,12 +30,13 @@ pub(crate) fn callboard() -> PathBuf {
             if let Some(named) = env::var_os("CALLBOARD") {
                 return named.into();
             }
-            // The same selection as `cargo test --workspace`, so that nothing is compiled twice with other features.
-            // Selecting the command line's own tests makes the binary, too.
+            // Select the same packages as `cargo test --workspace`, so that nothing is recompiled with different
+            // features. Building the CLI's tests also builds the binary.
             let arguments =
                 ["test", "--workspace", "--no-run", "--quiet", "--test", "command_line"];
             let mut cargo = Command::new(env!("CARGO"));
-            // Build scripts that ask for these would run again for the test's, and then again for everybody else's.
+            // Remove the variables that Cargo set for this test. Build scripts that watch them would rerun now, and
+            // again in the next build.
             let of_test =
                 |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
             for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(of_test)) {
@@ -46,7 +48,7 @@ pub(crate) fn callboard() -> PathBuf {
         .clone()
 }
 
-/// The `grpcurl` program.
+/// Returns the path of `grpcurl`, installing it if necessary.
 pub(crate) fn grpcurl() -> PathBuf {
     static INSTALLED: OnceLock<PathBuf> = OnceLock::new();
     INSTALLED
@@ -58,7 +60,8 @@ pub(crate) fn grpcurl() -> PathBuf {
         .clone()
 }
 
-/// A search path with the binary, and with grpcurl if the script uses it. Installing grpcurl takes minutes.
+/// Returns a `PATH` that includes `callboard`. It includes grpcurl only if the script uses it, because installing
+/// grpcurl takes minutes.
 pub(crate) fn path_for(script: &str) -> OsString {
     let programs = [Some(callboard()), script.contains("grpcurl").then(grpcurl)];
     let folder =
@@ -81,39 +84,39 @@ pub(crate) fn succeeds(command: &mut Command) -> Output {
     output
 }
 
-/// `callboard dev` with a data folder of its own and free ports. Killed when dropped.
+/// A `callboard dev` process with its own data directory and free ports. It is killed on drop.
 pub(crate) struct Node {
     process: Child,
     address: String,
-    // A killed node cannot remove its folder itself.
+    // The test owns the directory, because a killed node cannot clean up.
     data: TempDir,
 }
 
 // === impl Node ===
 
 impl Node {
-    /// Starts a node and returns once it serves.
+    /// Starts a node and waits until it is ready.
     pub(crate) fn start() -> Self {
         Self::on(tempfile::tempdir().expect("a temporary folder can be made"))
     }
 
-    /// Starts a node whose process is changed before.
+    /// Starts a node after `change` has modified its command.
     pub(crate) fn with(change: impl FnOnce(&mut Command)) -> Self {
         Self::begin(tempfile::tempdir().expect("a temporary folder can be made"), change)
     }
 
-    /// Starts a node on a data folder.
+    /// Starts a node on the given data directory.
     pub(crate) fn on(data: TempDir) -> Self {
         Self::begin(data, |_| {})
     }
 
-    /// Starts a node on a data folder, with a process that is changed before.
+    /// Starts a node on the given data directory, after `change` has modified its command.
     pub(crate) fn begin(data: TempDir, change: impl FnOnce(&mut Command)) -> Self {
         let (process, address) = Self::spawn(&data, change);
         Self { process, address, data }
     }
 
-    /// Kills the node and starts it again on its folder.
+    /// Kills the node and restarts it on the same data directory.
     pub(crate) fn restart(&mut self) {
         self.kill();
         (self.process, self.address) = Self::spawn(&self.data, |_| {});
@@ -127,7 +130,7 @@ impl Node {
         let mut process = command.spawn().expect("the binary runs");
         let stdout = process.stdout.take().expect("stdout is a pipe");
         let mut line = String::new();
-        BufReader::new(stdout).read_line(&mut line).expect("the node says where it listens");
+        BufReader::new(stdout).read_line(&mut line).expect("the node prints its address");
         let ready: Value = serde_json::from_str(&line).expect("the node is ready");
         let address = ready["address"].as_str().expect("the node has an address").to_owned();
         (process, address)
@@ -138,12 +141,12 @@ impl Node {
         self.process.wait().expect("a killed process ends");
     }
 
-    /// Where the node listens, as `host:port`.
+    /// Returns the gateway address as `host:port`.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    /// The node's process, for signals.
+    /// Returns the process id, for sending signals.
     pub(crate) fn process_id(&self) -> u32 {
         self.process.id()
     }

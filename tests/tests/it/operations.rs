@@ -1,4 +1,4 @@
-//! A node as its operator sees it: env files, probes, metrics and the OTLP collector.
+//! Tests the operational features of a node: env files, health probes, metrics and OTLP export.
 
 mod issuer;
 mod otlp;
@@ -43,12 +43,12 @@ async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     tokio::time::timeout(WAIT_MAX, polling).await.unwrap_or_else(|_| panic!("timed out: {what}"))
 }
 
-/// The whole response to a GET request, or an empty text if there is none.
+/// Sends a GET request. Returns the raw response, or an empty string if there is none.
 fn get(port: u16, path: &str) -> String {
     get_with(port, path, "")
 }
 
-/// The same with header lines.
+/// Like [`get`], with additional header lines.
 fn get_with(port: u16, path: &str, headers: &str) -> String {
     let mut response = String::new();
     if let Ok(mut socket) = TcpStream::connect(("127.0.0.1", port)) {
@@ -62,12 +62,12 @@ fn get_with(port: u16, path: &str, headers: &str) -> String {
     response
 }
 
-/// The value of a series in Prometheus text.
+/// Returns the value of a series from Prometheus text output.
 fn metric(text: &str, series: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
 }
 
-/// `callboard serve` in a folder of its own, which may not be ready yet. Killed when dropped.
+/// A `callboard serve` process in its own directory. It may not be ready yet, and it is killed on drop.
 struct Service {
     process: Child,
     folder: TempDir,
@@ -104,7 +104,7 @@ impl Service {
         eventually(text, || self.log().contains(text).then_some(())).await;
     }
 
-    /// Waits until `/readyz` has a status and a text.
+    /// Waits until `/readyz` returns `status` with a response that contains `text`.
     async fn until_readyz(&self, status: u16, text: &str) {
         let matches = |response: String| {
             response.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(text)
@@ -216,7 +216,8 @@ async fn idle_connections_to_the_admin_port_are_limited_and_fail_no_probe() {
     let connect = |_| TcpStream::connect(("127.0.0.1", service.admin)).expect("connected");
     let mut idle: Vec<_> = (0..150).map(connect).collect();
     assert!(service.is_alive());
-    // Shorter than the node's own timeout, so only the limit can close it.
+    // This timeout is shorter than the node's idle timeout, so only the connection limit can have closed the
+    // connection.
     idle[0].set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
     assert_eq!(idle[0].read(&mut [0]).expect("the oldest is closed"), 0);
 }

@@ -1,4 +1,4 @@
-//! Pools over several nodes: who runs a call, how many run at a time, and what callers may not say.
+//! Tests pooled actor types on several nodes: instance selection, concurrency limits and invalid keys.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -95,7 +95,7 @@ async fn calls_one_after_the_other_need_one_instance_and_the_node_that_has_it() 
         let run = host.run().await;
         assert_eq!(key(&run), "1", "the lowest instance of node 2");
         assert_eq!(state_of(&run), None);
-        // A state is not kept, whatever the host says.
+        // A pool discards any state that the host returns.
         host.send(vec![result(run.turns[0].turn_id, "1", Some("7"))]).await;
         answered.await.expect("no panic").expect("answered");
     }
@@ -123,17 +123,19 @@ async fn an_instance_without_room_passes_one_call_on_and_a_full_pool_refuses() {
     let small = Definition { mailbox_limit: 2, ..pool(0, 2) };
     let mut hosts = [mesh.host(1, small.clone()).await, mesh.host(2, small).await];
     let (one, two) = (mesh.caller(1).await, mesh.caller(2).await);
-    // Node 2 gives a call to its own instance, one to the other node's, and one more to its own.
+    // Node 2 sends the first call to its local instance, the second to node 1's instance, and the third to its local
+    // instance.
     let own = work(&two);
     let second = hosts[1].run().await;
     let far = work(&two);
     let first = hosts[0].run().await;
     let waiting = work(&two);
     until_depth(&mesh, 1, 2).await;
-    // Node 1 knows nothing of node 2's own calls, tries its instance first, and then takes the one that has room.
+    // Node 1 does not track node 2's local calls, so it tries node 2's full instance first and then falls back to the
+    // one with capacity.
     let moved = work(&one);
     until_depth(&mesh, 0, 2).await;
-    let refused = work(&one).await.expect("no panic").expect_err("no room anywhere");
+    let refused = work(&one).await.expect("no panic").expect_err("every instance is full");
     assert_eq!(refused.kind, ErrorKind::MailboxFull);
     answer(&hosts[0], &first).await;
     let run = hosts[0].run().await;
@@ -146,7 +148,7 @@ async fn an_instance_without_room_passes_one_call_on_and_a_full_pool_refuses() {
     }
 }
 
-/// Waits until so many calls wait or run at an instance.
+/// Waits until exactly `depth` calls are queued or running at an instance.
 async fn until_depth(mesh: &Mesh, instance: u64, depth: u32) {
     let mut actors = ActorsServiceClient::new(mesh.channel(instance % 2 + 1).await);
     let instance = instance.to_string();

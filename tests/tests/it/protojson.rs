@@ -1,4 +1,5 @@
-//! The proto3 JSON mapping, which every route uses: a value is kept exactly, or refused with the name of its field.
+//! Tests the proto3 JSON mapping that every API uses. A value must be preserved exactly, or rejected with the name of
+//! its field.
 
 use std::{fs, sync::LazyLock};
 
@@ -38,7 +39,7 @@ fn read(field: &str, json: &str) -> DynamicMessage {
     transcode::decoded(ALL.clone(), &payload).expect("it was just encoded")
 }
 
-/// The JSON of a field after it was read, encoded, decoded and written.
+/// Parses, encodes, decodes and prints a field, and returns the resulting JSON.
 fn round_trip(field: &str, json: &str) -> String {
     let text = transcode::message_text(&read(field, json)).expect("it can be written");
     let fields: std::collections::HashMap<String, &RawValue> =
@@ -152,7 +153,7 @@ fn ambiguous_or_inexact_input_is_refused_with_its_cause() {
         (r#"{"ids":[null]}"#, r#"at "ids""#),
         (r#"{"place":{"postalCode":1}}"#, r#"at "place.postalCode""#),
         (r#"{"any":{"a":1}}"#, "@type"),
-        (&unwrapped, r#"only "@type" and "value""#),
+        (&unwrapped, r#"exactly the fields "@type" and "value""#),
         (&unknown, "other.Thing"),
     ] {
         let error = transcode::message_from_text(&ALL, json).expect_err(json);

@@ -1,4 +1,4 @@
-//! Quotas of systems: how they are set and seen, and what a system hears that is over its own.
+//! Tests per-system quotas: setting and listing them, and the errors for a system that exceeds its quota.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ fn a_quota_is_set_seen_and_kept_over_restarts_until_it_is_deleted() {
     let quota = shell.json(&set);
     assert_eq!((&quota["kind"], &quota["system"]), (&json!("Quota"), &json!("default")));
     assert_eq!(quota["limits"]["storedBytes"], 2_048);
-    assert_eq!(quota["limits"]["streams"], Value::Null, "any amount");
+    assert_eq!(quota["limits"]["streams"], Value::Null, "unlimited");
     let make = |name| ["schedule", "create", name, "Bell/a", "ring", "--every", "1h"];
     let (exit, _, said) = shell.run(&make("first"));
     assert_eq!(exit, Some(0), "{said}");
@@ -57,27 +57,27 @@ fn a_quota_is_set_seen_and_kept_over_restarts_until_it_is_deleted() {
 fn a_quota_may_be_there_before_its_system_and_needs_a_limit_that_calls_can_keep() {
     let shell = Shell::start();
     let (exit, _, said) = shell.run(&["quotas", "set", "shop", "--streams", "0"]);
-    assert!(exit == Some(0) && said.contains("yet"), "a slip of the pen is seen: {said}");
+    assert!(exit == Some(0) && said.contains("yet"), "an unknown system name gets a warning: {said}");
     assert_eq!(shell.run(&["quotas", "set", "shop"]).0, Some(2));
     let refused = shell.fails(&["quotas", "set", "shop", "--calls-per-second", "0"]);
     assert_eq!(refused.1, "INVALID_ARGUMENT");
 }
 
-/// Gives the default system a quota.
+/// Sets the quota of the default system.
 pub(crate) async fn limit(node: &LocalNode, limits: Amounts) {
     let mut quotas = QuotasServiceClient::new(node.channel().await);
     let request = SetQuotaRequest { system: "default".into(), limits: Some(limits) };
     quotas.set_quota(request).await.expect("set");
 }
 
-/// What the default system uses.
+/// Returns the usage of the default system.
 async fn used(node: &LocalNode) -> Amounts {
     let mut quotas = QuotasServiceClient::new(node.channel().await);
     let listed = quotas.list_quotas(ListQuotasRequest {}).await.expect("listed").into_inner();
     listed.quotas.into_iter().find_map(|quota| quota.used).expect("the system has a quota")
 }
 
-/// Waits until the default system uses this.
+/// Waits until the usage of the default system satisfies `fits`.
 async fn until_used(node: &LocalNode, what: &str, fits: impl Fn(&Amounts) -> bool) {
     let waited = tokio::time::timeout(PATIENCE, async {
         while !fits(&used(node).await) {
@@ -183,8 +183,8 @@ async fn new_actors_are_refused_while_as_many_are_stored_as_may_be() {
     let mut actors = ActorsServiceClient::new(node.channel().await);
     let request = DeleteActorRequest { actor: Some(actor("Counter", "a")) };
     actors.delete_actor(request).await.expect("deleted");
-    until_used(&node, "its room is free", |used| used.actors == Some(1)).await;
-    add("c").await.expect("there is room");
+    until_used(&node, "the deleted actor is not counted", |used| used.actors == Some(1)).await;
+    add("c").await.expect("the system is below its quota");
 }
 
 #[tokio::test]

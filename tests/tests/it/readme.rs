@@ -1,10 +1,15 @@
-//! The README's quickstart, played as it is written: once per language, in a folder that looks like a fresh clone. Pages of
-//! the manual tell stories too.
+//! Runs the README's quickstart exactly as written, once per language, in a copy of the repository. Some pages of the
+//! manual are tested the same way.
 //!
-//! A fenced block takes part if the line before it is a comment `<!-- test:STORY VERB -->`. STORY is a language, or
-//! `all`. The verbs: `run` (a command that must succeed), `output` (what the last command printed), `file NAME` (what a
-//! file contains), `background` (a command that goes on in a terminal of its own until the story ends).
-//! `<!-- test:all kill -->` stands without a block: everything in the background is killed and started again.
+//! A fenced block is a test step if the line before it is the comment `<!-- test:STORY VERB -->`. STORY is a language,
+//! the name of a manual page's story, or `all`. VERB is one of:
+//!
+//! - `run`: a command that must succeed.
+//! - `output`: the expected output of the previous command.
+//! - `file NAME`: the contents of a file to create.
+//! - `background`: a command that keeps running until the story ends.
+//!
+//! The directive `<!-- test:all kill -->` has no block. It kills and restarts all background commands.
 
 mod story;
 

@@ -1,4 +1,4 @@
-//! Requests made from the protocol's descriptors, so that a method or a field that is added is among them.
+//! Generates requests from the protocol's descriptors, so that tests cover new methods and fields automatically.
 
 use std::collections::HashMap;
 
@@ -12,23 +12,23 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-/// Nodes ask these of each other, behind a handshake.
+/// The package prefix of the node-to-node services, which require a handshake.
 const OF_NODES: &str = "callboard.peer.";
 
-/// Every method that callers, hosts and operators can call.
+/// Returns every method that callers, hosts and operators can call.
 pub(crate) fn methods() -> Vec<MethodDescriptor> {
     let pool = DescriptorPool::decode(callboard_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
     let all = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
     all.filter(|method| !method.full_name().starts_with(OF_NODES)).collect()
 }
 
-/// Where the method is.
+/// Returns the HTTP path of a gRPC method.
 pub(crate) fn path(method: &MethodDescriptor) -> http::uri::PathAndQuery {
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
     path.parse().expect("names make a path")
 }
 
-/// Messages as their bytes.
+/// A gRPC codec that passes messages through as raw bytes.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Raw;
 
@@ -66,7 +66,7 @@ impl Decoder for Raw {
     }
 }
 
-/// A request that would go far if it were not for one text.
+/// Builds a plausible request. If `place` is not empty, sets the text field at that path to `hard`.
 pub(crate) fn message(
     of: &MessageDescriptor,
     place: &[FieldDescriptor],
@@ -99,7 +99,7 @@ pub(crate) fn message(
     made
 }
 
-/// A map with one entry, whose key or value is hard, or holds what is.
+/// Builds a map with one entry, and puts `hard` in its key, its value or a field of its value, as `place` specifies.
 fn entry_of(entry: &MessageDescriptor, place: &[FieldDescriptor], hard: &str) -> Value {
     let is_key = place.first().is_some_and(|field| field.name() == "key");
     let key = if is_key { hard } else { "k" };

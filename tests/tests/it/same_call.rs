@@ -1,4 +1,4 @@
-//! A call reaches its actor unchanged, once, and in the order in which its client made it.
+//! Tests that a call reaches its actor unchanged, once, and in the order in which its client sent it.
 
 use std::{fs, path::Path};
 
@@ -82,13 +82,13 @@ async fn a_call_does_not_overtake_an_earlier_one_that_was_refused() {
     let mut stream = caller.stream().await;
     stream.send(vec![(1, calls[0].clone()), (2, calls[1].clone())]).await;
     let (number, refused) = stream.reply().await;
-    assert_eq!((number, refused.expect_err("no room").kind), (2, ErrorKind::MailboxFull));
+    assert_eq!((number, refused.expect_err("the mailbox is full").kind), (2, ErrorKind::MailboxFull));
     let first = host.turn().await;
     host.reply(&first, "1", Some("1")).await;
     stream.reply().await.1.expect("the first call ran");
 
     let early =
-        caller.invoke(calls[2].clone()).await.expect_err("there is room, but 2 has not run");
+        caller.invoke(calls[2].clone()).await.expect_err("the mailbox has capacity, but call 2 has not run");
     assert_eq!((early.kind, early.retry()), (ErrorKind::OutOfOrder, Retry::Safe));
     host.answer_all(counter);
     assert_eq!(text(&caller.invoke(calls[1].clone()).await.expect("it follows 1")), "3");
@@ -128,7 +128,7 @@ async fn the_actor_id_field_is_the_actors_key_or_the_call_is_refused() {
         (refused.kind, refused.metadata["field"].as_str()),
         (ErrorKind::InvalidArgument, "id")
     );
-    // The field comes twice: as a number, which parsers skip, and as another actor's key.
+    // The field appears twice: first as a number, which parsers skip, and then as another actor's key.
     let data = b"\x10\x00\x12\x03bob".as_slice().into();
     let hidden =
         Payload { content_type: "application/protobuf".into(), data, ..Payload::default() };

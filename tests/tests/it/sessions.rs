@@ -1,4 +1,4 @@
-//! Hosts: what they may do, what they may not, and what their misfortunes cost.
+//! Tests host sessions: registration, credits, protocol violations and host failures.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use callboard_tests::local::{
 use callboard_types::{CallError, ErrorKind};
 use prost::Message;
 
-/// The incrementor of the examples as a host registers it: its type and its descriptors.
+/// Returns the definition and descriptors of the incrementor example, as a host registers them.
 pub(crate) fn incrementor() -> (Definition, Vec<u8>) {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
     let includes = [format!("{root}/examples/incrementor"), format!("{root}/proto")];
@@ -51,7 +51,7 @@ async fn a_run_of_a_hot_actor_is_one_frame_and_its_replies_come_in_order() {
     stream.send(vec![(0, add("hot"))]).await;
     let first = host.turn().await;
     stream.send((1..=20).map(|n| (n, add("hot"))).collect()).await;
-    // The first turn is answered only after the others wait, so they must come as one run.
+    // Reply to the first turn only after the other calls are queued, so that they must arrive as one run.
     stream.send(vec![(99, call("Counter", "other", "add", "1"))]).await;
     let other = host.turn().await;
     host.reply(&other, "1", Some("1")).await;
@@ -119,7 +119,7 @@ async fn a_turn_that_kills_each_of_its_hosts_ends_with_a_stored_error() {
 async fn a_turn_that_takes_too_long_is_run_elsewhere_and_the_late_answer_is_dropped() {
     let node = LocalNode::start().await;
     let mut hasty = counter_type();
-    // The second host has no more time than the first.
+    // The timeout applies to the second host too, so it must not be too short.
     hasty.turn_timeout_ms = 4_000;
     let mut slow = node.host(hasty.clone()).await;
     let caller = node.caller().await;
@@ -211,12 +211,12 @@ async fn a_state_becomes_a_message_with_its_version_beside_hosts_that_know_it_as
     let mut newer = Definition { state_type: message, ..counter_type() };
     let mut host = ScriptedHost::connect(node.channel().await, 10).await;
     let bare = host.register_with("default", vec![newer.clone()], descriptors.clone()).await;
-    let error = bare.expect_err("nobody could read the stored states");
+    let error = bare.expect_err("the stored states would be unreadable");
     assert_eq!(error.kind, ErrorKind::IncompatibleType);
     assert!(error.message.contains("a version and a migrate"), "{}", error.message);
     newer.state_version = 1;
     host.register_with("default", vec![newer], descriptors).await.expect("it has a version");
-    // The roll-back, or one more host of the version before.
+    // A host of the previous version can still register, for example in a rollback.
     node.host(counter_type()).await.answer_all(counter);
 }
 
@@ -235,16 +235,17 @@ async fn a_new_action_goes_only_to_hosts_that_have_it() {
     assert!(matches!(old.next().await, Some(node_frame::Frame::Drained(_))));
 }
 
-/// Why a short call is not run, once it gets as far as its actor: the first ones may wait for their shard instead.
+/// Returns the error of a call with a short timeout. Retries on `DeadlineExceeded`, because early attempts may time out
+/// waiting for the shard.
 async fn not_run(caller: &Caller, action: &str, argument: &str) -> CallError {
     for _ in 0..100 {
         let short = InvokeRequest { timeout_ms: 300, ..call("Counter", "a", action, argument) };
-        let error = caller.invoke(short).await.expect_err("nobody runs it");
+        let error = caller.invoke(short).await.expect_err("no host runs the call");
         if error.kind != ErrorKind::DeadlineExceeded {
             return error;
         }
     }
-    panic!("no call says more than that its time is over");
+    panic!("every attempt failed with DeadlineExceeded");
 }
 
 #[tokio::test]
@@ -267,7 +268,7 @@ async fn a_node_closes_its_side_when_a_host_has_closed_its_own() {
     host.drain().await;
     assert!(matches!(host.next().await, Some(node_frame::Frame::Drained(_))));
     host.session.finish();
-    // Well before the next ping, which would wake the stream too.
+    // The timeout is well below the ping interval, because a ping would also wake the stream.
     let end = tokio::time::timeout(Duration::from_secs(5), host.next()).await;
     assert!(matches!(end, Ok(None)), "{end:?}");
 }
@@ -398,7 +399,7 @@ async fn a_turn_that_forgets_a_key_hears_what_a_caller_hears() {
         turn_call_result::Outcome::Error(error) => assert_eq!(error.message, outside.message),
         other => panic!("expected a refusal, got {other:?}"),
     }
-    // What it tells fails the turn: nobody would hear of it otherwise.
+    // A one-way call without a key fails the turn, because no caller would see the error otherwise.
     let effects = vec![note(actor("Counter", ""), "told")];
     let host_frame::Frame::Result(told) = result(turn.turn_id, "asked", None) else {
         unreachable!()

@@ -1,6 +1,6 @@
-//! A shell beside a node that is a process of its own, with hosts that the test plays.
+//! Runs CLI commands against a node in a separate process, with hosts that the test scripts.
 //!
-//! Commands block the thread they are run on: such tests need another one for their hosts.
+//! Commands block the calling thread, so a test needs a multi-threaded runtime to keep its hosts running.
 
 use std::process::{Command, Stdio};
 
@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 
 use crate::node::{Node, callboard};
 
-/// A shell, and the node that its commands go to.
+/// A node, with helpers that run CLI commands against it.
 pub(crate) struct Shell(Node);
 
 // === impl Shell ===
@@ -22,50 +22,50 @@ impl Shell {
         Self(Node::start())
     }
 
-    /// Starts a node on a data folder.
+    /// Starts a node on the given data directory.
     pub(crate) fn on(data: TempDir) -> Self {
         Self(Node::on(data))
     }
 
-    /// Starts a node on a data folder, with settings given as environment variables.
+    /// Starts a node on the given data directory, with settings as environment variables.
     pub(crate) fn on_with(data: TempDir, settings: &[(&str, &str)]) -> Self {
         Self(Node::begin(data, |command| {
             command.envs(settings.iter().copied());
         }))
     }
 
-    /// Kills the node and starts it again on its folder.
+    /// Kills the node and restarts it on the same data directory.
     pub(crate) fn restart(&mut self) {
         self.0.restart();
     }
 
-    /// A channel to the node.
+    /// Opens a gRPC channel to the node.
     pub(crate) async fn channel(&self) -> Channel {
         connect(self.0.address().parse().expect("an address")).await
     }
 
-    /// A host of a type, registered and ready.
+    /// Connects a scripted host and registers the given type.
     pub(crate) async fn host(&self, definition: Definition) -> ScriptedHost {
         let mut host = ScriptedHost::connect(self.channel().await, 100).await;
         host.register("default", vec![definition]).await.expect("registered");
         host
     }
 
-    /// A command for a test that reads it while it runs.
+    /// Returns a command without starting it, for tests that read its output while it runs.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(callboard());
         command.args(arguments).env("CALLBOARD_SERVER", self.0.address()).stdin(Stdio::null());
         command
     }
 
-    /// Runs a command; its exit code, what it prints, and what it says beside that.
+    /// Runs a command and returns its exit code, stdout and stderr.
     pub(crate) fn run(&self, arguments: &[&str]) -> (Option<i32>, String, String) {
         let output = self.0.callboard(arguments);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (output.status.code(), text(&output.stdout), text(&output.stderr))
     }
 
-    /// Runs a command that must succeed and print nothing; what it says.
+    /// Runs a command that must succeed with an empty stdout, and returns its stderr.
     #[track_caller]
     pub(crate) fn says(&self, arguments: &[&str]) -> String {
         let (exit, stdout, stderr) = self.run(arguments);
@@ -81,7 +81,7 @@ impl Shell {
         serde_json::from_str(&stdout).expect("stdout is one JSON document")
     }
 
-    /// Runs a command that must fail; its exit code and its reason.
+    /// Runs a command that must fail, and returns its exit code and error reason.
     #[track_caller]
     pub(crate) fn fails(&self, arguments: &[&str]) -> (Option<i32>, String) {
         let (exit, stdout, stderr) = self.run(&[&["-o", "json"], arguments].concat());

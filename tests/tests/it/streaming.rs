@@ -1,4 +1,4 @@
-//! Streaming actions and reply metadata, at the actor's own node and through another.
+//! Tests streaming actions and reply metadata, both on the actor's own node and through another node.
 
 mod faults;
 mod metadata;
@@ -25,7 +25,7 @@ use crate::shell::Shell;
 
 /// The node that owns the actors of these tests.
 const OWNER: u64 = 2;
-/// The nodes that callers come to.
+/// The nodes that callers connect to: the owner, and a node that must forward.
 const GATEWAYS: [u64; 2] = [OWNER, 1];
 
 fn report() -> Definition {
@@ -36,7 +36,8 @@ fn page(number: usize) -> String {
     format!("\"{number}{}\"", " ".repeat(32_000))
 }
 
-/// Streams as many rows or pages as its argument says. The others attach as many bytes.
+/// Runs a turn whose argument is a count. `rows` and `pages` stream that many messages. Every action attaches an `etag`
+/// of that many bytes.
 fn act(turn: Turn, _: Context<'_>) -> Done {
     let argument = turn.payload.expect("an argument");
     let count: usize = serde_json::from_slice(&argument.data).expect("a number");
@@ -72,7 +73,7 @@ impl Scene {
     async fn at(gateway: u64) -> (Self, ScriptedHost) {
         let mesh = Mesh::start(2).await;
         let host = mesh.host(OWNER, report()).await;
-        // The other node knows the type once it has a host of it.
+        // Register the type on the other node too, by connecting a host to it.
         serve(mesh.host(1, report()).await);
         let (caller, key) = (mesh.caller(gateway).await, mesh.key_on("Report", OWNER, 0));
         (Self { mesh, caller, key }, host)
@@ -95,7 +96,7 @@ impl Scene {
         self.caller.read(request.clone()).await.expect("taken")
     }
 
-    /// A stream of two rows, of which the first was read.
+    /// Starts a stream of two rows and reads the first row.
     async fn begin(&self, host: &mut ScriptedHost) -> (InvokeRequest, Reading, Turn) {
         let request = self.call("rows", 2);
         let mut reading = self.read(&request).await;
@@ -110,7 +111,7 @@ impl Scene {
     }
 }
 
-/// The error that ends a stream before any further message.
+/// Asserts that a stream has no more messages, and returns the error that ends it.
 async fn error_of(reading: Reading) -> ErrorKind {
     let (messages, end) = reading.rest().await;
     assert_eq!(messages, [""; 0]);
@@ -162,7 +163,7 @@ async fn a_json_caller_gets_json_and_the_first_message_has_the_id_and_the_metada
 
 #[tokio::test]
 async fn a_slow_reader_holds_back_its_own_turn_and_nobody_else() {
-    // More than the caller's connection takes without being read.
+    // More pages than the caller's connection can buffer.
     const PAGES: usize = 640;
     for gateway in GATEWAYS {
         let scene = Scene::served(gateway).await;

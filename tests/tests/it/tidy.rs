@@ -1,7 +1,7 @@
-//! The house style as a test: what a reviewer would otherwise have to say again and again.
+//! Enforces the repository's style rules.
 //!
-//! Every rule looks at the files that git tracks or would track, reports all violations at once with file and line,
-//! and leaves generated files (those with an `@generated` header) to their generator.
+//! Each rule checks the files that git tracks or would track, and reports all violations at once with file and line.
+//! Generated files, which have an `@generated` header, are skipped.
 
 mod crates;
 mod files;
@@ -19,16 +19,16 @@ use std::{
 
 /// A file of the repository.
 struct Source {
-    /// Relative to the root, with forward slashes.
+    /// The path relative to the repository root, with forward slashes.
     path: String,
-    /// Its text; files that are not UTF-8 are left out of the list.
+    /// The file's contents. Files that are not UTF-8 are not checked.
     text: String,
 }
 
 // === impl Source ===
 
 impl Source {
-    /// Lines with their numbers, from 1.
+    /// Returns the lines with their 1-based numbers.
     fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         self.text.lines().enumerate().map(|(index, line)| (index + 1, line))
     }
@@ -41,20 +41,20 @@ impl Source {
         self.path.rsplit('/').next().unwrap_or(&self.path)
     }
 
-    /// True if a program wrote it.
+    /// Returns true if the file has an `@generated` header.
     fn is_generated(&self) -> bool {
         let mut header = self.text.lines().take(5);
         header.any(|line| line.contains("@generated") && !line.contains("`@generated`"))
     }
 
-    /// The line on which the unit tests at the file's end begin, or one past the last line.
+    /// Returns the number of the line where the unit tests begin, or one past the last line if there are none.
     fn tests_begin(&self) -> usize {
         let begin = self.lines().find(|(_, line)| *line == "#[cfg(test)]");
         begin.map_or(self.text.lines().count() + 1, |(number, _)| number)
     }
 }
 
-/// The root of the repository.
+/// Returns the root of the repository.
 pub(crate) fn root() -> &'static Path {
     static ROOT: OnceLock<PathBuf> = OnceLock::new();
     ROOT.get_or_init(|| {
@@ -63,7 +63,7 @@ pub(crate) fn root() -> &'static Path {
     })
 }
 
-/// Every file that is tracked, or new and not ignored, relative to the root.
+/// Returns the paths of all files that are tracked, or untracked and not ignored, relative to the root.
 pub(crate) fn paths() -> Vec<String> {
     let listing = Command::new("git")
         .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
@@ -73,12 +73,12 @@ pub(crate) fn paths() -> Vec<String> {
     assert!(listing.status.success(), "{}", String::from_utf8_lossy(&listing.stderr));
     let listing = String::from_utf8(listing.stdout).expect("paths are UTF-8");
     let paths = listing.split('\0').filter(|path| !path.is_empty());
-    // A file that was deleted and not yet committed is still listed.
+    // Git still lists a deleted file until the deletion is staged.
     let paths = paths.filter(|path| root().join(path).is_file());
     paths.map(str::to_owned).collect()
 }
 
-/// The text files among them.
+/// Returns all UTF-8 files from [`paths`].
 fn sources() -> &'static [Source] {
     static SOURCES: OnceLock<Vec<Source>> = OnceLock::new();
     SOURCES.get_or_init(|| {
@@ -94,12 +94,12 @@ fn sources() -> &'static [Source] {
     })
 }
 
-/// The Rust files that people wrote.
+/// Returns the Rust files that are not generated.
 fn rust() -> impl Iterator<Item = &'static Source> {
     sources().iter().filter(|source| source.has_extension("rs") && !source.is_generated())
 }
 
-/// Fails with every violation, so that one run shows all there is to do.
+/// Panics with the list of all violations, if there are any.
 #[track_caller]
 fn report(rule: &str, violations: &[String]) {
     assert!(violations.is_empty(), "{rule}:\n  {}", violations.join("\n  "));

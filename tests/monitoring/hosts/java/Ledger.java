@@ -5,7 +5,7 @@ import io.opentelemetry.api.OpenTelemetry;
 import io.opentelemetry.api.trace.Tracer;
 import io.opentelemetry.sdk.autoconfigure.AutoConfiguredOpenTelemetrySdk;
 
-/** The third actor of the trace: it is told by the stock, and nobody waits for it. */
+/** The third actor in the trace. It receives a one-way call from the Stock actor. */
 public final class Ledger {
   record Book(long noted) {}
 

@@ -1,4 +1,4 @@
-"""Prints the official protos of OTLP as a descriptor set, by which the tests decode requests."""
+"""Prints the official OTLP protos as a descriptor set, which the tests use to decode requests."""
 
 import sys
 
@@ -9,7 +9,7 @@ from opentelemetry.proto.collector.trace.v1 import trace_service_pb2
 
 
 def add(files: FileDescriptorSet, file: FileDescriptor) -> None:
-    """Adds a file once, after those that it imports."""
+    """Adds a file after the files that it imports, unless it is already in the set."""
     if all(known.name != file.name for known in files.file):
         for imported in file.dependencies:
             add(files, imported)

@@ -1,4 +1,4 @@
-"""The second actor of the trace: it is awaited by the shop, and tells the ledger."""
+"""The second actor in the trace. Shop awaits it, and it sends a one-way call to Ledger."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-//! What actors say themselves: in the commit of their turn, and not without it.
+//! Tests messages that actors publish. A message is published only if its turn commits.
 
 use callboard_proto::{
     control::v1::{
@@ -56,7 +56,7 @@ async fn what_an_actor_says_in_its_turn_reaches_every_actor_that_listens_once() 
     let turn = speaker.turn().await;
     speaker.send(vec![saying(turn.turn_id, &["1", "10", "100"])]).await;
     answer.await.expect("no panic").expect("said");
-    // The same call again gets its outcome, and says nothing.
+    // A retry of the call returns the stored outcome and publishes nothing.
     mesh.caller(1).await.invoke(again).await.expect("the outcome");
     totals(&mesh, "Counter", &keys, 111).await;
 }
@@ -119,7 +119,7 @@ async fn a_message_for_too_many_shards_becomes_a_letter_and_is_said_once_when_fe
     assert_eq!((letter.channel.as_str(), letter.target.is_none()), ("news", true));
     assert_eq!(letter.payload.as_ref().map(|said| said.data.clone()), Some("7".into()));
     let retry = || RetryDeadLetterRequest { id: letter.id.clone() };
-    let refused = letters.retry_dead_letter(retry()).await.expect_err("as many listen");
+    let refused = letters.retry_dead_letter(retry()).await.expect_err("there are still too many subscribed shards");
     assert_eq!(from_status(&refused).kind, ErrorKind::QuotaExceeded);
     assert_eq!(dead(&mut letters).await, std::slice::from_ref(&letter), "it is kept");
 
@@ -133,7 +133,7 @@ async fn a_message_for_too_many_shards_becomes_a_letter_and_is_said_once_when_fe
         assert_eq!(from_status(&error).kind, ErrorKind::UnknownDeadLetter);
     }
     assert_eq!(dead(&mut letters).await, []);
-    // A shard tells its actors one message after the other.
+    // A shard delivers messages in order, so any duplicate of the retried message would arrive before this one.
     publish(&mesh, 1, news("10")).await.expect("said");
     totals(&mesh, "Journal", &["Journal".to_owned()], 17).await;
 }

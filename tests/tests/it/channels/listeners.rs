@@ -1,4 +1,4 @@
-//! Those who listen from outside.
+//! Tests external subscribers: clients that receive a channel's messages on a stream.
 
 use callboard_proto::{
     gateway::v1::{
@@ -16,7 +16,7 @@ use tonic::Streaming;
 
 use super::{news, publish};
 
-/// A stream that hears `news` at a node, and the token that it began with.
+/// Subscribes to `news` on a node. Returns the stream and its initial resume token.
 pub(super) async fn listen(
     mesh: &Mesh,
     node: u64,
@@ -47,7 +47,7 @@ async fn item(stream: &mut Streaming<SubscribeResponse>) -> Item {
     message.expect("goes on").expect("goes on").item.expect("an item")
 }
 
-/// The text of the next message, and the token after it.
+/// Returns the text and the resume token of the next message.
 pub(super) async fn heard(stream: &mut Streaming<SubscribeResponse>) -> (String, String) {
     let Item::Message(message) = item(stream).await else { panic!("not a message") };
     assert_eq!(message.channel, "news");
@@ -95,7 +95,7 @@ async fn numbers_are_heard_with_all_their_digits() {
     publish(&mesh, 1, exact).await.expect("said");
     assert_eq!(heard(&mut text).await.0, SAID);
     let Item::Message(message) = item(&mut value).await else { panic!("not a message") };
-    let Some(Body::Json(json)) = message.body else { panic!("clients of before get a value") };
+    let Some(Body::Json(json)) = message.body else { panic!("older clients get a JSON value") };
     let strings = r#"{"cents":"9007199254740993","rate":"0.1234567890123456789012"}"#;
     assert_eq!(Json::from_value(json).expect("JSON").to_string(), strings);
 }
@@ -104,7 +104,8 @@ async fn numbers_are_heard_with_all_their_digits() {
 async fn a_stream_that_breaks_goes_on_where_it_was_at_the_same_node_or_another() {
     let mesh = Mesh::start(2).await;
     let (mut stream, token) = listen(&mesh, 1, "").await;
-    // A publisher does not wait long for other nodes: each message is everywhere before the next is said.
+    // A publish waits only briefly for other nodes. These subscribers confirm that each message has reached both nodes
+    // before the next one is published.
     let mut witnesses = [listen(&mesh, 1, "").await.0, listen(&mesh, 2, "").await.0];
     let mut say = async |node: u64, text: &str| {
         publish(&mesh, node, news(text)).await.expect("said");
@@ -121,12 +122,12 @@ async fn a_stream_that_breaks_goes_on_where_it_was_at_the_same_node_or_another()
     let (mut same, _) = listen(&mesh, 1, &after_first).await;
     assert_eq!(heard(&mut same).await.0, "2");
     assert_eq!(heard(&mut same).await.0, "3");
-    // From the beginning, without any message: everything, in order.
+    // The initial token replays all messages in order.
     let (mut start, _) = listen(&mesh, 1, &token).await;
     for text in ["1", "2", "3"] {
         assert_eq!(heard(&mut start).await.0, text);
     }
-    // Another node may say again what the listener had.
+    // Resuming on a different node may repeat a message that the subscriber already received.
     let (mut moved, _) = listen(&mesh, 2, &after_first).await;
     let mut texts = vec![heard(&mut moved).await.0, heard(&mut moved).await.0];
     if texts[0] == "1" {
@@ -147,7 +148,7 @@ async fn a_slow_stream_is_told_how_much_it_missed() {
     for number in 0..80 {
         let mut large = news("");
         large.message = Some(Message::Payload(json(&format!("\"{number} {padding}\""))));
-        publish(&mesh, 1, large).await.expect("said, however slowly others listen");
+        publish(&mesh, 1, large).await.expect("a slow subscriber does not block publishing");
     }
     let (mut got, mut missed) = (Vec::new(), 0);
     while got.last() != Some(&79) {

@@ -1,4 +1,4 @@
-//! What cannot be said or heard, and what whoever tried is told.
+//! Tests the errors for invalid publish and subscribe requests.
 
 use callboard_proto::{
     gateway::v1::{
@@ -46,7 +46,7 @@ async fn what_breaks_a_rule_is_not_said_and_the_publisher_learns_why() {
         ),
     ];
     for (request, kind) in cases {
-        let error = publish(&mesh, 1, request).await.expect_err("it is not said");
+        let error = publish(&mesh, 1, request).await.expect_err("the publish is rejected");
         assert_eq!(error.kind, kind, "{error}");
     }
     let first = news("1");

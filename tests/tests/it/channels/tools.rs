@@ -1,4 +1,4 @@
-//! Channels from a shell: the command line, and grpcurl without any file of ours.
+//! Tests channels with the CLI, and with grpcurl using only server reflection.
 
 use std::{
     io::{BufRead as _, BufReader, Lines},
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::node::{Node, callboard, grpcurl, succeeds};
 
-/// A program whose lines are read as they come. Killed when dropped.
+/// A child process whose stdout is read line by line. It is killed on drop.
 struct Listening {
     process: Child,
     lines: Lines<BufReader<ChildStdout>>,
@@ -50,7 +50,7 @@ fn grpcurl_hears_what_the_command_line_says() {
     let mut listening =
         Listening::start(command.args(["-plaintext", "-d", asked, node.address(), method]));
     let mut document = || {
-        // Documents are indented, so that each one ends with a brace at the margin.
+        // grpcurl indents its JSON, so an unindented closing brace ends a document.
         let mut text = String::new();
         while !text.ends_with("\n}\n") {
             text.push_str(&listening.line());
@@ -73,7 +73,7 @@ fn the_command_line_hears_what_it_says_and_goes_on_where_it_was() {
         let mut command = Command::new(callboard());
         command.args(first).args(more).stderr(Stdio::piped());
         let mut listening = Listening::start(&mut command);
-        // It says on stderr that it listens.
+        // Wait until the command reports on stderr that it has subscribed.
         let stderr = listening.process.stderr.take().expect("stderr is a pipe");
         let talk = BufReader::new(stderr).lines().next().expect("a line").expect("text");
         assert!(talk.contains("listening"), "{talk}");

@@ -1,10 +1,10 @@
-//! The command line names what is missing or wrong in the user's files.
+//! Tests that the CLI reports what is missing or wrong in the user's files.
 
 use std::{fs, path::Path, process::Command};
 
 use crate::node::callboard;
 
-/// Runs a command in a folder, and returns its exit code, stdout and stderr.
+/// Runs a command in a directory, and returns its exit code, stdout and stderr.
 fn run(folder: &Path, line: &str) -> (Option<i32>, String, String) {
     let output = Command::new(callboard()).args(line.split(' ')).current_dir(folder).output();
     let output = output.expect("the binary runs");

@@ -1,4 +1,4 @@
-//! `callboard schedule`: an update loses nothing silently, and a mistyped action is reported at once.
+//! Tests `callboard schedule`. An update must not drop options silently, and a mistyped action must produce a warning.
 
 use callboard_proto::control::v1::{
     GetScheduleRequest, ScheduleSpec, schedule_spec::When,

@@ -1,4 +1,5 @@
-//! Users' text on the way to a terminal: it cannot control the terminal, and listed names lead back to what they name.
+//! Tests how the CLI prints user-supplied text. The text must not be able to control the terminal, and listed names
+//! must be usable as arguments.
 
 use callboard_proto::{host::v1::Turn, types::v1::Durability};
 use callboard_tests::local::host::definition;
@@ -6,10 +7,10 @@ use serde_json::json;
 
 use crate::shell::Shell;
 
-/// Erases the screen in two ways, returns the cursor, reverses the text, and begins a line.
+/// Text with two clear-screen sequences, a carriage return, a right-to-left override and line breaks.
 const HOSTILE: &str = "a\u{1b}[2J\u{9b}2J\r\u{7f}\u{202e}\u{2028}\nforged: b";
 
-/// Stores its argument and answers with it.
+/// An action that stores its argument and returns it.
 fn keep(turn: &Turn, _: Option<String>) -> (String, Option<String>) {
     let argument = turn.payload.as_ref().map(|it| String::from_utf8_lossy(&it.data).into_owned());
     (argument.clone().unwrap_or_default(), argument)
@@ -75,7 +76,7 @@ async fn every_listed_name_is_accepted_by_other_commands() {
     keys.sort_unstable();
     assert_eq!(states, keys);
 
-    // The second is named like the encoded form of the first, and is given in its own encoded form.
+    // The second name equals the encoded form of the first, so it must itself be passed in encoded form.
     for name in ["\u{200f}a", "%%25%25E2%2580%258Fa", "%41"] {
         shell.json(&["schedule", "create", name, "Box/b", "keep", "--in", "1h"]);
     }

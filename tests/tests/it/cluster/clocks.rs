@@ -1,4 +1,4 @@
-//! Machines whose clocks are put right while their nodes run.
+//! Tests a node whose system clock is corrected while it runs.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use callboard_types::Tick;
 use super::{Client, Hosts};
 use crate::node::Node;
 
-/// A call as SDKs make them: it says how old it is, and its own clock does not matter.
+/// Returns an `add` call that carries its age, as SDK calls do, so that the caller's clock does not matter.
 fn adding(key: &str, amount: &str) -> InvokeRequest {
     InvokeRequest { age_ms: Some(0), ..call("Counter", key, "add", amount) }
 }
 
-/// Waits until an actor has counted so far.
+/// Waits until the counter reaches at least `least`, and returns its total.
 async fn counted(client: &Client, key: &str, least: i64) -> i64 {
     let begun = Tick::now();
     loop {
@@ -28,7 +28,7 @@ async fn counted(client: &Client, key: &str, least: i64) -> i64 {
             return total;
         }
         let waited = Duration::from_micros(Tick::now().micros_since(begun));
-        assert!(waited < PATIENCE, "{key} has {total} and waits for the wrong hour");
+        assert!(waited < PATIENCE, "{key} is stuck at {total} after the clock correction");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -53,7 +53,7 @@ async fn what_was_asked_for_in_a_wrong_hour_does_not_wait_for_it_to_come_round_a
     };
     client.insist(later).await.expect("accepted");
     let before = counted(&client, "often", 1).await;
-    clock.set(0).expect("put right");
+    clock.set(0).expect("the clock is corrected");
     counted(&client, "often", before + 3).await;
     counted(&client, "delayed", 1).await;
 }

@@ -1,4 +1,4 @@
-//! What nodes show to each other beside the secret, or in its place: join tokens, and certificates of a site's own CA.
+//! Tests peer credentials other than the cluster secret: join tokens, and certificates from a custom CA.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -15,7 +15,7 @@ fn token(gateway: &str, lasts: &str) -> String {
     String::from_utf8(output.stdout).expect("text").trim().to_owned()
 }
 
-/// Writes a file that only its owner may read. Its path.
+/// Writes a file that only its owner can read, and returns its path.
 fn private(folder: &Path, name: &str, text: &str) -> String {
     let (file, path) =
         (tempfile::NamedTempFile::new_in(folder).expect("a file"), folder.join(name));
@@ -53,14 +53,14 @@ async fn a_node_joins_with_a_token_and_needs_none_after_that() {
     assert!(!logs.contains(SECRET) && !logs.contains(&valid), "{logs}");
 
     assert_fails(&[peers, store, ("cluster.join_token", &expired)], "the join token expired");
-    assert_fails(&[peers, store, ("cluster.join_token", &valid[..60])], "not all of one");
+    assert_fails(&[peers, store, ("cluster.join_token", &valid[..60])], "is not a complete join token");
     assert_fails(&[store, ("cluster.join_token", &valid)], "--join");
 
     new.end("-KILL");
     fs::remove_file(&file).expect("it is there");
     start(&mut new, &settings);
     new.end("-KILL");
-    // A change of the secret that has not reached the other node yet.
+    // Simulate a secret rotation that has not reached the other node yet.
     private(new.data(), "cluster.previous", SECRET);
     private(new.data(), "cluster.secret", "the secret that comes after");
     start(&mut new, &[peers, store]);
@@ -68,7 +68,8 @@ async fn a_node_joins_with_a_token_and_needs_none_after_that() {
     assert_eq!(fleet::nodes(&status).len(), 2, "it is the same node each time: {status}");
 }
 
-/// A new CA, and a certificate of it with its key; in PEM.
+/// Creates a CA and a node certificate signed by it. Returns the CA certificate, and the node certificate with its key,
+/// as PEM.
 fn site(name: &str) -> (String, String) {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -94,7 +95,7 @@ async fn a_node_of_a_new_ca_gets_in_once_a_running_member_has_that_ca_in_its_bun
         ("cluster.secret", SECRET),
         ("cluster.tls_cert", &pair),
     ];
-    assert_fails(&[&shared[..], &own].concat(), "needs cluster.tls_ca");
+    assert_fails(&[&shared[..], &own].concat(), "requires cluster.tls_ca");
     start(&mut first, &[&shared[..], &own, &[("cluster.tls_ca", &ca)]].concat());
 
     let (pair, ca) =
@@ -107,7 +108,7 @@ async fn a_node_of_a_new_ca_gets_in_once_a_running_member_has_that_ca_in_its_bun
         ("cluster.tls_ca", &ca),
     ];
     second.spawn(&[&shared[..], &own].concat());
-    fleet::eventually("it says why it waits", || second.log().contains("cluster.tls_ca")).await;
+    fleet::eventually("the node logs why it is waiting", || second.log().contains("cluster.tls_ca")).await;
     assert!(!second.data().join("cluster.secret").exists(), "a token alone is not enough");
 
     private(first.data(), "ca", &bundle);

@@ -1,4 +1,4 @@
-//! Nodes as processes, with a database of their own.
+//! Runs a test cluster: node processes that share a new database.
 
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
@@ -15,28 +15,28 @@ use tempfile::TempDir;
 
 use crate::node;
 
-/// What the nodes know each other by.
+/// The cluster secret of the test nodes.
 pub(super) const SECRET: &str = "what the nodes of a test know each other by";
-/// One node: its folder and ports stay, its process comes and goes.
+/// One node. Its data directory and ports are kept across restarts of its process.
 pub(super) struct Member {
     folder: TempDir,
     gateway: String,
     admin: String,
     peer: String,
     process: Option<Child>,
-    /// The node's number in its cluster, once it served.
+    /// The node id. It is set when the node first becomes ready.
     number: u64,
 }
 
-/// Several nodes that begin a cluster together.
+/// A group of nodes that bootstrap a cluster together.
 pub(super) struct Fleet {
     members: Vec<Member>,
     store: String,
-    /// The secret, and the one before it once it was changed.
+    /// The settings for the current secret and, after a rotation, the previous secret.
     secrets: Vec<(&'static str, String)>,
 }
 
-/// A free port on loopback, as an address.
+/// Returns a loopback address with a free port.
 pub(super) fn free() -> String {
     format!("127.0.0.1:{}", ports::free())
 }
@@ -65,12 +65,12 @@ impl Member {
         self.folder.path()
     }
 
-    /// The command that runs it.
+    /// Returns the `callboard serve` command for this node.
     pub(super) fn command(&self, settings: &[(&str, &str)]) -> Command {
         self.command_of(&["-o", "jsonl", "serve"], settings)
     }
 
-    /// The command that does something with its settings.
+    /// Returns a command that runs `verb` with this node's addresses and data directory.
     fn command_of(&self, verb: &[&str], settings: &[(&str, &str)]) -> Command {
         let mut command = Command::new(node::callboard());
         command.args(verb).args(["--listen", &self.gateway, "--admin", &self.admin]);
@@ -82,16 +82,16 @@ impl Member {
         command
     }
 
-    /// Runs it to its end, for nodes that do not start.
+    /// Runs a node that is expected to fail at startup, and returns its output.
     pub(super) fn fails(&self, settings: &[(&str, &str)]) -> Output {
         let mut command = self.command(settings);
         let child = command.stderr(Stdio::piped()).spawn().expect("the binary runs");
         ended(child)
     }
 
-    /// Loses the folder of a node that does not run.
+    /// Deletes the data directory of a stopped node, to simulate a lost disk.
     pub(super) fn lose(&mut self) {
-        assert!(self.process.is_none(), "it runs");
+        assert!(self.process.is_none(), "the node is still running");
         std::fs::remove_dir_all(self.folder.path()).expect("its folder is there");
     }
 
@@ -107,7 +107,7 @@ impl Member {
         self.process = Some(child);
     }
 
-    /// Waits until it serves.
+    /// Waits until the node is ready, and records its id.
     pub(super) fn serves(&mut self) {
         let process = self.process.as_mut().expect("it runs");
         let stdout = process.stdout.take().expect("stdout is a pipe");
@@ -123,7 +123,7 @@ impl Member {
         std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
-    /// Sends a signal and waits for the process's end.
+    /// Sends a signal, waits for the process to exit, and returns its exit code.
     pub(super) fn end(&mut self, signal: &str) -> Option<i32> {
         let mut process = self.process.take().expect("it runs");
         node::succeeds(Command::new("kill").args([signal, &process.id().to_string()]));
@@ -146,7 +146,7 @@ impl Drop for Member {
     }
 }
 
-/// The output of a process that ends by itself.
+/// Waits for a process to exit and returns its output. On timeout, kills the process and panics.
 fn ended(child: Child) -> Output {
     let id = child.id().to_string();
     let (done, waited) = std::sync::mpsc::channel();
@@ -182,12 +182,12 @@ impl Fleet {
         &self.store
     }
 
-    /// Nodes that start from now on have an empty database.
+    /// Switches to a new, empty database for nodes that start after this call.
     pub(super) fn lose_store(&mut self) {
         self.store = tokio::task::block_in_place(|| Postgres::shared().database());
     }
 
-    /// The settings of every node.
+    /// Returns the settings that all nodes share.
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
         let peers: Vec<&str> = self.members.iter().map(|member| member.peer.as_str()).collect();
         let mut settings = vec![
@@ -199,7 +199,7 @@ impl Fleet {
         settings
     }
 
-    /// Nodes that start from now on have another secret.
+    /// Rotates the cluster secret for nodes that start after this call.
     pub(super) fn change_secret(&mut self, secret: &str) {
         let previous = ("cluster.previous_secret", SECRET.to_owned());
         self.secrets = vec![("cluster.secret", secret.to_owned()), previous];
@@ -213,15 +213,15 @@ impl Fleet {
         &mut self.members[at]
     }
 
-    /// The number of a node in the cluster; positions in the fleet are something else.
+    /// Returns the node id of the member at index `at`. Ids and indexes can differ.
     pub(super) fn number(&self, at: usize) -> u64 {
         self.members[at].number
     }
 
-    /// Who leads, as a position in the fleet.
+    /// Waits for a leader and returns its index in the fleet.
     pub(super) async fn leader(&self) -> usize {
         let led = |status: &Value| status["leaderId"] != 0;
-        let status = self.until(PATIENCE, "somebody leads", led).await;
+        let status = self.until(PATIENCE, "there is a leader", led).await;
         let leader = status["leaderId"].as_u64();
         let found = self.members.iter().position(|member| Some(member.number) == leader);
         found.expect("the leader is one of the nodes")
@@ -231,12 +231,12 @@ impl Fleet {
         self.members[at].end("-KILL");
     }
 
-    /// Asks a node to end, and waits until it did so in order and had answered every call.
+    /// Stops a node with SIGTERM. Asserts that it exits cleanly and finishes all its calls.
     pub(super) fn terminate(&mut self, at: usize) {
         let code = self.members[at].end("-TERM");
         let log = self.members[at].log();
         assert_eq!(code, Some(0), "{log}");
-        assert!(!log.contains("not every call ended in time"), "{log}");
+        assert!(!log.contains("some calls did not finish in time"), "{log}");
     }
 
     /// Starts a node and returns once it serves.
@@ -253,7 +253,7 @@ impl Fleet {
         tokio::task::block_in_place(|| self.members.iter_mut().for_each(Member::serves));
     }
 
-    /// Runs a command with the settings of a node to its end.
+    /// Runs a command with the settings of the node at index `at`, and returns its output.
     pub(super) fn run_as(&self, at: usize, verb: &[&str]) -> Output {
         let settings = self.settings();
         let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, &**value)).collect();
@@ -266,7 +266,7 @@ impl Fleet {
         self.members[at].spawn(&settings);
     }
 
-    /// Waits until some node that answers sees the cluster in a state. Returns it.
+    /// Waits until the cluster status from the first responding node satisfies the condition, and returns that status.
     pub(super) async fn until(
         &self,
         patience: Duration,
@@ -278,13 +278,15 @@ impl Fleet {
         poll(patience, what, look, is_so).await
     }
 
-    /// Waits until one node sees the cluster in a state. Its view may lag behind what others see.
+    /// Waits until the cluster status from the node at index `at` satisfies the condition. That node's view may lag
+    /// behind the others.
     pub(super) async fn until_at(&self, at: usize, what: &str, is_so: impl Fn(&Value) -> bool) {
         poll(super::WHOLE_AGAIN, what, || status(&self.members[at].gateway), is_so).await;
     }
 }
 
-/// What a node's admin listener answers; nothing if it does not listen yet.
+/// Sends a GET request to a node's admin listener. Returns the raw response, or an empty string if the connection
+/// fails.
 pub(super) fn admin(address: &str, path: &str) -> String {
     let Ok(mut stream) = TcpStream::connect(address) else { return String::new() };
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
@@ -294,7 +296,7 @@ pub(super) fn admin(address: &str, path: &str) -> String {
     answer
 }
 
-/// Waits until something is so.
+/// Polls until the condition is true, and panics on timeout.
 pub(super) async fn eventually(what: &str, is_so: impl Fn() -> bool) {
     let look = || Some(Value::Null);
     poll(super::WHOLE_AGAIN, what, look, |_| is_so()).await;
@@ -315,12 +317,12 @@ async fn poll(
             return status.clone();
         }
         let waited = Duration::from_micros(Tick::now().micros_since(begun));
-        assert!(waited < patience, "never so: {what}; last seen: {seen:?}");
+        assert!(waited < patience, "timed out waiting until {what}; last seen: {seen:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// What a node says of the cluster; none if it does not answer.
+/// Returns the cluster status from a node, or `None` if the request fails.
 pub(super) fn status(gateway: &str) -> Option<Value> {
     let output = Command::new(node::callboard())
         .args(["-q", "-o", "json", "--timeout", "6s", "--server", gateway, "cluster", "status"])
@@ -329,12 +331,12 @@ pub(super) fn status(gateway: &str) -> Option<Value> {
     output.status.success().then(|| serde_json::from_slice(&output.stdout).expect("a document"))
 }
 
-/// The nodes in a status.
+/// Returns the nodes in a cluster status.
 pub(super) fn nodes(status: &Value) -> Vec<Value> {
     status["nodes"].as_array().cloned().unwrap_or_default()
 }
 
-/// One of them.
+/// Returns the node with the given id from a cluster status.
 pub(super) fn node(status: &Value, number: u64) -> Value {
     let found = nodes(status).into_iter().find(|node| node["nodeId"] == number);
     found.unwrap_or_else(|| panic!("there is no node {number}: {status}"))
@@ -346,7 +348,7 @@ pub(super) fn callboard(gateway: &str, arguments: &[&str]) -> Output {
     node::succeeds(command.args(["--timeout", "60s", "--server", gateway]).args(arguments))
 }
 
-/// `callboard cluster status --watch`.
+/// A running `callboard cluster status --watch` process.
 pub(super) struct Watch {
     process: Child,
     lines: std::io::Lines<BufReader<ChildStdout>>,
@@ -365,7 +367,7 @@ impl Watch {
         Self { process, lines }
     }
 
-    /// The next document of a kind.
+    /// Returns the next JSON document of the given kind.
     pub(super) fn next(&mut self, kind: &str) -> Value {
         loop {
             let line = self.lines.next().expect("the watch goes on").expect("readable");
@@ -376,7 +378,7 @@ impl Watch {
         }
     }
 
-    /// Waits for an event of a node.
+    /// Waits until the given event is reported for a node.
     pub(super) fn until(&mut self, event: &str, node: u64) {
         loop {
             let next = self.next("ClusterEvent");

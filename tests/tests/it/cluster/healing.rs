@@ -1,4 +1,4 @@
-//! A cluster mends itself after a loss, or says what it needs.
+//! Tests that a cluster repairs itself after losing a node, or reports what the operator must do.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{
     fleet::{self, admin},
 };
 
-/// The numbers of the nodes that vote.
+/// Returns the ids of the voting nodes.
 fn voters(status: &Value) -> Vec<u64> {
     let nodes = fleet::nodes(status);
     let voters = nodes.iter().filter(|node| node["role"] != "learner");
@@ -30,7 +30,7 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
     fleet.kill(lost);
     fleet.member(lost).lose();
 
-    // Two are left, and both are needed: everything that operators look at says so, and what to do.
+    // The quorum needs both remaining voters. The cluster status, `/readyz` and the metrics must all report this risk.
     let at_risk = |status: &Value| status["lossesTolerated"] == 0;
     let status = fleet.until(WHOLE_AGAIN, "no further loss is tolerated", at_risk).await;
     let advice = status["advice"].as_str().unwrap_or_default();
@@ -40,14 +40,14 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
     let warns = || {
         let ready = admin(&at, "/readyz");
         ready.starts_with("HTTP/1.1 200")
-            && ready.contains("the next voter that is lost stops the cluster")
+            && ready.contains("losing one more voter would stop the cluster")
             && admin(&at, "/metrics").contains("callboard_control_losses_tolerated 0")
     };
     fleet::eventually("it still serves, and warns", warns).await;
 
     fleet.start_again(lost).await;
     let successor = fleet.number(lost);
-    assert_ne!(successor, former, "what the lost voter promised is lost, so it is another one");
+    assert_ne!(successor, former, "a voter that lost its Raft state must get a new id");
     let voted = Tick::now();
     fleet
         .until(WHOLE_AGAIN, "the new node votes instead of the old one", |status| {
@@ -78,7 +78,7 @@ async fn the_last_node_of_a_cluster_ends_at_once_and_lets_go_of_its_callers() {
     drop(traffic);
     fleet.kill(0);
     fleet.kill(1);
-    fleet.until_at(2, "its lease is over", |status| status["leaseHeld"] == false).await;
+    fleet.until_at(2, "its lease has expired", |status| status["leaseHeld"] == false).await;
     let client = Client::new(&fleet.gateways()[2..]);
     let waiting = tokio::spawn(async move {
         let calls = (0..24).map(|key| {
@@ -92,7 +92,8 @@ async fn the_last_node_of_a_cluster_ends_at_once_and_lets_go_of_its_callers() {
     let took = Duration::from_micros(Tick::now().micros_since(begun));
     eprintln!("measured: a node without a quorum ended after {took:?}");
     assert_eq!(code, Some(0), "{}", fleet.member(2).log());
-    // A third of what it waits for a cluster that is there; an idle machine needs a second.
+    // The limit is a third of the time that a node with a quorum waits to drain. On an idle machine, this shutdown
+    // takes about a second.
     assert!(took < Duration::from_secs(7), "{took:?}");
     let answers = tokio::time::timeout(Duration::from_secs(7), waiting).await;
     assert_eq!(answers.expect("no caller hangs").expect("no panic").len(), 24);

@@ -1,4 +1,4 @@
-//! Who is let in, and who is not.
+//! Tests which nodes a cluster admits and which it rejects.
 
 use callboard_tests::postgres::Postgres;
 
@@ -7,7 +7,7 @@ use super::{
     fleet::{self, Member, SECRET},
 };
 
-/// Settings of a node that joins.
+/// Returns the settings for a node that joins through `peer`.
 fn joining<'a>(peer: &'a str, secret: &'a str, store: &'a str) -> [(&'a str, &'a str); 3] {
     [("cluster.peers", peer), ("cluster.secret", secret), ("store.url", store)]
 }
@@ -20,7 +20,7 @@ fn a_second_node_on_sqlite_is_refused_with_what_to_do() {
         let output = Member::new().fails(&[&settings[..], &[("store.url", store)]].concat());
         assert_eq!(output.status.code(), Some(2));
         let text = String::from_utf8_lossy(&output.stderr);
-        assert!(text.contains("SQLite is one node's") && text.contains("postgres://"), "{text}");
+        assert!(text.contains("SQLite cannot be shared") && text.contains("postgres://"), "{text}");
     }
 }
 
@@ -49,7 +49,7 @@ async fn nodes_with_a_foreign_secret_or_a_foreign_database_stay_outside() {
     let mut fleet = Fleet::start(3).await;
     let (peer, store) = (fleet.member(0).peer().to_owned(), fleet.store().to_owned());
 
-    // It cannot know whether the right peers are still to come, so it waits and says why.
+    // Peers with a matching secret could still appear, so the node keeps waiting and logs the reason.
     let mut stranger = Member::new();
     let secret = "a secret of another cluster altogether";
     stranger.spawn(&joining(&peer, secret, &store));
@@ -57,7 +57,7 @@ async fn nodes_with_a_foreign_secret_or_a_foreign_database_stay_outside() {
     let begun = callboard_types::Tick::now();
     while !seen() {
         let waited = callboard_types::Tick::now().micros_since(begun);
-        assert!(waited < 60_000_000, "it never says why:\n{}", stranger.log());
+        assert!(waited < 60_000_000, "the reason was never logged:\n{}", stranger.log());
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     assert!(!stranger.log().contains(secret));
@@ -67,7 +67,7 @@ async fn nodes_with_a_foreign_secret_or_a_foreign_database_stay_outside() {
     let database = database.await.expect("a database");
     let output = Member::new().fails(&joining(&peer, SECRET, &database));
     let text = String::from_utf8_lossy(&output.stderr);
-    assert!(text.contains("does not have that cluster's name"), "{text}");
+    assert!(text.contains("does not have that cluster's id"), "{text}");
 
     let other = Fleet::start(1).await;
     let output = Member::new().fails(&joining(&peer, SECRET, other.store()));
@@ -81,7 +81,7 @@ async fn a_copy_of_a_node_is_refused_while_the_node_goes_on() {
     let mut fleet = Fleet::start(3).await;
     let number = fleet.number(2);
     fleet.terminate(2);
-    // As somebody does who copies a machine.
+    // Copy the node's control plane data, as cloning its machine would.
     let copy = Member::new();
     let from = fleet.member(2).data().join("control");
     crate::node::succeeds(std::process::Command::new("cp").arg("-a").arg(from).arg(copy.data()));
@@ -128,12 +128,12 @@ async fn a_member_with_a_wrong_secret_says_once_a_minute_which_setting_to_change
     assert!(told(&log) <= 2, "one line per peer: {log}");
     let number = fleet.number(2);
     let whose =
-        format!("set cluster.secret (or cluster.secret_file) of node {number} at {peer} to theirs");
+        format!("set cluster.secret (or cluster.secret_file) of node {number} at {peer} to their secret");
     let others = |fleet: &mut Fleet| [0, 1].map(|at| fleet.member(at).log());
     let begun = callboard_types::Tick::now();
     while !others(&mut fleet).iter().any(|log| log.contains(&whose)) {
         let waited = callboard_types::Tick::now().micros_since(begun);
-        assert!(waited < 60_000_000, "nobody says it: {:?}", others(&mut fleet));
+        assert!(waited < 60_000_000, "no other node logged the advice: {:?}", others(&mut fleet));
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     let others = others(&mut fleet);

@@ -1,5 +1,5 @@
-//! A cluster whose nodes lost all their folders comes back from its database, with a backup and without one; and from a
-//! full backup alone.
+//! Tests recovery of a cluster that lost all its data directories: from its database, with or without a backup, and
+//! from a full backup alone.
 
 use std::{collections::BTreeMap, fs, process::Output};
 
@@ -11,10 +11,10 @@ use callboard_tests::{
 use super::{Client, Fleet, Hosts, WHOLE_AGAIN, callboard, fleet};
 use crate::data::{Operator, bank::Bank, line, state_of};
 
-/// How many actors there are.
+/// The number of actors in each test.
 const KEYS: usize = 24;
 
-/// The epochs in the database, by shard.
+/// Returns the epoch of each shard in the database.
 fn epochs(store: &str) -> BTreeMap<u32, u64> {
     let rows = postgres::sql(store, "SELECT shard, epoch FROM shard_fence");
     let row = |line: &str| {
@@ -24,7 +24,7 @@ fn epochs(store: &str) -> BTreeMap<u32, u64> {
     rows.lines().map(row).collect()
 }
 
-/// Adds to every actor, and checks what it has then.
+/// Adds `amount` to every actor and asserts that the new total is `total`.
 async fn add(client: &Client, amount: i64, total: i64) {
     for key in 0..KEYS {
         let add = call("Counter", &format!("c{key}"), "add", &amount.to_string());
@@ -33,13 +33,14 @@ async fn add(client: &Client, amount: i64, total: i64) {
     }
 }
 
-/// Begins a cluster, gives its actors something to remember, does something with it, and loses every folder.
+/// Starts a cluster, stores some actor state and runs `before`. Then stops all nodes and deletes their data
+/// directories.
 async fn lost(before: impl FnOnce(&Fleet)) -> Fleet {
     let mut fleet = Fleet::start(3).await;
     let hosts = Hosts::start(&fleet.gateways()).await;
     add(&Client::new(&fleet.gateways()), 5, 5).await;
     before(&fleet);
-    // After the backup, so that it knows less than the database.
+    // Make changes after the backup, so that the database is newer than the backup.
     fleet.terminate(2);
     add(&Client::new(&fleet.gateways()[..2]), 2, 7).await;
     drop(hosts);
@@ -52,7 +53,7 @@ async fn lost(before: impl FnOnce(&Fleet)) -> Fleet {
     fleet
 }
 
-/// Recovers on one node, lets the others join, and finds everything as it was.
+/// Runs the recovery command `verb` on one node, starts all nodes, and checks that no state was lost.
 async fn comes_back(mut fleet: Fleet, verb: &[&str]) {
     let before = epochs(fleet.store());
     assert!(!before.is_empty());
@@ -80,7 +81,7 @@ async fn comes_back(mut fleet: Fleet, verb: &[&str]) {
     assert!(fenced.iter().all(|(shard, epoch)| now[shard] >= *epoch), "{fenced:?} {now:?}");
 }
 
-/// A command that recovers nothing, and why.
+/// Asserts that a recovery command was rejected with a message that contains `why`.
 fn refused(output: &Output, why: &str) {
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(6), "{text}");
@@ -95,7 +96,7 @@ async fn a_lost_cluster_is_restored_from_its_backup_with_every_acknowledged_add(
     let backup = |fleet: &Fleet| drop(callboard(&fleet.gateways()[0], &["backup", path]));
     let mut fleet = lost(backup).await;
 
-    // What is refused leaves folder and database alone.
+    // A rejected restore must not change the data directory or the database.
     let before = epochs(fleet.store());
     let whole = fs::read(&file).expect("it was written");
     let mut flipped = whole.clone();
@@ -109,7 +110,7 @@ async fn a_lost_cluster_is_restored_from_its_backup_with_every_acknowledged_add(
     let data = fleet.member(1).data().to_owned();
     fs::create_dir(&data).expect("made");
     fs::write(data.join("notes"), "not to be lost").expect("written");
-    refused(&fleet.run_as(1, &["restore", path]), "notes is in it");
+    refused(&fleet.run_as(1, &["restore", path]), "it contains notes");
     fs::remove_dir_all(&data).expect("removed");
     let name = |name: &str| {
         let old = "(SELECT value FROM store_meta WHERE name = 'cluster_id')";
@@ -135,7 +136,7 @@ async fn a_cluster_that_lost_its_database_too_comes_back_from_a_full_backup_take
     let mut fleet = Fleet::start(3).await;
     let gateways = fleet.gateways();
     let hosts = Hosts::start(&gateways).await;
-    // Through each node, so that a state that is larger than any argument travels to its owner.
+    // Import through every node, so that a state over the argument size limit is forwarded to its owner at least once.
     let large = line("Counter", "large", &state_of(1_500_000));
     for gateway in &gateways {
         Operator::at(gateway).import(&large).await;

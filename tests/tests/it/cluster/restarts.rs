@@ -1,4 +1,4 @@
-//! What a restarted node answers before it has caught up with its cluster.
+//! Tests how a restarted node responds before it has caught up with its cluster.
 
 use std::{process::Command, time::Duration};
 
@@ -18,7 +18,7 @@ use super::{
 
 const ADMIN: &str = "the-admin-key-of-the-restart-tests";
 
-/// Starts a node without waiting for a majority. Returns when its gateway answers.
+/// Starts a node without waiting for a majority. Returns a caller once the node's gateway responds.
 async fn start_alone(fleet: &mut Fleet, at: usize, more: &[(&str, &str)]) -> Caller {
     let settings = fleet.settings();
     let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, &**value)).collect();

@@ -1,4 +1,5 @@
-//! Hosts on every node, and callers that retry as SDKs do, with the books to check what they were told.
+//! Generates load for cluster tests: a host on every node, and callers that retry as the SDKs do. The callers record
+//! their results, so that the final totals can be checked.
 
 use std::{
     collections::BTreeMap,
@@ -29,7 +30,7 @@ use super::counter;
 
 /// How long one call may be retried: an SDK's default deadline.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// The first pause between attempts, and the longest, in milliseconds.
+/// The initial and maximum backoff between attempts, in milliseconds.
 const PAUSE: (u64, u64) = (10, 500);
 
 fn channel(address: &str) -> Channel {
@@ -43,7 +44,7 @@ fn channel(address: &str) -> Channel {
         .connect_lazy()
 }
 
-/// Hosts of a counter, one session to each node, opened again whenever it ends.
+/// One counter host per node. Each host reconnects when its session ends.
 pub(super) struct Hosts(Vec<JoinHandle<()>>);
 
 // === impl Hosts ===
@@ -54,7 +55,7 @@ impl Hosts {
         Self::start_working(addresses, Duration::ZERO).await
     }
 
-    /// Starts hosts whose turns take a while.
+    /// Starts hosts that sleep for `work` before each run.
     pub(super) async fn start_working(addresses: &[String], work: Duration) -> Self {
         let mut tasks = Vec::new();
         for address in addresses {
@@ -75,7 +76,7 @@ impl Drop for Hosts {
 
 async fn forever(channel: Channel, registered: Arc<Notify>, work: Duration) {
     loop {
-        // A task of its own: a session that ends in the middle of its beginning is one more to open again.
+        // Run the session in its own task, so that a panic during its setup only causes a reconnect.
         let session = tokio::spawn(session(channel.clone(), Arc::clone(&registered), work));
         let _ = session.await;
         tokio::time::sleep(Duration::from_millis(rand::random_range(20..200))).await;
@@ -107,7 +108,7 @@ async fn session(channel: Channel, registered: Arc<Notify>, work: Duration) {
     }
 }
 
-/// A caller that knows several nodes and goes to another one when one cannot answer.
+/// A caller that fails over between several nodes.
 #[derive(Clone)]
 pub(super) struct Client {
     nodes: Arc<[Caller]>,
@@ -122,13 +123,13 @@ impl Client {
         Self { nodes, next: Arc::default() }
     }
 
-    /// Makes a call, and only once.
+    /// Sends a call to the first node, without retries.
     pub(super) async fn once(&self, mut call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         call.timeout_ms = u32::try_from(DEADLINE.as_millis()).unwrap_or(u32::MAX);
         self.nodes[0].invoke(call).await
     }
 
-    /// Makes a call, again and again with the same id, for as long as an SDK would.
+    /// Sends a call and retries it with the same request id until an SDK's deadline would expire.
     pub(super) async fn insist(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let (begun, mut pause) = (Tick::now(), PAUSE.0);
         loop {
@@ -148,7 +149,7 @@ impl Client {
             if error.retry() == Retry::Never || since(begun) >= DEADLINE {
                 return Err(error);
             }
-            // Another node: this one may be gone.
+            // Try the next node, because this one may be down.
             self.next.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(rand::random_range(0..=pause))).await;
             pause = (pause * 2).min(PAUSE.1);
@@ -160,25 +161,25 @@ fn since(begun: Tick) -> Duration {
     Duration::from_micros(Tick::now().micros_since(begun))
 }
 
-/// Callers that add to counters all the time.
+/// Background callers that continuously increment counters.
 pub(super) struct Traffic {
     client: Client,
     stop: Arc<AtomicBool>,
-    /// Adds that were acknowledged, by caller.
+    /// The number of acknowledged adds for each caller.
     served: Arc<[AtomicU64]>,
     callers: Vec<JoinHandle<Books>>,
 }
 
-/// What one caller did.
+/// The results of one caller.
 #[derive(Default)]
 struct Books {
-    /// Per key: what was acknowledged, and what may have been applied.
+    /// For each key, the number of acknowledged adds and the number of failed adds, which may have been applied.
     keys: BTreeMap<String, (i64, i64)>,
     errors: Vec<CallError>,
     longest: Duration,
 }
 
-/// What all callers did, and what the actors say.
+/// The combined results of all callers, checked against the actors' totals.
 pub(super) struct Report {
     pub(super) failed: usize,
     served: u64,
@@ -195,7 +196,7 @@ impl Traffic {
         let (stop, client) = (Arc::new(AtomicBool::new(false)), Client::new(addresses));
         let served: Arc<[AtomicU64]> = (0..callers).map(|_| AtomicU64::new(0)).collect();
         let started = (0..callers).map(|number| {
-            // Each begins at another node, and moves on by itself.
+            // Each caller starts on a different node and fails over independently.
             let client = Client::new(addresses);
             client.next.store(number, Ordering::Relaxed);
             let (stop, served) = (Arc::clone(&stop), Arc::clone(&served));
@@ -205,15 +206,14 @@ impl Traffic {
         Self { client, stop, callers, served }
     }
 
-    /// Waits until this many more adds were acknowledged.
+    /// Waits until `more` additional adds have been acknowledged.
     pub(super) async fn until_served(&self, more: u64) {
         let total = || self.served.iter().map(|it| it.load(Ordering::Acquire)).sum::<u64>();
         let goal = total() + more;
         self.wait("adds are acknowledged", || total() >= goal).await;
     }
 
-    /// Waits until every caller had adds acknowledged that began after now: as many as there are keys, so that all
-    /// shards serve.
+    /// Waits until every caller has completed a new add on every key, which shows that all their shards are served.
     pub(super) async fn until_served_by_everybody(&self) {
         let before: Vec<u64> = self.served.iter().map(|it| it.load(Ordering::Acquire)).collect();
         let goal = |at: usize| self.served[at].load(Ordering::Acquire) >= before[at] + 26;
@@ -223,13 +223,13 @@ impl Traffic {
     async fn wait(&self, what: &str, is_so: impl Fn() -> bool) {
         let begun = Tick::now();
         while !is_so() {
-            assert!(since(begun) < PATIENCE, "never so: {what}");
+            assert!(since(begun) < PATIENCE, "timed out waiting until {what}");
             assert!(!self.callers.iter().any(JoinHandle::is_finished), "a caller ended");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// Ends the callers and compares their books with the actors.
+    /// Stops the callers and compares their results with the actors' totals.
     pub(super) async fn end(self) -> Report {
         self.stop.store(true, Ordering::Release);
         let mut report = Report {
@@ -256,7 +256,7 @@ impl Traffic {
             if total < sure || total > sure + maybe {
                 report
                     .wrong
-                    .push(format!("{key}: {total}, and {sure} to {} is right", sure + maybe));
+                    .push(format!("{key}: total is {total}, expected {sure} to {}", sure + maybe));
             }
         }
         report
@@ -296,7 +296,7 @@ async fn add_forever(
 // === impl Report ===
 
 impl Report {
-    /// Every acknowledged add is there, and none is there twice.
+    /// Asserts that every acknowledged add was applied exactly once and that no call failed.
     pub(super) fn check(&self) {
         eprintln!(
             "{} adds served, {} failed, the longest took {:?}",

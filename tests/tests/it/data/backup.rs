@@ -1,4 +1,4 @@
-//! Full backups of one node, and their way from store to store.
+//! Tests full backups of one node, and restoring them into each kind of store.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -7,13 +7,13 @@ use callboard_tests::local::LocalNode;
 
 use super::{KEY, Operator, bank::Bank, export::varied, shop, stores};
 
-/// Starts the node of a folder that was restored into.
+/// Starts a node on a restored data directory.
 async fn start(operator: &mut Operator, folder: &str, store: &str, keys: &str) -> LocalNode {
     let node = LocalNode::start_with(|config| {
         config.node.data = operator.path(folder);
         store.clone_into(&mut config.store.url);
         config.store.encryption_keys = Secret(keys.to_owned());
-        // Statements of a shared store may take two fifths of the lease.
+        // Use a long lease, because statements on a shared store time out after two fifths of it.
         (config.cluster.lease_ms, config.cluster.lease_margin_ms) = (20_000, 1_000);
     })
     .await;
@@ -50,13 +50,13 @@ async fn neither_a_damaged_backup_nor_half_a_restore_passes_for_whole() {
     let whole = operator.read("backup");
     let flipped = |at: usize| [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat();
     for (bytes, cause) in [
-        (whole[..whole.len() / 2].to_vec(), "cut off"),
-        // Exactly its last frame.
-        (whole[..whole.len() - 24].to_vec(), "cut off"),
+        (whole[..whole.len() / 2].to_vec(), "truncated"),
+        // Remove exactly the last frame.
+        (whole[..whole.len() - 24].to_vec(), "truncated"),
         (flipped(whole.len() / 2), "damaged"),
         (flipped(24), "damaged"),
         (flipped(0), "backup"),
-        (whole.repeat(2), "follows its end"),
+        (whole.repeat(2), "data after its end marker"),
     ] {
         operator.write("bad", bytes);
         operator.fails("restore bad --data new", 6, &[cause]).await;
@@ -76,7 +76,7 @@ async fn neither_a_damaged_backup_nor_half_a_restore_passes_for_whole() {
     operator.ok("restore backup --data new").await;
 
     fs::remove_dir_all(operator.path("new/control")).expect("removed");
-    operator.fails("restore backup --data new", 6, &["needs an empty one"]).await;
+    operator.fails("restore backup --data new", 6, &["needs an empty store"]).await;
     operator.ok("cluster recover --backup backup --data new").await;
     let _restored = start(&mut operator, "new", "", "").await;
     assert!(operator.ok("export").await == varied());

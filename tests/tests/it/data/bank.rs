@@ -1,6 +1,6 @@
-//! Payments under way while a backup is taken. Each is counted by its payer, its payee and the audit.
+//! A payment workload that runs during a backup. The payer, the payee and an audit actor each count every payment.
 //!
-//! The audit has no host until the restore, so its calls are in outboxes and its inbox.
+//! The audit actor has no host until after the restore, so the backup contains its calls in outboxes and in its inbox.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -24,9 +24,9 @@ use super::{Operator, until};
 const PAYERS: usize = 4;
 const ACCEPTED: i64 = 1_000_000;
 
-/// What a restore must have.
+/// The data that a restored cluster must contain.
 pub(crate) struct Bank {
-    /// Its outcome has left the payer's row.
+    /// The first payment. By the time of the backup, its outcome has moved out of the payer's row.
     first: InvokeRequest,
     acknowledged: i64,
 }
@@ -57,7 +57,7 @@ async fn open(servers: &[String]) -> Caller {
 }
 
 impl Bank {
-    /// Writes the file `backup` while payments are made.
+    /// Writes a full backup to the file `backup` while payments are running.
     pub(crate) async fn back_up(operator: &Operator, servers: &[String]) -> Self {
         let caller = open(servers).await;
         let audit = host(&servers[0], "Audit").await;
@@ -87,7 +87,7 @@ impl Bank {
         }
     }
 
-    /// Lets what was under way arrive, and adds up.
+    /// Waits for the pending payments to be delivered, then checks that all totals match.
     pub(crate) async fn check(self, operator: &Operator, servers: &[String]) {
         let sum = async |name: &str| -> i64 {
             let lines = operator.ok(&format!("export --type {name}")).await;

@@ -1,4 +1,4 @@
-//! What is exported, in which order, and how an export goes on.
+//! Tests `callboard export`: its filters, its order, and resuming it.
 
 use callboard_proto::{control::v1::Role, types::v1::Durability};
 use callboard_tests::local::{ScriptedHost, caller::actor, host::definition};
@@ -7,7 +7,7 @@ use callboard_types::limits;
 use super::{KEY, Operator, line, shop, state_of, stores};
 use crate::access::{ADMIN, asking, key_for};
 
-/// States of every form, and more of them than a page or a batch takes.
+/// Returns export lines with every form of state, and more lines than fit in one page or batch.
 pub(super) fn varied() -> String {
     let mut lines = vec![
         line("Cart", "A", r#""state":{"z": 1.10,"a":12345678901234567890123,"é":"\u00e9"}"#),
@@ -52,7 +52,7 @@ async fn an_export_has_the_actors_that_meet_every_condition() {
         .await
         .expect("registered");
     let lines = [
-        // A page of its own, in which a search for tags finds nothing.
+        // This actor fills a page by itself, so a tag search gets a page with no matches.
         line("Cart", "a", &state_of(limits::PAGE_BYTES)),
         line("Cart", "a%1", r#""tags":{"of":"x","vip":"a=b"}"#),
         line("Cart", "ab", r#""tags":{"of":"y"}"#),
@@ -87,14 +87,14 @@ async fn an_export_that_broke_off_goes_on_after_its_last_whole_line() {
     operator.import(&lines).await;
     let export = "export out --type Cart --type Late";
     operator.fails(export, 3, &["Late", "--resume"]).await;
-    assert!(!operator.path("out").exists(), "half an export has the name of a whole one");
+    assert!(!operator.path("out").exists(), "a partial export must not have the final file name");
     operator.write("out.part", &operator.read("out.part")[..lines.len() / 2]);
     node.host(definition("Late", Durability::Durable, &["add"])).await;
     let late = line("Late", "a", r#""state":1"#);
     operator.import(&late).await;
     operator.ok("actors delete Cart/a").await;
     operator.fails(export, 2, &["--resume"]).await;
-    operator.fails("export out --resume", 2, &["other options"]).await;
+    operator.fails("export out --resume", 2, &["different options"]).await;
     operator.ok(&format!("{export} --resume")).await;
     assert_eq!(String::from_utf8(operator.read("out")), Ok(lines + &late));
     operator.fails(export, 2, &["exists"]).await;

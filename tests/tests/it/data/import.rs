@@ -1,4 +1,4 @@
-//! Files as people save them, actors that exist, and what imported actors do.
+//! Tests `callboard import`: file encodings, conflicts with existing actors, and the behaviour of imported actors.
 
 use callboard_proto::types::v1::{ChannelSubscription, Deliver, Durability, TimerDefinition};
 use callboard_tests::local::{
@@ -33,26 +33,26 @@ async fn a_bad_line_is_named_with_its_cause_and_nothing_of_its_file_is_imported(
     let good = line("Cart", "é", r#""state":1"#);
     let cart = |rest: &str| line("Cart", "b", rest);
     let cases = [
-        (good[..good.len() - 2].to_owned(), 2, "cut off"),
+        (good[..good.len() - 2].to_owned(), 2, "truncated"),
         (good.replace("Cart", "Crat"), 3, "Crat"),
         (good.replace("Cart", "Mood"), 1, "volatile"),
         (good.replace('é', r"\u0000"), 1, "NUL"),
-        (format!("[{}]", good.trim()), 2, "no JSON object"),
+        (format!("[{}]", good.trim()), 2, "not a JSON object"),
         (cart(r#""State":1"#), 2, "unknown field `State`"),
         (cart(r#""contentType":"a/b","state":1"#), 2, "use `stateBase64`"),
-        (cart(r#""contentType":"a/b","stateBase64":"?""#), 2, "no base64"),
+        (cart(r#""contentType":"a/b","stateBase64":"?""#), 2, "not valid base64"),
         (cart(&state_of(limits::STATE_BYTES_MAX + 1)), 6, "over the limit"),
         (cart(&state_of(limits::MESSAGE_BYTES_MAX)), 2, "too long"),
     ];
     for (bad, code, cause) in cases {
-        // The same key again begins a second batch.
+        // A repeated key starts a second batch.
         operator.write("in", format!("{good}{good}\n{bad}"));
         operator.fails("import in", code, &["in, line 4:", cause]).await;
     }
     let wide: Vec<u8> =
         format!("\u{feff}{good}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (bytes, cause) in
-        [(&wide[..], "UTF-16"), (b"{\"\xe9\"}\n", "Latin-1"), (b"{\"\xc3", "cut off")]
+        [(&wide[..], "UTF-16"), (b"{\"\xe9\"}\n", "Latin-1"), (b"{\"\xc3", "truncated")]
     {
         operator.write("in", bytes);
         operator.fails("import in", 2, &["line 1:", cause]).await;
@@ -73,7 +73,7 @@ async fn an_actor_that_exists_is_overwritten_only_on_request_and_goes_on_from_th
         let lines = [("a", 5), ("b", 10), ("b", 20)]
             .map(|(key, n)| line(name, key, &format!(r#""state":{n}"#)));
         operator.write("in", lines.concat());
-        operator.fails("import in", 6, &["line 2:", "/b exists", "--from-line 2"]).await;
+        operator.fails("import in", 6, &["line 2:", "/b already exists", "--from-line 2"]).await;
         let counts = operator.json("import in --on-conflict skip").await;
         assert!(counts["unchanged"] == 1 && counts["skipped"] == 2, "{counts}");
         assert_eq!(add().await, 2);
@@ -103,17 +103,17 @@ async fn an_imported_actor_rests_until_it_is_needed_and_then_has_its_init_channe
             .iter()
             .all(|one| one["active"] == 0)
     };
-    until("it has left memory", &rests).await;
+    until("the actor is deactivated", &rests).await;
     assert_eq!(operator.ok("export").await, given);
     operator.ok("publish news -d 42").await;
     let caller = node.caller().await;
     // Each turn appends its argument and a comma.
-    until("it has heard and ticked", async || {
+    until("the actor has received the message and a timer tick", async || {
         let stored = caller.state(actor("Log", "a")).await.expect("it is there");
         stored.state.expect("a state").data.starts_with(b"7,42,,")
     })
     .await;
     operator.ok("purge --key a --yes").await;
-    until("it has left memory again", &rests).await;
+    until("the actor is deactivated again", &rests).await;
     assert_eq!(operator.ok("export").await, "", "its timer or its init brought it back");
 }

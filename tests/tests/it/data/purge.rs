@@ -1,4 +1,4 @@
-//! Everything of one customer goes, and nothing of another.
+//! Tests that `callboard purge` deletes all data of one customer and no data of another.
 
 use callboard_proto::{gateway::v1::InvokeRequest, types::v1::Durability};
 use callboard_statestore::{HistoryAt, StateStore as _};

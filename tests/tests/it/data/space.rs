@@ -1,4 +1,4 @@
-//! The file of a SQLite store shrinks while its node serves.
+//! Tests that a SQLite store's file shrinks while its node is serving.
 
 use std::{path::Path, process::Command};
 
@@ -15,7 +15,7 @@ async fn shrinks(node: &LocalNode, folder: &Path, actors: usize, state_bytes: us
     node.host(definition("Cart", Durability::Durable, &["add"])).await.answer_all(counter);
     let operator = Operator::at(&node.address());
     let lines = (0..actors).map(|n| line("Cart", &format!("old{n}"), &state_of(state_bytes)));
-    // It lies at the end of the file, and has to move.
+    // This state is stored at the end of the file, so it must be moved before the file can shrink.
     let kept = line("Cart", "young", &state_of(100_000));
     operator.import(&(lines.collect::<String>() + &kept)).await;
     let size = || folder.join("store.db").metadata().expect("a database").len();
@@ -24,7 +24,7 @@ async fn shrinks(node: &LocalNode, folder: &Path, actors: usize, state_bytes: us
     operator.ok("purge --prefix old --yes").await;
     until("the file has shrunk", async || {
         operator.ok("invoke Cart/busy add -d 1").await;
-        // The last 4 MiB may stay.
+        // Up to 4 MiB of free space may remain in the file.
         size() < bytes
     })
     .await;

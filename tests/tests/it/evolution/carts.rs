@@ -1,4 +1,4 @@
-//! Versions of one type with protos, and their hosts.
+//! Versions of a protobuf actor type, `Cart`, and hosts that serve them.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -21,7 +21,8 @@ use tonic::transport::Channel;
 
 use crate::shell::Shell;
 
-/// `Add` counts in `adds` and `gifts`, `Audit` in `audits`, as far as the state has them. Replies name the version.
+/// One version of `Cart`. `Add` increments the state fields `adds` and `gifts`, and `Audit` increments `audits`, if
+/// those fields exist. Each reply contains the version.
 #[derive(Clone, Copy)]
 pub(super) struct Cart {
     pub(super) version: &'static str,
@@ -77,7 +78,7 @@ impl Cart {
         (cart, self.write(tempfile::tempdir().expect("a folder").path()))
     }
 
-    /// A host that has registered, and answers nothing.
+    /// Connects a host that registers this version but does not run turns.
     pub(super) async fn offer(self, shell: &Shell) -> Result<ScriptedHost, CallError> {
         let (cart, set) = self.registration();
         let mut hello = hello(100);
@@ -87,7 +88,7 @@ impl Cart {
         Ok(host)
     }
 
-    /// A host that answers until it is dropped. It knows its own protos only.
+    /// Starts a host that runs turns until its handle is dropped. The host decodes with this version's protos only.
     pub(super) async fn serve(self, shell: &Shell) -> AbortOnDropHandle<()> {
         let pool = DescriptorPool::decode(self.registration().1.as_slice()).expect("descriptors");
         let mut host = self.offer(shell).await.expect("registered");
@@ -124,7 +125,7 @@ fn payload(message: &DynamicMessage) -> Payload {
     }
 }
 
-/// Calls an action with JSON, once; the version that ran it.
+/// Calls an action with a JSON argument, without retries. Returns the version that ran it.
 pub(super) async fn ask(channel: &Channel, key: &str, action: &str) -> String {
     let mut request = call("Cart", key, action, "");
     request.timeout_ms = 60_000;
@@ -134,7 +135,7 @@ pub(super) async fn ask(channel: &Channel, key: &str, action: &str) -> String {
     reply["version"].as_str().expect("a version").to_owned()
 }
 
-/// Polls for what a node does without telling anybody.
+/// Polls until the condition is true. Use it for changes for which the node sends no event.
 pub(super) async fn until(is_so: impl Fn() -> bool) {
     let mut poll = tokio::time::interval(Duration::from_millis(200));
     for _ in 0..300 {
@@ -143,5 +144,5 @@ pub(super) async fn until(is_so: impl Fn() -> bool) {
             return;
         }
     }
-    panic!("it never came about");
+    panic!("timed out waiting for the condition");
 }

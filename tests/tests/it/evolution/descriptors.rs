@@ -1,4 +1,4 @@
-//! Descriptor sets that are wrong, or many.
+//! Tests registration with invalid descriptor sets and with very many services.
 
 use callboard_proto::{
     control::v1::{GetActorTypeRequest, actor_types_service_client::ActorTypesServiceClient},
@@ -25,7 +25,8 @@ fn set_of(file: FileDescriptorProto) -> Vec<u8> {
     FileDescriptorSet { file }.encode_to_vec()
 }
 
-/// A set with a message inside a message, and so on. By hand: prost would overflow the test's own stack.
+/// Returns a descriptor set with messages nested `depth` levels deep. It is encoded manually, because prost's recursion
+/// would overflow the test's stack.
 fn nested(depth: usize) -> Vec<u8> {
     std::iter::repeat_n(3, depth).chain([4, 1]).fold(Vec::new(), |inner, tag| {
         let mut outer = Vec::new();

@@ -1,4 +1,4 @@
-//! `callboard types diff`.
+//! Tests `callboard types diff`.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Weights and pins.
+//! Tests rollouts: routing turns between host versions by weight and by pin.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ const ACTORS: usize = 60;
 /// For each round, the actors whose `Add` ran on v2.
 type Rounds = Vec<BTreeSet<usize>>;
 
-/// Calls both actions of all actors at once, round after round.
+/// Calls both actions on all actors concurrently, in rounds, until `stop` is cancelled.
 async fn load(channel: Channel, rounds: watch::Sender<Rounds>, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let calls = (0..ACTORS).map(|at| {
@@ -29,7 +29,7 @@ async fn load(channel: Channel, rounds: watch::Sender<Rounds>, stop: Cancellatio
             async move {
                 let (audit, add) =
                     tokio::join!(ask(&channel, &key, "Audit"), ask(&channel, &key, "Add"));
-                assert_eq!(audit, "v1", "only it has the action");
+                assert_eq!(audit, "v1", "only v1 has the action");
                 (add == "v2").then_some(at)
             }
         });
@@ -41,13 +41,14 @@ async fn load(channel: Channel, rounds: watch::Sender<Rounds>, stop: Cancellatio
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_rollout_goes_forth_and_back_under_load_without_a_failed_call_or_a_lost_field() {
     let shell = Shell::start();
-    // With credit for all calls, so that none goes to another version because a slow machine kept it waiting.
+    // Two hosts give enough credit for all calls. Otherwise a call that waits on a slow machine could overflow to the
+    // other version.
     let _old = [V1.serve(&shell).await, V1.serve(&shell).await];
     let ((sender, mut rounds), stop) = (watch::channel(Rounds::new()), CancellationToken::new());
     let load = tokio::spawn(load(shell.channel().await, sender, stop.clone()));
     let mut shift = async |weight: &str| {
         shell.json(&["rollout", "set", "Cart", weight]);
-        // The round that runs now began under the weights before.
+        // Skip the current round, which started under the previous weights.
         let next = rounds.borrow().len() + 2;
         rounds.wait_for(|all| all.len() > next).await.expect("no call fails")[next].clone()
     };
@@ -63,7 +64,7 @@ async fn a_rollout_goes_forth_and_back_under_load_without_a_failed_call_or_a_los
     assert_eq!(shift("v2=10").await, tenth);
     assert!(shift("v2=0").await.is_empty());
     drop(new);
-    assert!(shift("v2=100").await.is_empty(), "without a host of it, the others go on");
+    assert!(shift("v2=100").await.is_empty(), "without a v2 host, v1 runs the calls");
     stop.cancel();
     load.await.expect("no call fails");
 

@@ -1,4 +1,4 @@
-//! Connections that break or hang, and owners that vanish.
+//! Tests forwarding when connections break or hang, and when shard owners disappear.
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ async fn a_call_whose_stream_broke_is_sent_again_and_applied_once() {
     let answer = tokio::spawn(async move { caller.invoke(request).await });
     let first = host.turn().await;
     mesh.cut(2);
-    // The owner saw its caller go and cancels the turn; the result that exists already commits all the same, and the
-    // call that comes again gets it.
+    // The owner cancels the turn because its caller disconnected. A result that the host has already produced still
+    // commits, and the resent call receives it.
     host.reply(&first, "1", Some("1")).await;
     let reply = answer.await.expect("no panic").expect("added");
     assert_eq!((text(&reply), reply.revision), ("1".to_owned(), 1));
@@ -79,10 +79,10 @@ async fn a_deadline_ends_the_wait_for_a_node_that_hangs() {
     mesh.freeze(2, true);
     let mut request = call("Counter", &key, "add", "1");
     request.timeout_ms = 200;
-    let error = caller.invoke(request).await.expect_err("nobody answered");
+    let error = caller.invoke(request).await.expect_err("the owner does not respond");
     assert_eq!(error.kind, ErrorKind::DeadlineExceeded, "{error}");
     mesh.freeze(2, false);
-    caller.invoke(call("Counter", &key, "add", "1")).await.expect("it goes on");
+    caller.invoke(call("Counter", &key, "add", "1")).await.expect("calls succeed again");
 }
 
 #[tokio::test]
@@ -119,7 +119,8 @@ async fn moves_cuts_pauses_and_late_news_together_cost_no_call_and_no_count() {
             0 => mesh.cut(node),
             1 => mesh.script().hold(node, true),
             2 => mesh.freeze(node, true),
-            // Without asking its owner, as after a lapsed lease: the fence keeps late commits out.
+            // Reassign the shard without its owner's cooperation, as after a lease expiry. The fence rejects late
+            // commits.
             3 => mesh.script().give("Counter", shard, next_owner),
             _ => mesh.script().begin_move("Counter", shard, next_owner),
         }
@@ -151,7 +152,7 @@ async fn a_node_that_stops_waits_for_its_calls_at_other_nodes() {
     };
     let (drained, answered) = tokio::join!(drained, answered);
     assert_eq!(text(&answered.expect("answered")), "done");
-    assert!(drained, "and then nothing was left");
+    assert!(drained, "the drain completes");
 }
 
 #[tokio::test]
@@ -169,11 +170,11 @@ async fn a_node_that_stops_takes_no_new_calls_from_streams() {
         assert_eq!((id, refused.expect_err("refused").kind), (2, ErrorKind::ShuttingDown));
         host.reply(&turn, "done", None).await;
         let answered = stream.reply().await;
-        // The caller keeps its half open.
+        // The node ends the stream although the caller keeps its side open.
         stream.ended().await;
         answered
     };
     let (drained, (id, answered)) = tokio::join!(drained, answered);
     assert_eq!((id, text(&answered.expect("answered"))), (1, "done".into()));
-    assert!(drained, "nothing was left");
+    assert!(drained, "the drain completes");
 }

@@ -1,4 +1,4 @@
-//! What hosts hear of the cluster, and what the cluster hears of hosts.
+//! Tests the topology updates that hosts receive, and the host availability that nodes report to the cluster.
 
 use callboard_data_plane::ports::Hosting;
 use callboard_proto::{
@@ -11,7 +11,8 @@ use callboard_tests::{
 };
 use callboard_types::NodeState;
 
-/// The next Topology that names exactly these nodes; the same news may come twice.
+/// Waits for a `Topology` frame that lists exactly these nodes. Other frames are skipped, because an update may be sent
+/// twice.
 async fn topology(host: &mut ScriptedHost, expected: &[u64]) -> Topology {
     loop {
         let topology = host.topology().await;
@@ -29,7 +30,7 @@ async fn hosts_hear_which_nodes_there_are_whenever_that_changes() {
     assert_eq!((named, host.session.welcome.node_id), (vec![1, 2, 3], 1));
     mesh.script().set_state(2, NodeState::Down);
     let without = topology(&mut host, &[1, 3]).await;
-    // A draining node still runs what it has, and needs its hosts for it: nothing changes for them.
+    // A draining node still needs hosts for its remaining actors, so it stays in the topology.
     mesh.script().set_state(3, NodeState::Draining);
     mesh.script().set_state(2, NodeState::Up);
     let with = topology(&mut host, &[1, 2, 3]).await;

@@ -1,4 +1,4 @@
-//! Counted calls from three nodes, for tests that inject faults meanwhile.
+//! Generates counted calls from three nodes, as background load for fault injection tests.
 
 use callboard_tests::{
     local::caller::{call, text},
@@ -7,7 +7,7 @@ use callboard_tests::{
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-/// The rounds that each caller must finish before the load counts as enough.
+/// The minimum number of rounds that each caller must finish.
 const ROUNDS_MIN: u64 = 40;
 
 /// Callers at three nodes. In each round, a caller adds 1 five times to each of three actors.
@@ -45,7 +45,7 @@ impl Load {
         Self { keys: keys.to_vec(), callers, rounds, stop }
     }
 
-    /// True once every caller has finished [`ROUNDS_MIN`] rounds.
+    /// Returns true once every caller has finished [`ROUNDS_MIN`] rounds.
     pub(super) fn is_enough(&self) -> bool {
         assert!(!self.callers.iter().any(JoinHandle::is_finished), "a call failed");
         self.rounds.iter().all(|rounds| *rounds.borrow() >= ROUNDS_MIN)

@@ -1,4 +1,4 @@
-//! What a node takes from a peer, and what it does not.
+//! Tests how a node validates calls that a peer forwards to it.
 
 use callboard_proto::{
     peer::v1::{
@@ -23,7 +23,7 @@ use tonic::Streaming;
 
 use super::counters;
 
-/// A peer that says every field of its calls.
+/// A fake peer that lets the test set every field of a forwarded call.
 struct ScriptedPeer {
     client: ForwardServiceClient<PeerChannel>,
     calls: mpsc::Sender<ForwardRequest>,
@@ -31,7 +31,7 @@ struct ScriptedPeer {
 }
 
 impl ScriptedPeer {
-    /// Opens a stream to a node in the name of another one, and takes the credits.
+    /// Opens a forwarding stream to node `to` as node `name`, and reads the initial credits.
     async fn open(mesh: &Mesh, name: u64, to: u64) -> Self {
         let address = mesh.peer_address(to).to_string();
         let mut client = ForwardServiceClient::new(mesh.dialer(name).channel(NodeId(to), &address));
@@ -175,7 +175,7 @@ async fn a_peer_has_few_streams_and_its_broken_ones_make_room() {
     let refused = client.forward(tokio_stream::empty()).await.expect_err("one too many");
     assert_eq!(from_status(&refused).kind, ErrorKind::MailboxFull);
     open.clear();
-    // Another node's name has streams of its own, whatever the first one does.
+    // The limit is per peer, so a different node can still open a stream.
     ScriptedPeer::open(&mesh, 3, 2).await;
     while let Err(refused) = client.forward(tokio_stream::empty()).await {
         assert_eq!(from_status(&refused).kind, ErrorKind::MailboxFull, "{refused}");

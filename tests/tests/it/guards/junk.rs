@@ -1,4 +1,4 @@
-//! Messages that no honest program sends: they are refused, and everybody is served on, over the same connection too.
+//! Tests malformed messages. The node must reject them and keep serving, even on the same connection.
 
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ use tonic::{Code, Request, Status, client::Grpc, transport::Channel};
 
 use crate::requests::{Raw, methods, path};
 
-/// No answer to junk takes long.
+/// The time limit for the response to a malformed message.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
-/// Deeper than any stack would hold if a reader went along.
+/// A nesting depth that would overflow the stack of a recursive parser.
 const DEEP: usize = 400_000;
 
-/// JSON arrays inside each other.
+/// Returns `DEEP` nested JSON arrays.
 fn deep_json() -> String {
     "[".repeat(DEEP) + &"]".repeat(DEEP)
 }
 
-/// A field whose length is written before its bytes.
+/// Encodes a length-delimited protobuf field.
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     let mut made = vec![number << 3 | 2];
     let mut length = bytes.len();
@@ -45,7 +45,7 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     made
 }
 
-/// Bytes that are no message, or one that is all junk.
+/// Returns malformed or meaningless protobuf messages, each with a description.
 fn junk() -> Vec<(&'static str, Vec<u8>)> {
     let mut nested = Vec::new();
     for _ in 0..3_000 {
@@ -62,7 +62,7 @@ fn junk() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// Sends bytes to a method and waits for the first answer.
+/// Sends raw bytes to a method and waits for the first response.
 async fn send(channel: &Channel, method: &MethodDescriptor, bytes: Vec<u8>) -> Result<(), Status> {
     let mut client = Grpc::new(channel.clone()).max_decoding_message_size(64 * 1024 * 1024);
     client.ready().await.expect("the connection is open");
@@ -104,7 +104,8 @@ async fn json_that_nests_without_end_is_refused_wherever_it_comes_from() {
     let news = PublishRequest { channel: "news".into(), message, ..PublishRequest::default() };
     let refused = gateway.publish(news).await.expect_err("no");
     assert_eq!(from_status(&refused).kind, ErrorKind::InvalidArgument);
-    // What an actor keeps is its own business. Whoever asks for it as a value gets no value, and its bytes all the same.
+    // The node does not validate an actor's raw bytes. A request for them as a JSON value gets no value, but the bytes
+    // are still returned.
     gateway.invoke(put(Argument::Payload(json("1")))).await.expect("bytes are passed on");
     let as_value = put(Argument::Json(prost_types::Value::default()));
     gateway.invoke(as_value).await.expect_err("no value nests so deep");

@@ -1,4 +1,5 @@
-//! Two systems on one node: whoever may do everything in one of them neither sees nor changes anything of the other.
+//! Tests isolation between two systems on one node. The admin of one system must not be able to read or change the
+//! other.
 
 use std::time::Duration;
 
@@ -38,12 +39,13 @@ use crate::{
     requests::{Raw, message, methods, path},
 };
 
-/// The system of others, a type there, and what an actor of it keeps.
+/// The name of the other system. The next two constants are an actor type in it and a secret that one of its actors
+/// stores.
 const THEIRS: &str = "bank";
 const VAULT: &str = "Vault";
 const GOLD: &str = "gold";
 
-/// A key with these rules.
+/// Creates an API key with the given rules and returns its secret.
 async fn key(node: &LocalNode, name: &str, rules: Vec<Rule>) -> String {
     let request = CreateApiKeyRequest { name: name.into(), lasts_ms: 0, rules };
     let mut keys = AccessServiceClient::new(node.channel().await);
@@ -60,14 +62,14 @@ fn theirs(key: &str, action: &str, argument: &str) -> InvokeRequest {
     InvokeRequest { actor: Some(actor), ..call(VAULT, key, action, argument) }
 }
 
-/// An hourly call.
+/// Returns a schedule spec for an hourly call.
 fn hourly(system: &str, actor_type: &str) -> Option<ScheduleSpec> {
     let target = ActorId { system: system.into(), r#type: actor_type.into(), key: "a".into() };
     let (target, when) = (Some(target), Some(When::IntervalMs(3_600_000)));
     Some(ScheduleSpec { target, action: "note".into(), when, ..ScheduleSpec::default() })
 }
 
-/// Fills the system of others: a state, a schedule, a quota and a dead letter, whose id is returned.
+/// Populates the other system with a state, a schedule, a quota and a dead letter. Returns the id of the dead letter.
 async fn settle(node: &LocalNode) -> String {
     let mut host = ScriptedHost::connect_as(node.channel().await, ADMIN).await.expect("welcome");
     host.register(THEIRS, vec![talker(VAULT, Durability::Durable)]).await.expect("registered");
@@ -98,16 +100,16 @@ async fn settle(node: &LocalNode) -> String {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, letter).await.expect("nobody has that action")
+    tokio::time::timeout(PATIENCE, letter).await.expect("the unknown action causes a dead letter")
 }
 
-/// Has a request be about what others have.
+/// Rewrites the fields of a request so that it targets the other system.
 fn aim(message: &mut DynamicMessage, letter: &str) {
     for field in message.descriptor().fields() {
         let text = match field.name() {
             "system" => THEIRS,
             "type" | "source_type" => VAULT,
-            // A rule about admins names no action.
+            // An admin rule cannot name an action.
             "action" if message.descriptor().name() != "Rule" => "note",
             "id" => letter,
             "who" => "key:neighbour",
@@ -138,7 +140,7 @@ fn aim(message: &mut DynamicMessage, letter: &str) {
     }
 }
 
-/// Asks for something of others. The first answer, if there is one.
+/// Sends a request that targets the other system. Returns the first response, or empty bytes if there is none.
 async fn ask(
     channel: &Channel,
     method: &MethodDescriptor,
@@ -154,7 +156,7 @@ async fn ask(
     Ok(answers.message().await?.unwrap_or_default())
 }
 
-/// What an admin sees of the others.
+/// Returns the other system's data as the cluster admin sees it.
 async fn look(channel: &Channel, all: &[MethodDescriptor], letter: &str) -> Vec<DynamicMessage> {
     let shown = ["GetState", "ListSchedules", "ListDeadLetters", "ListRules"];
     let mut seen = Vec::new();
@@ -178,7 +180,7 @@ async fn the_admin_of_one_system_neither_sees_nor_changes_anything_of_another() 
     let neighbour = key(&node, "neighbour", vec![in_shop(Role::Admin)]).await;
     let (channel, all) = (node.channel().await, methods());
     let before = look(&channel, &all, &letter).await;
-    // Hosts talk in sessions: see below.
+    // Skip host sessions, which the next test covers.
     let asked = |method: &&MethodDescriptor| {
         needs(method) != Permission::None && method.name() != "Connect"
     };
@@ -192,18 +194,18 @@ async fn the_admin_of_one_system_neither_sees_nor_changes_anything_of_another() 
                 assert!(!error.message.contains(GOLD), "{name}: {error}");
                 refused += 1;
             }
-            // These answer for each part by itself, and name it.
+            // These methods report errors per item, and the errors repeat the item's name.
             Ok(answer) if ["InvokeStream", "Spawn"].contains(&method.name()) => {
                 assert!(holds(&answer, "PERMISSION_DENIED") && !holds(&answer, GOLD), "{name}");
                 refused += 1;
             }
             Ok(answer) => {
                 let told = [THEIRS, VAULT, GOLD].into_iter().find(|text| holds(&answer, text));
-                assert_eq!(told, None, "{name} tells of others");
+                assert_eq!(told, None, "{name} leaks data of the other system");
             }
         }
     }
-    assert!(refused > 40, "{refused} refusals are not all of the protocol");
+    assert!(refused > 40, "only {refused} methods were rejected");
     assert_eq!(look(&channel, &all, &letter).await, before, "nothing has changed");
 }
 
@@ -243,7 +245,7 @@ async fn schedules_are_kept_and_looked_for_only_where_somebody_may_do_something(
     let before = look(&channel, &all, &letter).await;
     let mut schedules = SchedulesServiceClient::new(channel.clone());
     let mut denied = Vec::new();
-    // The call itself is one that it may make: what it may not take is the name, or make the system.
+    // The key may make the scheduled call itself. It may not use a schedule name in another system or create a system.
     for system in [THEIRS, "nowhere", ""] {
         let (name, spec) = ("mine".to_owned(), hourly("shop", "Cart"));
         let system = system.to_owned();
@@ -287,7 +289,7 @@ async fn the_request_id_of_somebody_else_opens_no_answer_that_one_may_not_have()
     {
         let repeated = InvokeRequest { action: action.into(), ..first.clone() };
         let answer = gateway.invoke(with_token(repeated, Some(&other))).await;
-        let error = from_status(&answer.expect_err("the id is somebody else's"));
+        let error = from_status(&answer.expect_err("the request id belongs to another caller"));
         assert_eq!(error.kind, kind, "{error}");
         assert!(!error.message.contains(GOLD), "{error}");
     }

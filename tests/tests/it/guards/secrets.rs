@@ -1,4 +1,4 @@
-//! What a node tells its log: who was refused and who changed what, and no secret however much it tells.
+//! Tests that the audit log records denied requests and changes, and that no secret is logged even at trace level.
 
 use std::{
     fs::{self, File},
@@ -18,7 +18,7 @@ const ADMIN: &str = "canary-admin-key-0123456789";
 const WRONG: &str = "cb_canary-that-nobody-knows";
 const VALUE: &str = "canary-in-an-argument";
 
-/// Runs a command of whoever has this key.
+/// Runs a CLI command with the given key.
 fn run(node: &Node, key: &str, arguments: &[&str]) -> Output {
     let mut command = Command::new(callboard());
     command.args(arguments).env("CALLBOARD_SERVER", node.address()).env("CALLBOARD_TOKEN", key);

@@ -1,4 +1,4 @@
-//! Peers that hold on to something and do nothing with it.
+//! Tests clients that open a stream and then send nothing.
 
 use callboard_proto::host::v1::{ConnectRequest, host_service_client::HostServiceClient};
 use callboard_tests::local::LocalNode;
@@ -11,7 +11,7 @@ async fn a_host_that_never_says_hello_is_sent_away() {
     let node = LocalNode::start().await;
     let mut hosts = HostServiceClient::new(node.channel().await);
     let silence = stream::pending::<ConnectRequest>();
-    let error = from_status(&hosts.connect(silence).await.expect_err("it said nothing"));
+    let error = from_status(&hosts.connect(silence).await.expect_err("the host sent no Hello"));
     assert_eq!(error.kind, ErrorKind::InvalidArgument);
     assert!(error.message.contains("Hello in time"), "{error}");
 }

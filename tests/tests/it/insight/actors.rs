@@ -1,4 +1,4 @@
-//! Lists of actors: who is stuck and why, by tag, by size, and those that no store has.
+//! Tests `callboard actors list`: stuck actors, filters by tag and size, and actors that exist only in memory.
 
 use callboard_proto::{
     control::v1::{ActorData, ImportActorsRequest, data_service_client::DataServiceClient},
@@ -31,7 +31,7 @@ async fn a_turn_that_hangs_is_listed_with_its_host_and_what_waits_behind_it() {
     let turn = host.turn().await;
     host.credit(0).await;
     let queued = || shell.json(&["hosts", "list"])["items"][0]["credits"] == 0;
-    until("the host takes no more", async || queued().then_some(())).await;
+    until("the host has no credit", async || queued().then_some(())).await;
     stream.send(vec![(2, add("new", "2")), (3, add("new", "3")), (4, add("behind", "4"))]).await;
     until("both are stuck", async || (names(&shell, &["--stuck"]).len() == 2).then_some(())).await;
 

@@ -1,4 +1,4 @@
-//! Any node tells what goes on at all of them, and names one that does not answer.
+//! Tests that any node reports on the whole cluster and lists the nodes that do not respond.
 
 use callboard_proto::control::v1::{
     ActorFilter, GetActivityRequest, ListActorsRequest, ListFailuresRequest, ListHostsRequest,

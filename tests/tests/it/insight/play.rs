@@ -1,4 +1,4 @@
-//! A trace is recorded at one node and played at another, whose code may have changed.
+//! Tests recording a trace on one node and replaying it on another node with different actor code.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -31,7 +31,7 @@ async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it
     let lines = String::from_utf8_lossy(&shown.stdout).lines().count();
     assert_eq!((shown.status.code(), lines), (Some(0), 3), "values go into the file only");
     assert_eq!(path.metadata().expect("it is there").permissions().mode() & 0o077, 0);
-    assert_eq!(live.fails(&["trace", "Counter", "--record", file]).0, Some(2), "it is kept");
+    assert_eq!(live.fails(&["trace", "Counter", "--record", file]).0, Some(2), "an existing recording is not overwritten");
     assert_eq!(live.fails(&["trace", "play", file]), (Some(6), "ACTOR_EXISTS".to_owned()));
     assert_eq!(live.json(&["state", "get", "Counter/old"])["state"], 43);
 
@@ -56,7 +56,7 @@ async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it
     assert!(same.contains("played: 3; that differ: 0"), "{same}");
 
     std::fs::write(&path, "").expect("saved");
-    assert_eq!(dev.run(&["trace", "play", file]).0, Some(2), "nothing played is no success");
+    assert_eq!(dev.run(&["trace", "play", file]).0, Some(2), "an empty recording is an error");
     std::fs::write(&path, &recorded[..recorded.len() - 20]).expect("saved");
     let (exit, _, said) = dev.run(&["trace", "play", file, "--overwrite"]);
     assert!(exit == Some(2) && said.contains("line 3: the line is cut off"), "{said}");

@@ -1,4 +1,4 @@
-//! Live traces: what they show, and the limits that end them.
+//! Tests live traces: their filters, contents and limits.
 
 use callboard_proto::control::v1::{
     EndedTurn, TraceTurnsRequest, TraceTurnsResponse, TracedValue,
@@ -10,7 +10,7 @@ use tonic::{Code, Status, Streaming, transport::Channel};
 
 use super::{add, counters, crash, until};
 
-/// A trace of counters that neither time nor rate cuts short.
+/// Returns a request to trace `Counter`, with time and rate limits that the tests do not reach.
 pub(super) fn of_counters() -> TraceTurnsRequest {
     TraceTurnsRequest {
         r#type: "Counter".into(),
@@ -139,8 +139,8 @@ async fn a_node_has_a_limit_of_traces_and_a_reader_that_leaves_makes_room() {
     for _ in 0..limits::TRACES_MAX {
         traces.push(begin(channel.clone(), of_counters()).await.expect("begun"));
     }
-    let refused = begin(channel.clone(), of_counters()).await.expect_err("there is no room");
+    let refused = begin(channel.clone(), of_counters()).await.expect_err("the trace limit is reached");
     assert_eq!(refused.code(), Code::ResourceExhausted);
     traces.pop();
-    until("there is room", async || begin(channel.clone(), of_counters()).await.ok()).await;
+    until("a trace slot is free", async || begin(channel.clone(), of_counters()).await.ok()).await;
 }

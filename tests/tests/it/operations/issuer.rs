@@ -1,4 +1,4 @@
-//! How a node fetches the keys of a token issuer that redirects.
+//! Tests how a node follows redirects when it fetches the keys of a JWT issuer.
 
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
@@ -10,7 +10,7 @@ use super::{Service, WAIT_MAX};
 
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 
-/// An issuer whose responses the test writes, and a node that trusts it.
+/// A fake issuer with scripted responses, and a node that trusts it.
 struct Issuer {
     listener: TcpListener,
     url: String,
@@ -29,7 +29,7 @@ impl Issuer {
         Self { listener, url, node }
     }
 
-    /// Checks the path of the next request, and responds with a status, which headers may follow.
+    /// Asserts the path of the next request and responds to it. `status` may have header lines appended.
     async fn respond(&self, path: &str, status: &str, body: &str) {
         let (socket, _) =
             timeout(WAIT_MAX, self.listener.accept()).await.expect("a request").expect("accepted");
@@ -57,8 +57,8 @@ async fn redirects_are_followed_and_another_name_of_the_issuer_is_reported() {
         .respond("/keys", &format!("307 Temporary Redirect\r\nlocation: {url}/v2/keys"), "")
         .await;
     issuer.respond("/v2/keys", "200 OK", r#"{"keys": []}"#).await;
-    issuer.node.until_logged("has no key that can be used").await;
-    issuer.node.until_logged("another name than access.jwt_issuer").await;
+    issuer.node.until_logged("has no usable key").await;
+    issuer.node.until_logged("differs from access.jwt_issuer").await;
 }
 
 #[tokio::test]

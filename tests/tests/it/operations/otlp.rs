@@ -1,4 +1,4 @@
-//! What a node sends to an OTLP collector, and how it reacts to the collector's responses.
+//! Tests the requests that a node sends to an OTLP collector, and how it handles the responses.
 
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -8,7 +8,7 @@ use tokio::{
 
 use super::{Service, WAIT_MAX, eventually, get, metric, ports};
 
-/// A collector whose responses the test writes, and a node that sends metrics to it.
+/// A fake collector with scripted responses, and a node that exports metrics to it.
 struct Collector {
     listener: TcpListener,
     node: Service,
@@ -52,7 +52,7 @@ impl Collector {
 }
 
 impl Request {
-    /// Responds with a status, which headers may follow. Returns the body of the request.
+    /// Sends a response and returns the request's body. `status` may have header lines appended.
     async fn respond(mut self, status: &str, body: &[u8]) -> Vec<u8> {
         let head = format!(
             "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
@@ -62,7 +62,8 @@ impl Request {
         self.body
     }
 
-    /// The value of an attribute. In protobuf it follows its key, after two tags with one length byte each.
+    /// Returns the value of an attribute by searching the encoded body. The value follows its key, after two tags with
+    /// one length byte each.
     fn attribute(&self, key: &str) -> String {
         let at = self.body.windows(key.len()).position(|part| part == key.as_bytes()).expect(key);
         let value = &self.body[at + key.len() + 3..];

@@ -1,4 +1,4 @@
-//! One reading of the README, or of a page of the manual, turned into a shell script and run.
+//! Converts the test steps in the README or a manual page into a shell script, and runs it.
 
 use std::{
     fmt::Write as _,
@@ -21,7 +21,7 @@ enum Step {
     Kill,
 }
 
-/// A page as a reader of one story follows it.
+/// The steps of one story on one page.
 pub(super) struct Story {
     page: &'static str,
     name: &'static str,
@@ -31,19 +31,19 @@ pub(super) struct Story {
 // === impl Story ===
 
 impl Story {
-    /// Reads the steps of a language, and those of all, in the README's order.
+    /// Reads the README's steps for a language, including the steps marked `all`.
     pub(super) fn of(language: &'static str) -> Self {
         Self::told_in("README.md", language)
     }
 
-    /// The same for the section "Quickstart" alone.
+    /// Like [`Self::of`], but reads only the section "Quickstart".
     pub(super) fn quickstart(language: &'static str) -> Self {
         let readme = fs::read_to_string(root().join("README.md")).expect("there is a README");
         let section = readme.split("\n## ").find(|section| section.starts_with("Quickstart\n"));
         Self::parse("README.md", language, section.expect("the README has a quickstart"))
     }
 
-    /// The same for a story on another page.
+    /// Reads the steps of the story `name` from the given page.
     pub(super) fn told_in(page: &'static str, name: &'static str) -> Self {
         Self::parse(page, name, &fs::read_to_string(root().join(page)).expect("the page is there"))
     }
@@ -73,7 +73,7 @@ impl Story {
         Self { page, name, steps }
     }
 
-    /// Runs the steps. Fails with the transcript.
+    /// Runs the steps. On failure, panics with the transcript.
     pub(super) fn play(&self) {
         let stage = Stage::prepare(&format!("{}-{}-steps", self.name, self.steps.len()));
         let script = self.script();
@@ -91,7 +91,7 @@ impl Story {
             .expect("bash runs");
         assert!(
             output.status.success(),
-            "the story {} does not go as {} says\n{}\n{}",
+            "story {} does not work as {} describes\n{}\n{}",
             self.name,
             self.page,
             String::from_utf8_lossy(&output.stdout),
@@ -124,20 +124,21 @@ fn step(verb: &str, block: String) -> Step {
         None if verb == "run" => Step::Run(block),
         None if verb == "output" => Step::Output(block),
         None if verb == "background" => Step::Background(block),
-        _ => panic!("{verb:?} is no verb of a test directive"),
+        _ => panic!("{verb:?} is not a valid verb in a test directive"),
     }
 }
 
-/// Calls a function of the prelude with a block as its input.
+/// Appends a call of a prelude function to the script, with `block` as its stdin.
 fn add(script: &mut String, function: &str, block: &str) {
     writeln!(script, "{function} <<'END_OF_BLOCK'\n{block}\nEND_OF_BLOCK")
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
 }
 
-/// What the steps are written in. Commands run in one shell, so that `cd` and `export` last as they do for a reader.
+/// The shell functions that implement the steps. All commands run in one shell, so `cd` and `export` persist as they do
+/// for a reader.
 const PRELUDE: &str = include_str!("story/prelude.sh");
 
-/// A folder for one story, and what it needs around it.
+/// The working directory and gateway port of one story.
 struct Stage {
     folder: PathBuf,
     port: u16,
@@ -146,7 +147,7 @@ struct Stage {
 // === impl Stage ===
 
 impl Stage {
-    /// Makes a folder with what a fresh clone has in it.
+    /// Creates a directory with a copy of the repository's files.
     fn prepare(story: &str) -> Self {
         let folder = node::target().join("readme").join(story);
         let _ = fs::remove_dir_all(&folder);

@@ -1,4 +1,4 @@
-//! Streams that cannot go on: each ends with an error, and none repeats a message or leaves one out.
+//! Tests interrupted streams. Each must end with an error, without repeating or skipping a message.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use callboard_types::shard_of;
 
 use super::*;
 
-/// Waits until the node cancels the turn, and answers as an SDK does.
+/// Waits until the node cancels the turn, and confirms the cancellation as an SDK does.
 async fn cancelled(host: &mut ScriptedHost, turn: &Turn) {
     while !matches!(host.next().await.expect("the session goes on"), NodeSays::Cancel(_)) {}
     let outcome = Some(Outcome::Cancelled(Default::default()));

@@ -1,4 +1,4 @@
-//! What an action attaches for its caller.
+//! Tests the metadata that an action attaches to its reply.
 
 use callboard_transport::status;
 
@@ -35,7 +35,7 @@ async fn the_store_knows_the_metadata_of_a_repeated_call_and_that_it_streamed() 
     let mut node = LocalNode::start().await;
     serve(node.host(report()).await);
     let caller = node.caller().await;
-    // One outcome stays in the actor's row, the other is too large for it.
+    // The first outcome is stored in the actor's row. The second is too large for the row and is stored separately.
     let tags = [1, 4_000].map(|bytes| (bytes, call("Report", "r", "tag", &bytes.to_string())));
     for (_, tag) in &tags {
         caller.invoke(tag.clone()).await.expect("answered");

@@ -1,4 +1,4 @@
-//! Crates: who may depend on whom, and on which library.
+//! Checks the allowed dependencies between crates, and on third-party libraries.
 
 use std::{collections::BTreeMap, process::Command};
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{report, root};
 
-/// Libraries that stay behind one door, and the crates that are the door.
+/// Restricted libraries, each with the only crates that may depend on it.
 const QUARANTINED: [(&str, &[&str]); 7] = [
     ("sea-orm", &["callboard-statestore-sql", "callboard-migrations"]),
     ("sea-orm-migration", &["callboard-statestore-sql", "callboard-migrations"]),
@@ -17,7 +17,8 @@ const QUARANTINED: [(&str, &[&str]); 7] = [
     ("protox", &["callboard-proto", "callboard-sdk-gen", "callboard-bench"]),
 ];
 
-/// The crates of ours that a crate may use outside its tests. Crates that assemble or test others are not listed.
+/// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
+/// restricted.
 const MAY_USE: [(&str, &[&str]); 11] = [
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
@@ -53,12 +54,13 @@ const MAY_USE: [(&str, &[&str]); 11] = [
     ),
 ];
 
-/// The two planes meet in the view and in ports, not even in tests.
+/// The two planes communicate only through the cluster view and port traits. Neither may depend on the other, even in
+/// tests.
 const PLANES: [&str; 2] = ["callboard-control-plane", "callboard-data-plane"];
 
 struct Dependency {
     name: String,
-    /// True unless only tests use it.
+    /// False for a dev-dependency.
     ships: bool,
 }
 
@@ -95,7 +97,7 @@ fn imports_point_inwards() {
             .filter(|dependency| !allowed.contains(&dependency.name.as_str()));
         violations.extend(foreign.map(|dependency| format!("{name} uses {}", dependency.name)));
     }
-    report("a crate uses only crates nearer to the vocabulary", &violations);
+    report("a crate may depend only on the crates that MAY_USE lists for it", &violations);
 }
 
 #[test]
@@ -103,7 +105,7 @@ fn the_planes_never_meet() {
     let crates = dependencies();
     for (plane, other) in [(PLANES[0], PLANES[1]), (PLANES[1], PLANES[0])] {
         let meets = crates[plane].iter().any(|dependency| dependency.name == other);
-        assert!(!meets, "{plane} depends on {other}: they meet in the view and in ports");
+        assert!(!meets, "{plane} depends on {other}; use the cluster view or a port trait instead");
     }
 }
 
@@ -114,9 +116,9 @@ fn libraries_stay_behind_their_door() {
         for (library, doors) in QUARANTINED {
             let uses = dependencies.iter().any(|item| item.ships && item.name == library);
             if uses && !doors.contains(&name.as_str()) {
-                violations.push(format!("{name} uses {library}, which only {doors:?} may"));
+                violations.push(format!("{name} uses {library}, which only {doors:?} may use"));
             }
         }
     }
-    report("one crate knows a library, and the others know that crate", &violations);
+    report("a restricted library may be used only by the crates that wrap it", &violations);
 }

@@ -1,22 +1,23 @@
-//! Files: their size, their opening paragraph, their place.
+//! Checks the length, module comment and location of files.
 
 use std::collections::BTreeSet;
 
 use super::{Source, report, rust, sources};
 
-/// Lines of one file, the unit tests at its end not counted.
+/// The maximum number of lines in a file, excluding the unit tests at its end.
 const FILE_LINES_MAX: usize = 600;
 
-/// Lines of a file of unit tests, which is read one story at a time.
+/// The maximum number of lines in a test file. It is higher because tests are read one at a time.
 const TESTS_LINES_MAX: usize = 800;
 
-/// A longer file. SDKs export its messages under its name, so none can move. New messages go into other files.
+/// The one file that may be longer, and its limit. SDKs export its messages under the file's name, so they cannot move.
+/// Add new messages to other files.
 const PUBLISHED: (&str, usize) = ("proto/callboard/control/v1/control.proto", 693);
 
-/// Columns of a comment; rustfmt holds code at 100 and leaves comments alone.
+/// The maximum width of a comment line. Rustfmt limits code to 100 columns but does not wrap comments.
 const COMMENT_COLUMNS_MAX: usize = 125;
 
-/// What people write, beside Rust.
+/// The extensions of other source files that the length limit applies to.
 const LANGUAGES: [&str; 6] = ["ts", "py", "java", "sh", "proto", "mjs"];
 
 #[test]
@@ -45,7 +46,7 @@ fn comments_fit_the_screen() {
     let violations: Vec<_> = rust()
         .flat_map(|source| source.lines().map(move |line| (source, line)))
         .filter(|(_, (_, line))| line.trim_start().starts_with("//"))
-        // An address cannot be broken.
+        // A URL cannot be wrapped.
         .filter(|(_, (_, line))| !line.contains("://"))
         .filter(|(_, (_, line))| line.chars().count() > COMMENT_COLUMNS_MAX)
         .map(|(source, (number, _))| format!("{}:{number}", source.path))
@@ -57,7 +58,7 @@ fn comments_fit_the_screen() {
 fn every_module_says_what_it_is() {
     let violations: Vec<_> = rust()
         .filter(|source| !source.text.starts_with("//!"))
-        // What a file of unit tests is about stands in the module that it tests.
+        // A unit test file needs no module comment, because the module under test has one.
         .filter(|source| !source.path.contains("/src/") || !is_tests(&source.path))
         .map(|source| source.path.clone())
         .collect();
@@ -103,14 +104,14 @@ fn no_rust_file_is_an_orphan() {
     report("no other file declares this module", &violations);
 }
 
-/// Files that cargo itself finds.
+/// Returns true for files that Cargo discovers without a `mod` declaration.
 fn is_root(source: &Source) -> bool {
     let found = ["lib.rs", "main.rs", "build.rs"].contains(&source.file_name());
     let folder = source.path.rsplit('/').nth(1).unwrap_or_default();
     found || ["bin", "examples", "benches", "tests"].contains(&folder)
 }
 
-/// Where the declaration of a module may stand: `a/b/c.rs` in `a/b.rs`, or in the roots of `a/b/`.
+/// Returns the files that may declare a module. For `a/b/c.rs` these are `a/b.rs`, `a/b/lib.rs` and `a/b/main.rs`.
 fn parents(path: &str) -> Vec<String> {
     let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
     vec![format!("{folder}.rs"), format!("{folder}/lib.rs"), format!("{folder}/main.rs")]
@@ -138,5 +139,5 @@ fn every_script_is_called_by_something() {
         })
         .map(|script| script.path.clone())
         .collect();
-    report("nothing names this script", &violations);
+    report("no other file refers to this script", &violations);
 }

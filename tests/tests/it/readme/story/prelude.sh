@@ -1,12 +1,13 @@
-# The functions that a story is written in. Runs in the clone's folder; the stage is the folder above it.
+# The shell functions that implement a story's steps. The script runs in the copy of the repository; STAGE is its parent
+# directory.
 set -euo pipefail
 
 STAGE=$(cd .. && pwd)
-# How long anything in the background may take until it serves: a cold JVM on a busy machine.
+# The startup timeout for a background command, long enough for a cold JVM on a busy machine.
 START_SECONDS_MAX=180
 declare -A pids
 
-# Whatever ends the story ends what it started: each background command leads a process group of its own.
+# On exit, kill all background commands. Each one is the leader of its own process group.
 finish() {
   local code=$?
   for pid in "${pids[@]}"; do kill -9 -- "-$pid" 2>/dev/null || true; done
@@ -47,7 +48,7 @@ start() {
   wait_until_ready "$1"
 }
 
-# The first command in the background is the node, every other one a host.
+# The first background command is the node. All later ones are hosts.
 wait_until_ready() {
   local deadline=$((SECONDS + START_SECONDS_MAX))
   until is_ready "$1"; do
@@ -61,7 +62,7 @@ is_ready() {
   if [ "$1" -eq 1 ]; then
     callboard health --service readiness >/dev/null 2>&1
   else
-    # A host that is connected has no types before the node took them.
+    # Count only hosts with types, because a host is listed as soon as it connects, before it has registered.
     [ "$(callboard hosts list -o jsonl 2>/dev/null | grep -c '"types":\["')" -ge $(($1 - 1)) ]
   fi
 }
@@ -71,7 +72,8 @@ kill_and_start_again() {
   echo "+ kill -9 everything"
   for number in "${!pids[@]}"; do kill -9 -- "-${pids[$number]}"; done
   wait || true
-  # Those were the shells; the node may still hold its folder and its port.
+  # `wait` covers only the shells. The node may still hold its data directory and port, so wait for each whole process
+  # group.
   for number in "${!pids[@]}"; do
     while [[ $(ps -A -L -o pgid=,stat= | awk -v group="${pids[$number]}" '$1 == group { print $2 }') =~ [DRS] ]]; do sleep 0.05; done
   done
