@@ -14,7 +14,7 @@ fn among(seeds: &[&Node]) -> impl Fn(&mut Options) + use<> {
 
 fn refusal(started: Result<Node, Error>) -> String {
     let text = started.map(|node| node.id()).expect_err("refused").to_string();
-    assert!(text.contains("an old copy") && text.contains("a folder of its own"), "{text}");
+    assert!(text.contains("an old copy") && text.contains("its own data directory"), "{text}");
     text
 }
 

@@ -72,7 +72,7 @@ fn up_to_five_nodes_vote_and_one_that_was_removed_is_replaced_and_learns_of_it()
     });
     let fatal = gone.run(async { tokio::time::timeout(PATIENCE, gone.handle.fatal()).await });
     let text = fatal.expect("reported").to_string();
-    assert!(text.contains("was removed") && text.contains("empty its data"), "{text}");
+    assert!(text.contains("was removed") && text.contains("empty its data directory"), "{text}");
 
     // After a restart, the peers that the node contacts report its removal again.
     gone.stop();

@@ -139,7 +139,7 @@ fn a_term_that_no_election_can_have_reached_is_refused_and_the_node_serves_on() 
                 VoteRequest { envelope: Some(envelope(&node)), body: body.clone(), pre_vote };
             let error = from_status(&client.vote(vote).await.expect_err("refused"));
             assert_eq!(error.kind, ErrorKind::InvalidArgument);
-            assert!(error.message.contains("empty its data folder"), "{error}");
+            assert!(error.message.contains("empty its data"), "{error}");
         }
         node.handle.create_system("still-here").await.expect("the node keeps serving");
     });
