@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Runs Docker Compose, as plugin or as program, on compose.yaml. Draws the secret that the nodes know each other by and the key
-# of the admin, each once.
+# Runs Docker Compose (the plugin or the standalone program) on compose.yaml. On first use, generates the cluster secret
+# and the admin key.
 #
 #   docker/compose.sh up --build --detach
 #
-# CALLBOARD_COMPOSE may name a further file, whose settings are laid over those of compose.yaml.
+# Set CALLBOARD_COMPOSE to an additional Compose file to override settings in compose.yaml.
 set -euo pipefail
 
 cd "$(dirname "$0")"
@@ -21,7 +21,7 @@ if [ ! -s access/admin.key ]; then
   (umask 077 && mkdir -p access && head -c 32 /dev/urandom | base64 >access/admin.key)
 fi
 CALLBOARD_ADMIN_KEY=$(cat access/admin.key)
-# There is none before the nodes have made it.
+# This key does not exist until up.sh has created it on the running nodes.
 CALLBOARD_HOSTS_KEY=$(cat access/hosts.key 2>/dev/null) || true
 export CALLBOARD_ADMIN_KEY CALLBOARD_HOSTS_KEY
 export DOCKER_BUILDKIT=1 COMPOSE_DOCKER_CLI_BUILD=1

@@ -1,33 +1,33 @@
-//! The command line. `run` is for people; the other subcommands are the processes that it starts, and can be started
-//! by hand to look at one of them closely.
+//! The command line. `run` is the main command. The other subcommands are the processes that `run` starts; start one by
+//! hand to profile or debug it.
 
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand, ValueEnum};
 
-/// Measures Callboard's speed and memory.
+/// Measure Callboard's speed and memory use.
 #[derive(Debug, Parser)]
 #[command(name = "callboard-bench", version)]
 pub(crate) struct Args {
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Measure every row and print the table.
     Run(RunArgs),
-    /// The baseline: a bare unary echo.
+    /// Run the baseline server, a bare unary echo.
     EchoServer(EchoArgs),
-    /// A router without actors, for scale: batched streams on both sides, nothing in between.
+    /// Run a reference router that only relays batched streams between callers and a host, without actors.
     Router(ListenArgs),
-    /// A host that runs the bench's actor types.
+    /// Run a host for the benchmark's actor types.
     Host(HostArgs),
-    /// The load generator.
+    /// Run the load generator.
     Load(LoadArgs),
-    /// The state store alone, committing what the data plane commits.
+    /// Measure the state store alone, with commits like those of the data plane.
     Store(StoreArgs),
 }
 
@@ -36,7 +36,7 @@ pub(crate) enum Command {
 pub(crate) struct EchoArgs {
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
-    /// Serve on one thread instead of tokio's default runtime, for scale: on few cores that is faster.
+    /// Serve on one thread instead of tokio's default runtime. This is faster on machines with few cores.
     #[arg(long)]
     pub(crate) one_thread: bool,
 }
@@ -44,33 +44,32 @@ pub(crate) struct EchoArgs {
 /// Arguments of `run`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// Short times and small numbers: the whole table in about two minutes. Not for publishing.
+    /// Use short durations and small counts, so that the table takes about two minutes. Do not publish these results.
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Measure only the rows whose name contains this; may be repeated. The baselines they need are measured too.
+    /// Measure only rows whose name contains this text, and their baselines; repeatable.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// Print the rows' names and measure nothing.
+    /// List the row names without measuring.
     #[arg(long)]
     pub(crate) list: bool,
-    /// The `callboard` binary. By default the one beside this binary.
+    /// Path of the `callboard` binary. Default: next to this binary.
     #[arg(long, value_name = "PATH")]
     pub(crate) node_bin: Option<PathBuf>,
-    /// Where data folders go; they are removed again. By default the system's temporary folder. It should be on the
-    /// disk whose durability is to be measured.
+    /// Parent of the temporary data directories. Put it on the disk that you want to measure. Default: the system's
+    /// temporary directory.
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// The SDK hosts of the last rows.
+    /// File that describes the hosts for the `sdk-hosts` rows.
     #[arg(long, value_name = "FILE", default_value = "bench/hosts.toml")]
     pub(crate) hosts: PathBuf,
-    /// Also write the table as JSON here.
+    /// Also write the table to this file as JSON.
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Seconds of each throughput row, in place of its default.
+    /// Override the duration of each throughput row.
     #[arg(long, value_name = "SECONDS")]
     pub(crate) seconds: Option<u64>,
-    /// Actors of the rows about cold and idle ones, and schedules of the row about pending ones, in place of their
-    /// default.
+    /// Override the number of actors in the cold and idle rows, and the number of pending schedules.
     #[arg(long, value_name = "COUNT")]
     pub(crate) actors: Option<u64>,
 }
@@ -78,10 +77,10 @@ pub(crate) struct RunArgs {
 /// Arguments of the servers.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListenArgs {
-    /// Loopback port; 0 takes a free one.
+    /// Loopback port; 0 picks a free port.
     #[arg(long, default_value_t = 0)]
     pub(crate) port: u16,
-    /// End when standard input closes.
+    /// Exit when standard input closes.
     #[arg(long)]
     pub(crate) until_stdin_closes: bool,
 }
@@ -92,43 +91,43 @@ pub(crate) struct HostArgs {
     /// The node's address.
     #[arg(long, env = "CALLBOARD_SERVER", default_value = "127.0.0.1:7070")]
     pub(crate) server: String,
-    /// The CA of a node that speaks TLS.
+    /// CA certificate for a node that uses TLS.
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
-    /// The system that its types belong to; the default one if left out.
+    /// System to register the actor types in. Default: the default system.
     #[arg(long, default_value = "")]
     pub(crate) system: String,
-    /// How many turns the host takes at a time.
+    /// Maximum number of turns that the host runs concurrently.
     #[arg(long, default_value_t = 8_192)]
     pub(crate) credits: u32,
-    /// Idle timeout of the types in milliseconds. The default is longer than any row, so that nothing is deactivated
-    /// while it is measured.
+    /// Idle timeout of the actor types in milliseconds. The default is longer than any row, so that no actor is
+    /// deactivated during a measurement.
     #[arg(long, default_value_t = 3_600_000)]
     pub(crate) idle_timeout_ms: u64,
-    /// End when standard input closes.
+    /// Exit when standard input closes.
     #[arg(long)]
     pub(crate) until_stdin_closes: bool,
 }
 
-/// What the generator calls, and how.
+/// The method that the load generator calls, and the calling pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Mode {
-    /// The baseline's echo, unary.
+    /// The baseline's unary echo.
     Echo,
     /// GatewayService.Invoke.
     Unary,
     /// GatewayService.InvokeStream, batched.
     Stream,
-    /// GatewayService.Invoke, once per client: all come at the same time, each over a connection of its own.
+    /// GatewayService.Invoke, once per client. All clients connect at the same time, each on its own connection.
     Returning,
 }
 
-/// In which order the generator goes through the keys.
+/// The order in which the load generator picks keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum KeyOrder {
-    /// At random, uniformly.
+    /// Uniformly at random.
     Random,
-    /// Each once, from the first to the last; then the load ends.
+    /// Each key once, in order; then the load ends.
     Once,
 }
 
@@ -138,28 +137,28 @@ pub(crate) struct LoadArgs {
     /// The server's address.
     #[arg(long, env = "CALLBOARD_SERVER", default_value = "127.0.0.1:7070")]
     pub(crate) server: String,
-    /// The CA of a node that speaks TLS.
+    /// CA certificate for a node that uses TLS.
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// An API key.
     #[arg(long, value_name = "TEXT")]
     pub(crate) token: Option<String>,
-    /// What to call.
+    /// Method to call.
     #[arg(long, value_enum)]
     pub(crate) mode: Mode,
-    /// Calls in flight, over all streams.
+    /// Number of calls in flight, across all streams.
     #[arg(long, default_value_t = 256)]
     pub(crate) concurrency: usize,
-    /// InvokeStreams that share the calls in flight.
+    /// Number of InvokeStreams to spread the calls over.
     #[arg(long, default_value_t = 1)]
     pub(crate) streams: usize,
-    /// Seconds before the measured time.
+    /// Warm-up time in seconds.
     #[arg(long, default_value_t = 2)]
     pub(crate) warmup: u64,
-    /// Seconds of measured time; with `--key-order once` the longest that it may take.
+    /// Measurement time in seconds. With `--key-order once`, this is an upper limit.
     #[arg(long, default_value_t = 10)]
     pub(crate) seconds: u64,
-    /// The actors' system; the default one if left out.
+    /// System of the actors. Default: the default system.
     #[arg(long, default_value = "")]
     pub(crate) system: String,
     /// Actor type.
@@ -168,37 +167,37 @@ pub(crate) struct LoadArgs {
     /// Action.
     #[arg(long, default_value = "Echo")]
     pub(crate) action: String,
-    /// How many keys.
+    /// Number of keys.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) keys: u64,
     /// Number of the first key.
     #[arg(long, default_value_t = 0)]
     pub(crate) key_start: u64,
-    /// In which order.
+    /// Order in which keys are picked.
     #[arg(long, value_enum, default_value = "random")]
     pub(crate) key_order: KeyOrder,
-    /// Calls per second, sent on schedule whatever the replies do. Without it each reply starts the next call.
+    /// Calls per second, sent at a fixed rate regardless of replies. By default, each reply starts the next call.
     #[arg(long)]
     pub(crate) rate: Option<u64>,
-    /// Over streams: end after so many calls, if the measured time is not over before.
+    /// In stream mode, stop after this many calls or when the measurement time ends, whichever comes first.
     #[arg(long)]
     pub(crate) calls: Option<u64>,
     /// Wait only until calls are accepted, not until they have run.
     #[arg(long)]
     pub(crate) accept: bool,
-    /// Register calls that are made so many milliseconds later.
+    /// Schedule each call to run this many milliseconds later.
     #[arg(long, conflicts_with = "due_at_ms")]
     pub(crate) delay_ms: Option<u64>,
-    /// Register calls that are made at this Unix time in milliseconds.
+    /// Schedule each call to run at this Unix time in milliseconds.
     #[arg(long)]
     pub(crate) due_at_ms: Option<i64>,
-    /// The argument as JSON text, in place of 100 bytes.
+    /// Send this JSON text as the argument instead of 100 bytes.
     #[arg(long)]
     pub(crate) json: Option<String>,
-    /// Seed of keys and ids.
+    /// Random seed for keys and request ids.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Seconds to wait for a first call to succeed before the load begins; 0 makes no such call.
+    /// Seconds to wait for a readiness call to succeed before the load starts; 0 skips that call.
     #[arg(long, default_value_t = 30)]
     pub(crate) ready_seconds: u64,
 }
@@ -206,25 +205,25 @@ pub(crate) struct LoadArgs {
 /// Arguments of `store`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StoreArgs {
-    /// Folder of the database; it must be empty.
+    /// Database directory; must be empty.
     #[arg(long)]
     pub(crate) data: PathBuf,
-    /// Producers that wait for their commit.
+    /// Number of concurrent producers, each of which waits for its commit.
     #[arg(long, default_value_t = 256)]
     pub(crate) concurrency: usize,
-    /// Seconds before the measured time.
+    /// Warm-up time in seconds.
     #[arg(long, default_value_t = 2)]
     pub(crate) warmup: u64,
-    /// Seconds of measured time.
+    /// Measurement time in seconds.
     #[arg(long, default_value_t = 10)]
     pub(crate) seconds: u64,
-    /// How many actors.
+    /// Number of actors.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) keys: u64,
 }
 
 impl LoadArgs {
-    /// The arguments of one of several callers or streams: each draws keys and ids of its own.
+    /// Returns the arguments for one of several callers or streams, with a separate seed for its keys and ids.
     pub(crate) fn of(&self, number: usize) -> Self {
         let seed = self.seed.wrapping_mul(1_000_003) + number as u64;
         Self { seed, ..self.clone() }

@@ -1,5 +1,5 @@
-//! What it costs to ask who calls and whether they may, without everything else that a call costs: the difference is smaller
-//! than what two nodes on one machine differ by.
+//! Measures the cost of authentication and authorization in isolation. It is too small to measure end to end, because
+//! two nodes on one machine differ by more than that.
 
 use std::{convert::Infallible, future::ready, sync::Arc};
 
@@ -22,13 +22,14 @@ use tower::{Layer, service_fn};
 use crate::{error::Error, measure};
 
 const PATH: &str = "/callboard.gateway.v1.GatewayService/Invoke";
-/// Keys that the cluster has, each with a rule of its own.
+/// The number of API keys in the cluster, each with its own rule.
 const KEYS: usize = 100;
 const CALLS: u32 = 50_000;
-/// The fastest round counts: what else the machine does only adds to one.
+/// The number of rounds. The fastest is reported, because other load on the machine can only add time.
 const ROUNDS: usize = 7;
 
-/// The time per call, in microseconds, of finding out who shows a key and whether a rule lets it call an actor.
+/// Returns the time per call, in microseconds, to authenticate an API key and check that a rule allows it to call an
+/// actor.
 pub(crate) fn check_us() -> Result<f64, Error> {
     let (mut keys, mut rules) = (Vec::new(), Vec::new());
     let secret = secret::draw();
@@ -63,14 +64,14 @@ fn per_call(door: &Door, access: &Access, authorization: &str) -> Result<f64, Er
         let begun = measure::now();
         for _ in 0..CALLS {
             let request = Request::post(PATH).header("authorization", authorization);
-            let request = request.body(Body::empty()).map_err(|_| Error::failed("no request"))?;
+            let request = request.body(Body::empty()).map_err(|_| Error::failed("failed to build the request"))?;
             let answer = service.call(request).now_or_never();
-            // Whom the door refuses is told so in headers.
+            // The auth layer reports a rejection in the response headers.
             let in_order = |Ok(answer): Result<Response<Body>, Infallible>| {
                 answer.status() == StatusCode::OK && answer.headers().is_empty()
             };
             if !answer.is_some_and(in_order) {
-                return Err(Error::failed("the door let its own key not in"));
+                return Err(Error::failed("the auth layer rejected a valid API key"));
             }
         }
         fastest = fastest.min(begun.elapsed().as_secs_f64() * 1e6 / f64::from(CALLS));

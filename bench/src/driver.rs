@@ -1,4 +1,4 @@
-//! The driver: measures rows one after the other, each with processes of its own, and prints them as a table.
+//! The benchmark driver. Measures rows one at a time, each with its own processes, and prints them as a table.
 
 mod cluster;
 mod counted;
@@ -6,10 +6,10 @@ mod counted;
 #[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
 mod daemon;
 #[path = "../../tests/src/mysql.rs"]
-#[allow(dead_code, unreachable_pub, reason = "the file serves several crates, each a part of it")]
+#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
 mod mysql;
 #[path = "../../tests/src/postgres.rs"]
-#[allow(dead_code, unreachable_pub, reason = "the file serves several crates, each a part of it")]
+#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
 mod postgres;
 mod probe;
 mod process;
@@ -36,31 +36,31 @@ use crate::{
     measure::{self, Event, Report},
 };
 
-/// Calls of a counted load for each second of a timed one.
+/// The number of calls in a fixed-count load for each second of a timed load.
 const CALLS_PER_SECOND: u64 = 10_000;
 
-/// How much is measured.
+/// The durations and sizes of the measurements.
 #[derive(Debug, Clone, Copy)]
 struct Scale {
-    /// Seconds before the measured time of each load.
+    /// The warm-up time of each load, in seconds.
     warmup: u64,
-    /// Seconds of each throughput row.
+    /// The duration of each throughput row, in seconds.
     seconds: u64,
-    /// Seconds of each baseline.
+    /// The duration of each baseline, in seconds.
     baseline: u64,
-    /// Seconds of the durable throughput row. The full measurement goes past one outcome window of ten minutes, so
-    /// that expiry runs at its full rate for as long again as the window's tail needs.
+    /// The duration of the durable throughput row, in seconds. A full run lasts longer than the ten minutes for which
+    /// outcomes are kept, so that it includes outcome expiry at its full rate.
     durable: u64,
-    /// Seconds of the paced row.
+    /// The duration of the fixed-rate row, in seconds.
     paced: u64,
-    /// Actors of the rows about cold and idle ones.
+    /// The number of actors in the cold and idle rows.
     actors: u64,
-    /// Pending schedules.
+    /// The number of pending schedules.
     pending: u64,
 }
 
 impl Scale {
-    /// Calls of a load that is counted instead of timed.
+    /// Returns the number of calls for a fixed-count load.
     fn calls(&self) -> u64 {
         self.seconds.max(1) * CALLS_PER_SECOND
     }
@@ -99,7 +99,7 @@ impl Scale {
     }
 }
 
-/// What every row needs: where the binaries are, where data may go, and how long to measure.
+/// The configuration shared by all rows: binary paths, data directory and measurement sizes.
 struct Bench {
     exe: PathBuf,
     node_bin: PathBuf,
@@ -108,15 +108,15 @@ struct Bench {
     scale: Scale,
 }
 
-/// A load with what the node spent on it.
+/// The result of a load, with the node's CPU cost.
 struct Measured {
     report: Report,
-    /// CPU time of the node in microseconds per call of the measured time.
+    /// The node's CPU time per call during the measurement, in microseconds.
     node_us: Option<f64>,
 }
 
-/// Measures what the arguments say and prints the table. Fails if a row could not be measured or had failing calls; a
-/// missed target is a result, not a failure.
+/// Measures the selected rows and prints the table. Fails if a row could not be measured or had failed calls. A missed
+/// target is not a failure.
 pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Error> {
     let wanted = |row: &str| {
         args.only.is_empty() || args.only.iter().any(|name| row.contains(name.as_str()))
@@ -164,7 +164,7 @@ impl Bench {
         };
         if !node_bin.is_file() {
             return Err(Error::failed(format!(
-                "there is no node at {}: build it in release mode, or name it with --node-bin",
+                "no node binary at {}: build it in release mode, or give its path with --node-bin",
                 node_bin.display()
             )));
         }
@@ -177,12 +177,12 @@ impl Bench {
         Ok(Self { exe, node_bin, hosts: args.hosts.clone(), folder, scale: Scale::of(args) })
     }
 
-    /// A folder of this run; the same name is the same folder.
+    /// Returns the path of a named directory inside this run's temporary directory.
     fn folder(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    /// A node on a data folder, ready, with a registered bench host.
+    /// Starts a node on a data directory, and waits until it is ready and a bench host has registered.
     async fn stage(&self, data: &Path) -> Result<Stage, Error> {
         let node = Node::start(&self.node_bin, data).await?;
         let host = self.host(node.address()).await?;
@@ -193,7 +193,7 @@ impl Bench {
         self.host_with(server, []).await
     }
 
-    /// A host that needs more than an address.
+    /// Starts a host with additional arguments, and waits until it has registered.
     async fn host_with<'a>(
         &self,
         server: &'a str,
@@ -210,7 +210,7 @@ impl Bench {
         Ok(host)
     }
 
-    /// One of this binary's servers, with its address.
+    /// Starts one of this binary's servers and returns it with its address.
     async fn server(&self, subcommand: &[&str]) -> Result<(Peer, String), Error> {
         let arguments = [subcommand, &["--until-stdin-closes"]].concat();
         let mut server = Peer::start(&self.exe, &arguments)?;
@@ -223,12 +223,13 @@ impl Bench {
         Ok((server, address))
     }
 
-    /// The baseline at a concurrency. Measured beside each row that needs it, because the machine drifts.
+    /// Measures the echo baseline at a given concurrency. Each row that needs the baseline measures it again, because
+    /// the machine's speed drifts.
     async fn echo(&self, concurrency: usize) -> Result<Report, Error> {
         self.echo_by(&["echo-server"], concurrency).await
     }
 
-    /// The same from a server on one thread, for scale.
+    /// Measures the echo baseline with a single-threaded server, for comparison.
     async fn echo_one_thread(&self, concurrency: usize) -> Result<Report, Error> {
         self.echo_by(&["echo-server", "--one-thread"], concurrency).await
     }
@@ -244,7 +245,7 @@ impl Bench {
         Ok(measured?.report)
     }
 
-    /// Runs a generator against a server, and watches a node's CPU time while it measures.
+    /// Runs a load generator against a server, and records a node's CPU time during the measurement.
     async fn load(&self, server: &str, node: Option<&Node>, line: &str) -> Result<Measured, Error> {
         match node {
             Some(node) => self.load_with(server, Some(&|| node.cpu()), line).await,
@@ -252,7 +253,7 @@ impl Bench {
         }
     }
 
-    /// The same, with the CPU time of whatever is looked at.
+    /// Like `load`, but reads the CPU time from the `watched` function.
     async fn load_with(
         &self,
         server: &str,
@@ -291,7 +292,7 @@ impl Bench {
     }
 }
 
-/// A node with its bench host. Both end with it.
+/// A node with its bench host. Dropping this value kills both.
 struct Stage {
     node: Node,
     host: Peer,

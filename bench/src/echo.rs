@@ -1,5 +1,5 @@
-//! The baseline: a bare tonic unary echo. Every throughput figure is given as a ratio to it, so that figures from
-//! different machines compare.
+//! The baseline: a bare tonic unary echo. Throughput is reported as a ratio to it, so that results from different
+//! machines are comparable.
 
 use tonic::{Request, Response, Status};
 
@@ -26,7 +26,7 @@ impl EchoService for Echo {
     }
 }
 
-/// Serves until the process ends. Announces its address in an event.
+/// Serves until the process exits. Reports the listening address in an event.
 pub(crate) async fn serve(args: &ListenArgs) -> Result<(), Error> {
     let (incoming, address) = wire::listen(args.port).await?;
     measure::emit(&Event::Listening { address: address.to_string() })?;

@@ -1,5 +1,5 @@
-//! The bench host: three small actors, and nothing else of an SDK. What a node cannot do with this host it can do with no
-//! host.
+//! The bench host: three small actor types without the overhead of an SDK. A node's performance with this host is an
+//! upper bound for any other host.
 
 pub(crate) mod actors;
 pub(crate) mod tally;
@@ -28,7 +28,7 @@ pub(crate) async fn run(args: &HostArgs) -> Result<(), Error> {
     serve(session).await
 }
 
-/// Connects as a host of its own, and returns once the node has taken the types.
+/// Connects as a new host, and returns once the node has registered the types.
 pub(crate) async fn join(
     server: &str,
     system: &str,
@@ -49,7 +49,7 @@ async fn join_over(
     offer(channel, credits, register).await
 }
 
-/// The same for any registration.
+/// Opens a host session and sends the given registration.
 pub(crate) async fn offer(
     channel: Channel,
     credits: u32,

@@ -1,16 +1,16 @@
-//! Measures Callboard: `callboard-bench run` starts a node, a bench host and a load generator as separate processes
-//! on loopback, and prints one table of what the issue of speed asks for beside what was measured.
+//! Callboard's benchmark. `callboard-bench run` starts a node, a bench host and a load generator as separate processes
+//! on loopback, and prints a table of performance targets and measurements.
 //!
 //! # Layout
 //!
 //! - [`driver`] starts and stops the processes of each row and prints the table;
-//! - [`load`] is the generator, [`host`] the bench host, [`echo`] the baseline, [`router`] a router without actors,
-//!   [`store`] the state store alone: each is a subcommand of its own, so that the driver can start it as a process;
-//! - [`measure`] and [`wire`] hold what several of them share.
+//! - [`load`] is the load generator, [`host`] the bench host, [`echo`] the baseline, [`router`] a router without
+//!   actors, and [`store`] the state store alone. Each is a subcommand, so that the driver can start it as a process;
+//! - [`measure`] and [`wire`] contain shared code.
 
 #![allow(
     rustdoc::private_intra_doc_links,
-    reason = "the only reader is whoever changes the binary"
+    reason = "these docs are only for developers of this binary"
 )]
 
 mod cli;
@@ -35,7 +35,7 @@ use crate::{
     error::Error,
 };
 
-/// Does what this process's arguments ask for; its exit code.
+/// Runs the subcommand given on the command line and returns the exit code.
 pub fn main() -> ExitCode {
     match dispatch(Args::parse().command) {
         Ok(code) => code,
@@ -46,14 +46,14 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs one subcommand, all but the baseline on a current-thread runtime: on few cores one thread per process beats a
-/// shared pool, and the processes of a row share the machine anyway.
+/// Runs one subcommand. All except the baseline use a current-thread runtime, because the processes of a row share one
+/// machine, and with few cores one thread per process is faster than a thread pool.
 fn dispatch(command: Command) -> Result<ExitCode, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match command {
         Command::Run(args) => runtime.block_on(driver::run(&args)),
         Command::EchoServer(args) => {
-            // The baseline is what a bare tonic server is: on tokio's default runtime.
+            // The baseline represents a typical tonic server, so it uses tokio's default runtime.
             let runtime = if args.one_thread { runtime } else { tokio::runtime::Runtime::new()? };
             serve(runtime, echo::serve(&args.listen), args.listen.until_stdin_closes)
         }
@@ -72,7 +72,7 @@ fn dispatch(command: Command) -> Result<ExitCode, Error> {
     }
 }
 
-/// Runs a server until it ends, or until its standard input closes, which is how it learns that the driver is gone.
+/// Runs a server until it finishes or its standard input closes, which means that the driver has exited.
 fn serve(
     runtime: tokio::runtime::Runtime,
     server: impl Future<Output = Result<(), Error>>,

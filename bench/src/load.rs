@@ -1,5 +1,5 @@
-//! The load generator: callers that send, wait, and record how long it took. A failed call is a failure of the run,
-//! never a retry: what the SDKs do to hide failures is not what is measured here.
+//! The load generator. Callers send calls, wait for the replies and record the latency. A failed call fails the run and
+//! is never retried, because retries would hide failures.
 
 mod calls;
 mod returning;
@@ -25,10 +25,10 @@ use crate::{
     wire::{self, Bearer, MESSAGE_BYTES_MAX},
 };
 
-/// How long the calls in flight at the end of the measured time may take before they count as lost.
+/// How long to wait for in-flight calls after the measurement before counting them as lost.
 const DRAIN: Duration = Duration::from_secs(30);
 
-/// What the callers of one generator share. All of them run on one thread, so the lock is never waited for.
+/// State shared by the callers of one generator. They all run on one thread, so the lock is never contended.
 #[derive(Clone)]
 pub(crate) struct Shared {
     recorder: Arc<Mutex<Recorder>>,
@@ -55,14 +55,14 @@ pub(crate) async fn run(args: &LoadArgs) -> Result<Report, Error> {
     let mut report = shared.recorder().report();
     if report.calls == 0 && report.errors == 0 {
         report.errors = 1;
-        report.error_kinds.insert("no call ended inside the measured time".into(), 1);
+        report.error_kinds.insert("no call completed during the measurement".into(), 1);
     }
     Ok(report)
 }
 
 type Gateway = GatewayServiceClient<InterceptedService<Channel, Bearer>>;
 
-/// A client for the gateway that takes large batches.
+/// Returns a gateway client that accepts large batches.
 fn gateway(args: &LoadArgs, channel: &Channel) -> Result<Gateway, Error> {
     let bearer = Bearer::new(args.token.as_deref())?;
     Ok(GatewayServiceClient::with_interceptor(channel.clone(), bearer)
@@ -70,7 +70,7 @@ fn gateway(args: &LoadArgs, channel: &Channel) -> Result<Gateway, Error> {
         .max_encoding_message_size(MESSAGE_BYTES_MAX))
 }
 
-/// Calls until a call succeeds: the host may still be starting. The key is one that no load uses.
+/// Retries a call until it succeeds, because the host may still be starting. Uses a key that no load uses.
 async fn wait_until_served(args: &LoadArgs, channel: &Channel) -> Result<(), Error> {
     let give_up = measure::now() + Duration::from_secs(args.ready_seconds);
     let mut calls = Calls::new(args);
@@ -93,8 +93,8 @@ async fn wait_until_served(args: &LoadArgs, channel: &Channel) -> Result<(), Err
     }
 }
 
-/// Waits for the end of warm-up and of the measured time, and marks both in the recorder. A load that goes once
-/// through its keys has no warm-up, and ends by itself if it is faster.
+/// Starts the recorder after the warm-up and stops it after the measurement time. A load that visits each key once has
+/// no warm-up, and may finish early.
 async fn mark_time(
     args: &LoadArgs,
     shared: &Shared,

@@ -1,5 +1,4 @@
-//! What the processes of a measurement tell the driver: events, one JSON object per line of standard output, and the
-//! report of a load.
+//! The events and load reports that child processes send to the driver, as one JSON object per line of standard output.
 
 use std::{
     collections::BTreeMap,
@@ -18,16 +17,16 @@ use crate::error::Error;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum Event {
-    /// A server is bound.
+    /// A server is listening.
     Listening {
         /// host:port.
         address: String,
     },
     /// The host's types are registered.
     Registered,
-    /// Warm-up is over; what follows counts.
+    /// The warm-up has ended and the measurement has started.
     Measuring,
-    /// The measured time is over. Calls in flight are still awaited.
+    /// The measurement has ended. The process still waits for in-flight calls.
     Measured,
     /// The process is done.
     Done(Box<Report>),
@@ -36,13 +35,13 @@ pub(crate) enum Event {
 /// The result of a load.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// Calls that succeeded inside the measured time.
+    /// The number of calls that succeeded during the measurement.
     pub(crate) calls: u64,
     /// Calls that failed at any time, warm-up included.
     pub(crate) errors: u64,
-    /// How often each error came, by its text, a few of them.
+    /// The count of each error message, for up to [`ERROR_KINDS_MAX`] distinct messages.
     pub(crate) error_kinds: BTreeMap<String, u64>,
-    /// The measured time.
+    /// The duration of the measurement.
     pub(crate) seconds: f64,
     /// Calls per second.
     pub(crate) per_second: f64,
@@ -57,7 +56,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Calls per second in the slowest interval, or over the whole time if it was shorter than one.
+    /// Returns the calls per second in the slowest interval, or the overall rate if the measurement was shorter than
+    /// one interval.
     pub(crate) fn slowest_per_second(&self) -> f64 {
         self.intervals
             .iter()
@@ -66,13 +66,13 @@ impl Report {
     }
 }
 
-/// How finely a long load is resolved in time, to show what expiry and checkpoints do.
+/// The length of the intervals that a long load is split into, to show the effect of expiry and checkpoints.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 
-/// How many different errors a report carries.
+/// The maximum number of distinct errors in a report.
 const ERROR_KINDS_MAX: usize = 8;
 
-/// Collects the outcome of calls. One per generator, however many callers it has.
+/// Collects call results. All callers of a generator share one recorder.
 pub(crate) struct Recorder {
     latencies: Histogram<u64>,
     measured_from: Option<Instant>,
@@ -83,7 +83,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// An empty recorder that counts nothing until [`Recorder::start`].
+    /// Creates an empty recorder. It ignores successes until [`Recorder::start`] is called.
     pub(crate) fn new() -> Self {
         Self {
             latencies: Histogram::new_with_bounds(1, 120_000_000_000, 3)
@@ -96,19 +96,19 @@ impl Recorder {
         }
     }
 
-    /// Begins the measured time and says so.
+    /// Starts the measurement and notifies the driver.
     pub(crate) fn start(&mut self, now: Instant) -> Result<(), Error> {
         self.measured_from = Some(now);
         emit(&Event::Measuring)
     }
 
-    /// Ends the measured time and says so.
+    /// Stops the measurement and notifies the driver.
     pub(crate) fn stop(&mut self, now: Instant) -> Result<(), Error> {
         self.measured_until = Some(now);
         emit(&Event::Measured)
     }
 
-    /// Notes a success.
+    /// Records a successful call.
     pub(crate) fn success(&mut self, started: Instant, ended: Instant) {
         let Some(from) = self.measured_from else {
             return;
@@ -125,7 +125,7 @@ impl Recorder {
         self.intervals[interval] += 1;
     }
 
-    /// Notes a failure.
+    /// Records a failed call.
     pub(crate) fn failure(&mut self, error: impl Display) {
         self.errors += 1;
         let text = error.to_string();
@@ -134,7 +134,7 @@ impl Recorder {
         }
     }
 
-    /// What came of it.
+    /// Returns the report for the recorded calls.
     pub(crate) fn report(&self) -> Report {
         let seconds = match (self.measured_from, self.measured_until) {
             (Some(from), Some(until)) => (until - from).as_secs_f64(),
@@ -156,10 +156,10 @@ impl Recorder {
     }
 }
 
-/// The monotonic clock. Measuring real time is what this program is for.
+/// Reads the monotonic clock directly, because this program measures real time.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a load generator is not a machine that is handed time, and microseconds are too coarse for it"
+    reason = "a load generator measures real time, and needs finer resolution than microseconds"
 )]
 pub(crate) fn now() -> Instant {
     Instant::now()
@@ -175,18 +175,18 @@ pub(crate) fn emit(event: &Event) -> Result<(), Error> {
     Ok(())
 }
 
-/// Prints a text for people.
+/// Prints human-readable text to standard output.
 pub(crate) fn print(text: &str) -> Result<(), Error> {
     writeln!(io::stdout().lock(), "{text}")?;
     Ok(())
 }
 
-/// Prints a line for people to standard error. A closed standard error is no reason to stop.
+/// Prints a line to standard error, ignoring write errors.
 pub(crate) fn complain(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// Returns when standard input is at its end.
+/// Completes when standard input is closed.
 pub(crate) async fn stdin_closed() {
     let mut input = tokio::io::stdin();
     let mut ignored = [0; 64];

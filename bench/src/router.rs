@@ -1,5 +1,5 @@
-//! A router without actors, for scale: calls in over batched streams, turns out over batched host sessions, and
-//! nothing in between: no mailboxes, no state, no request ids. What a node reaches below this is what actors cost.
+//! A reference router without actors. It relays calls from batched streams to batched host sessions, with no mailboxes,
+//! state or deduplication. The gap between its throughput and a node's is the cost of actors.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -30,26 +30,26 @@ use crate::{
 
 mod table;
 
-/// Events that may wait for the table.
+/// The capacity of the routing table's input queue.
 const INBOX_EVENTS: usize = 1_024;
 
-/// Messages that may wait on one stream.
+/// The capacity of each stream's send buffer, in messages.
 const STREAM_MESSAGES: usize = 1_024;
 
-/// What the connections tell the table.
+/// An event that a connection sends to the routing table.
 enum Input {
-    /// A host connected; its frames go here.
+    /// A host connected. Contains the sender for frames to that host.
     Host(mpsc::Sender<Result<ConnectResponse, Status>>),
     /// The host sent frames.
     Frames(ConnectRequest),
-    /// A stream sent calls; their replies go here.
+    /// A stream sent calls. Contains the sender for their replies.
     Calls(Arc<Replies>, Vec<StreamCall>),
 }
 
 type Replies = mpsc::Sender<Result<InvokeStreamResponse, Status>>;
 type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// Serves until the process ends. Announces its address in an event.
+/// Serves until the process exits. Reports the listening address in an event.
 pub(crate) async fn serve(args: &ListenArgs) -> Result<(), Error> {
     let (incoming, address) = wire::listen(args.port).await?;
     let (inbox, inputs) = mpsc::channel(INBOX_EVENTS);
@@ -62,13 +62,13 @@ pub(crate) async fn serve(args: &ListenArgs) -> Result<(), Error> {
     Ok(())
 }
 
-/// Both services; all they do is feed the table.
+/// The gateway and host services, which only pass their input to the routing table.
 struct Edge {
     inbox: mpsc::Sender<Input>,
 }
 
 impl Edge {
-    /// Feeds each message of a stream to the table until either ends.
+    /// Passes each message of a stream to the routing table, until the stream or the table closes.
     fn feed<T: Send + 'static>(
         &self,
         mut messages: Streaming<T>,
@@ -94,14 +94,14 @@ impl GatewayService for Edge {
         &self,
         _: Request<callboard_proto::gateway::v1::PublishRequest>,
     ) -> Result<Response<callboard_proto::gateway::v1::PublishResponse>, Status> {
-        Err(Status::unimplemented("no channels here"))
+        Err(Status::unimplemented("a router without actors has no channels"))
     }
 
     async fn subscribe(
         &self,
         _: Request<callboard_proto::gateway::v1::SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        Err(Status::unimplemented("no channels here"))
+        Err(Status::unimplemented("a router without actors has no channels"))
     }
 
     type StreamActionStream = BoxStream<StreamActionResponse>;
@@ -122,7 +122,7 @@ impl GatewayService for Edge {
         let (replies, mut messages) = mpsc::channel(1);
         let call = StreamCall { stream_id: 0, call: Some(request.into_inner()) };
         let input = Input::Calls(Arc::new(replies), vec![call]);
-        self.inbox.send(input).await.map_err(|_| Status::unavailable("the router is ending"))?;
+        self.inbox.send(input).await.map_err(|_| Status::unavailable("the router is shutting down"))?;
         let outcome = match messages.recv().await {
             Some(message) => message?.replies.into_iter().next().and_then(|r| r.outcome),
             None => None,
@@ -170,18 +170,18 @@ impl HostService for Edge {
         self.inbox
             .send(Input::Host(frames))
             .await
-            .map_err(|_| Status::unavailable("the router is ending"))?;
+            .map_err(|_| Status::unavailable("the router is shutting down"))?;
         self.feed(request.into_inner(), Input::Frames);
         Ok(Response::new(Box::pin(ReceiverStream::new(messages))))
     }
 }
 
-/// A reply as a frame of a stream.
+/// Wraps an outcome in a stream reply.
 fn reply_frame(stream_id: u64, outcome: stream_reply::Outcome) -> StreamReply {
     StreamReply { stream_id, outcome: Some(outcome) }
 }
 
-/// A successful outcome.
+/// Returns a successful outcome.
 fn response(
     reply: callboard_proto::types::v1::Payload,
     request_id: String,

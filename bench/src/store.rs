@@ -1,6 +1,6 @@
-//! The state store alone: what it commits when nothing stands in front of it. Each producer waits for its commit and
-//! begins the next at once, and everything that waits goes into one batch, so the store is never idle and never has
-//! less to group than a node would give it. Rows and bytes are those that the data plane writes for a durable add.
+//! Measures the commit rate of the state store alone. Each producer waits for its commit and starts the next
+//! immediately, and all waiting commits go into one batch. The store is therefore never idle, and its batches are at
+//! least as large as a node's. The rows and bytes match those that the data plane writes for a durable add.
 
 mod producers;
 
@@ -24,7 +24,7 @@ const SYSTEM: &str = "default";
 /// The epoch under which everything is committed.
 const EPOCH: Epoch = Epoch(1);
 
-/// Commits for the given time.
+/// Commits batches for the configured time and returns the report.
 pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
     let store = SqlStore::open_sqlite(SqliteOptions::new(&args.data)).await?;
     claim_shards(&store).await?;
@@ -48,7 +48,7 @@ pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
         let verdicts = store.commit(batch).await?;
         if verdicts.len() != actors || verdicts.iter().any(|verdict| *verdict != Verdict::Committed)
         {
-            return Err(Error::failed(format!("a commit was refused: {verdicts:?}")));
+            return Err(Error::failed(format!("a commit was rejected: {verdicts:?}")));
         }
         let ended = measure::now();
         for _ in 0..args.concurrency {
@@ -72,5 +72,5 @@ async fn claim_shards(store: &SqlStore) -> Result<(), Error> {
     if claimed.iter().all(|claim| matches!(claim, Claimed::Held { .. })) {
         return Ok(());
     }
-    Err(Error::failed(format!("a shard was refused: {claimed:?}")))
+    Err(Error::failed(format!("a shard claim was rejected: {claimed:?}")))
 }

@@ -1,4 +1,4 @@
-//! Connections as every process of a measurement makes them.
+//! Connection setup shared by all benchmark processes.
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
@@ -24,19 +24,20 @@ pub(crate) mod echo {
     include!(concat!(env!("OUT_DIR"), "/callboard.bench.v1.rs"));
 }
 
-/// Flow-control windows of streams and connections. Small frames are budgeted by the window, so thousands of calls in
-/// flight need a wide one; the adaptive window is never used, because it makes h2 close busy connections.
+/// The HTTP/2 flow-control window of streams and connections. The budget for small frames depends on the window, so
+/// thousands of in-flight calls need a large one. The adaptive window is not used, because it makes h2 close busy
+/// connections.
 pub(crate) const WINDOW_BYTES: u32 = 16 << 20;
 
-/// Largest message either side takes: a batch of 8,192 turns of some 500 bytes is 4 MiB.
+/// The maximum message size on both sides. A batch of 8,192 turns of about 500 bytes is 4 MiB.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// Connects to a server, trying for a few seconds, because it may have been started a moment ago.
+/// Connects to a server. Retries for a few seconds, because the server may still be starting.
 pub(crate) async fn connect(server: &str) -> Result<Channel, Error> {
     connect_over(server, None).await
 }
 
-/// The same, over TLS if there is a CA.
+/// Like [`connect`], but uses TLS if a CA is given.
 pub(crate) async fn connect_over(server: &str, ca: Option<&Path>) -> Result<Channel, Error> {
     let scheme = if ca.is_some() { "https" } else { "http" };
     let mut endpoint = Endpoint::from_shared(format!("{scheme}://{server}"))?;
@@ -58,15 +59,15 @@ pub(crate) async fn connect_over(server: &str, ca: Option<&Path>) -> Result<Chan
     }
 }
 
-/// Says who calls, if anybody asks.
+/// An interceptor that adds a bearer token to each request, if one is configured.
 #[derive(Clone, Default)]
 pub(crate) struct Bearer(Option<MetadataValue<Ascii>>);
 
 impl Bearer {
-    /// With an API key, if there is one.
+    /// Creates the interceptor with an optional API key.
     pub(crate) fn new(token: Option<&str>) -> Result<Self, Error> {
         let header = token.map(|token| format!("Bearer {token}").parse()).transpose();
-        Ok(Self(header.map_err(|_| Error::failed("the token is no header"))?))
+        Ok(Self(header.map_err(|_| Error::failed("the token is not a valid header value"))?))
     }
 }
 
@@ -79,14 +80,14 @@ impl Interceptor for Bearer {
     }
 }
 
-/// Binds a loopback port (0 for any) and returns the connections to it with the address.
+/// Binds a loopback port (0 for any free port) and returns its incoming connections and address.
 pub(crate) async fn listen(port: u16) -> Result<(TcpIncoming, SocketAddr), Error> {
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     let address = listener.local_addr()?;
     Ok((TcpIncoming::from(listener).with_nodelay(Some(true)), address))
 }
 
-/// A server with the windows that the measurements use.
+/// Returns a server builder with the benchmark's flow-control windows.
 pub(crate) fn server() -> Server {
     Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)

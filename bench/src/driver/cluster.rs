@@ -1,4 +1,4 @@
-//! A cluster of nodes on loopback that share a database, for the rows about more than one node.
+//! A loopback cluster whose nodes share a database, for the multi-node rows.
 
 use std::path::PathBuf;
 
@@ -17,19 +17,19 @@ use crate::{
     wire,
 };
 
-/// How long a cluster may take to agree on something, starts of nodes included.
+/// The time allowed for the cluster to reach an expected state, including node startup.
 const AGREE: Duration = Duration::from_secs(60);
 
-/// How often its status is looked at.
+/// The interval between cluster status checks.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Nodes with one store. All of them end with it.
+/// Nodes that share one store. Dropping the cluster kills all of them.
 pub(crate) struct Cluster {
     slots: Vec<Slot>,
     database: String,
 }
 
-/// A place for a node: where it listens, where its data is, and the node, if it runs.
+/// A node's ports and data directory, and its process if it is running.
 struct Slot {
     port: u16,
     admin_port: u16,
@@ -39,8 +39,8 @@ struct Slot {
 }
 
 impl Cluster {
-    /// Starts nodes on an empty database, and waits until all of them serve. With one node it is no cluster, but the
-    /// same store without a second node.
+    /// Starts nodes on an empty database and waits until all are ready. A count of one starts a standalone node on the
+    /// same kind of store.
     pub(crate) async fn start(
         bench: &Bench,
         postgres: &Postgres,
@@ -50,7 +50,7 @@ impl Cluster {
         Self::start_on(bench, postgres.database(), name, count).await
     }
 
-    /// The same on the empty database at a URL.
+    /// Like `start`, but uses the empty database at the given URL.
     pub(crate) async fn start_on(
         bench: &Bench,
         database: String,
@@ -73,7 +73,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts the node of a place, again or for the first time.
+    /// Starts or restarts the node in a slot.
     pub(crate) fn spawn(&mut self, bench: &Bench, at: usize) -> Result<(), Error> {
         let slot = &self.slots[at];
         let mut settings = vec![
@@ -94,53 +94,53 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the node of a place serves.
+    /// Waits until the node in a slot is ready.
     pub(crate) async fn until_ready(&mut self, at: usize) -> Result<(), Error> {
         let slot = &mut self.slots[at];
-        let node = slot.node.take().ok_or_else(|| Error::failed("the node does not run"))?;
+        let node = slot.node.take().ok_or_else(|| Error::failed("the node is not running"))?;
         slot.node = Some(node.until_ready(&slot.data).await?);
         Ok(())
     }
 
-    /// The gateways' addresses, of nodes that run or not.
+    /// Returns the gateway addresses of all nodes, including stopped ones.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.slots.iter().map(|slot| format!("127.0.0.1:{}", slot.port)).collect()
     }
 
-    /// host:port of the gateway of a place.
+    /// Returns the gateway address of a slot as host:port.
     pub(crate) fn address(&self, at: usize) -> String {
         format!("127.0.0.1:{}", self.slots[at].port)
     }
 
-    /// CPU time of all nodes that run.
+    /// Returns the total CPU time of the running nodes.
     pub(crate) fn cpu(&self) -> Result<Duration, Error> {
         self.slots.iter().filter_map(|slot| slot.node.as_ref()).map(Node::cpu).sum()
     }
 
-    /// Kills the node of a place as a crash would.
+    /// Kills the node in a slot, simulating a crash.
     pub(crate) async fn kill(&mut self, at: usize) -> Result<(), Error> {
         match self.slots[at].node.take() {
             Some(node) => node.stop().await,
-            None => Err(Error::failed("the node does not run")),
+            None => Err(Error::failed("the node is not running")),
         }
     }
 
-    /// Ends the node of a place in order: it drains first.
+    /// Drains the node in a slot and shuts it down gracefully.
     pub(crate) async fn end_in_order(&mut self, at: usize) -> Result<(), Error> {
         match self.slots[at].node.take() {
             Some(node) => node.end_in_order().await,
-            None => Err(Error::failed("the node does not run")),
+            None => Err(Error::failed("the node is not running")),
         }
     }
 
-    /// What a node says about the cluster.
+    /// Returns the cluster status as reported by one node.
     pub(crate) async fn status(&self, at: usize) -> Result<GetClusterStatusResponse, Error> {
         let channel = wire::connect(&self.address(at)).await?;
         let mut client = ClusterServiceClient::new(channel);
         Ok(client.get_cluster_status(GetClusterStatusRequest {}).await?.into_inner())
     }
 
-    /// Waits until a node's view of the cluster is as wanted.
+    /// Waits until the cluster status reported by a node satisfies `wanted`.
     pub(crate) async fn until(
         &self,
         at: usize,
@@ -158,10 +158,10 @@ impl Cluster {
         };
         timeout(AGREE, looking)
             .await
-            .unwrap_or_else(|_| Err(Error::failed(format!("{what} did not happen in time"))))
+            .unwrap_or_else(|_| Err(Error::failed(format!("timed out waiting for {what}"))))
     }
 
-    /// Waits until shards are spread over all nodes within one per type of the bench.
+    /// Waits until the nodes' shard counts differ by at most one for each of the benchmark's actor types.
     pub(crate) async fn until_balanced(&self) -> Result<(), Error> {
         let balanced = |status: &GetClusterStatusResponse| {
             let owned = || status.nodes.iter().map(|node| node.shards_owned);
@@ -171,16 +171,16 @@ impl Cluster {
         self.until(0, "an even spread of shards", balanced).await.map(drop)
     }
 
-    /// The place of the leader.
+    /// Returns the leader's slot index.
     pub(crate) async fn leader(&self, ask: usize) -> Result<usize, Error> {
         let status = self.until(ask, "an election", |status| status.leader_id != 0).await?;
         let leader = status.nodes.iter().find(|node| node.node_id == status.leader_id);
-        let leader = leader.ok_or_else(|| Error::failed("the leader is not a node"))?;
+        let leader = leader.ok_or_else(|| Error::failed("the leader is not in the cluster's node list"))?;
         let at = self.addresses().iter().position(|address| *address == leader.address);
-        at.ok_or_else(|| Error::failed("the leader is none of the bench's nodes"))
+        at.ok_or_else(|| Error::failed("the leader is not one of the benchmark's nodes"))
     }
 
-    /// A bench host at each of some nodes.
+    /// Starts a bench host at each of the given nodes.
     pub(crate) async fn hosts(&self, bench: &Bench, at: &[usize]) -> Result<Vec<Peer>, Error> {
         let mut hosts = Vec::new();
         for at in at {
@@ -189,7 +189,7 @@ impl Cluster {
         Ok(hosts)
     }
 
-    /// Ends every node at once.
+    /// Kills all nodes.
     pub(crate) async fn stop(mut self) -> Result<(), Error> {
         for slot in &mut self.slots {
             if let Some(node) = slot.node.take() {

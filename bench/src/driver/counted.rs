@@ -1,4 +1,5 @@
-//! Loads whose calls nobody waits for: what counts is when the host has seen the last of them.
+//! Loads whose callers do not wait for the work to run. Such a load is complete when the host has counted its last
+//! call.
 
 use std::time::Duration;
 
@@ -21,25 +22,25 @@ use crate::{
     payload, wire,
 };
 
-/// How often the tally is looked at.
+/// The interval between reads of the host's tally.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How long the host's tally may stand still.
+/// The maximum time to wait for the host's tally to increase.
 const STILL_MAX: Duration = Duration::from_secs(60);
 
-/// How long the node is watched after the last call, for what it does once deliveries are over.
+/// How long CPU time is still measured after the last call, to include the node's cleanup after deliveries.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// A load and what the node spent until nothing of it was left.
+/// The result of a load, with the node's CPU cost until all resulting work was done.
 pub(crate) struct Spent {
-    /// What the generator saw.
+    /// The load generator's result.
     pub(crate) measured: Measured,
-    /// CPU time of the node in microseconds for each counted turn.
+    /// The node's CPU time per counted turn, in microseconds.
     pub(crate) us: f64,
 }
 
 impl Stage {
-    /// What the host has counted.
+    /// Returns the host's tally.
     pub(crate) async fn tally(&self) -> Result<Tally, Error> {
         let channel = wire::connect(self.node.address()).await?;
         let request = InvokeRequest {
@@ -53,11 +54,11 @@ impl Stage {
         };
         match GatewayServiceClient::new(channel).invoke(request).await?.into_inner().reply {
             Some(Reply::Payload(reply)) => Ok(serde_json::from_slice(&reply.data)?),
-            _ => Err(Error::failed("the host answered no tally")),
+            _ => Err(Error::failed("the host did not return a tally")),
         }
     }
 
-    /// Waits until the host has counted so many.
+    /// Waits until the host's tally reaches `count`.
     pub(crate) async fn until_counted(&self, count: u64) -> Result<Tally, Error> {
         let mut seen = self.tally().await?;
         loop {
@@ -70,7 +71,7 @@ impl Stage {
                 Ok::<(), Error>(())
             };
             if timeout(STILL_MAX, moving).await.is_err() {
-                let text = format!("{} of {count} calls have come, and no more do", seen.count);
+                let text = format!("the host received {} of {count} calls, and no more are arriving", seen.count);
                 return Err(Error::failed(text));
             }
             if seen.count >= count {
@@ -79,7 +80,7 @@ impl Stage {
         }
     }
 
-    /// Runs a load of so many calls, each of which makes the host count once.
+    /// Runs a load of `calls` calls, each of which increments the host's tally once.
     pub(crate) async fn spend(
         &self,
         bench: &Bench,
@@ -96,7 +97,7 @@ impl Stage {
         Ok(Spent { measured, us })
     }
 
-    /// Publishes so many messages one after the other, each of which makes the host count once per subscriber.
+    /// Publishes `messages` messages in sequence, each of which increments the host's tally once per subscriber.
     pub(crate) async fn publish(&self, messages: u64, subscribers: u64) -> Result<f64, Error> {
         let channel = wire::connect(self.node.address()).await?;
         let mut client = GatewayServiceClient::new(channel);

@@ -1,5 +1,5 @@
-//! Callers that tell how long their calls took while something happened to the cluster. They repeat a call with the same
-//! request id, at another node, until it is answered, as the SDKs do.
+//! Callers that record call latency during a cluster event, such as a node failure. Like the SDKs, they retry a failed
+//! call at another node with the same request id until it succeeds.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use crate::{
     payload::{self, Ids},
 };
 
-/// Callers, each on a key of its own, so that shards of every node are looked at.
+/// The number of callers. Each uses its own key, so that the calls cover shards on every node.
 const CALLERS: u64 = 48;
 
 /// Pause between two calls of a caller.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Pause before a call is repeated.
+/// Pause before a call is retried.
 const REPEAT: Duration = Duration::from_millis(5);
 
-/// How long one call may take, repetitions included.
+/// The time limit for one call, including retries.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// One logical call.
@@ -42,7 +42,7 @@ pub(crate) struct Probe {
     stop: CancellationToken,
 }
 
-/// What they saw.
+/// The calls that the callers recorded.
 #[derive(Debug)]
 pub(crate) struct Seen {
     calls: Vec<Call>,
@@ -66,7 +66,7 @@ impl Probe {
         Ok(Self { callers, stop })
     }
 
-    /// Ends the callers and tells what they saw. A call that was never answered is an error.
+    /// Stops the callers and returns their results. Fails if any call never succeeded.
     pub(crate) async fn stop(mut self) -> Result<Seen, Error> {
         self.stop.cancel();
         let mut calls = Vec::new();
@@ -78,24 +78,24 @@ impl Probe {
 }
 
 impl Seen {
-    /// How many calls there were.
+    /// Returns the number of calls.
     pub(crate) fn count(&self) -> usize {
         self.calls.len()
     }
 
-    /// The longest call, repetitions included.
+    /// Returns the duration of the longest call, including retries.
     pub(crate) fn longest(&self) -> Duration {
         self.calls.iter().map(|call| call.took).max().unwrap_or_default()
     }
 
-    /// 99 of 100 calls took no longer.
+    /// Returns the 99th percentile of the call durations.
     pub(crate) fn p99(&self) -> Duration {
         let mut took: Vec<Duration> = self.calls.iter().map(|call| call.took).collect();
         took.sort_unstable();
         took.get(took.len() * 99 / 100).copied().unwrap_or_default()
     }
 
-    /// Calls that were refused or cut off at least once.
+    /// Returns the number of calls that were rejected or interrupted at least once.
     pub(crate) fn repeated(&self) -> usize {
         self.calls.iter().filter(|call| call.repeated).count()
     }

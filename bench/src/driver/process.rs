@@ -1,4 +1,4 @@
-//! Processes of a measurement. Each is killed when its handle is dropped, so that nothing outlives the driver's rows.
+//! The child processes of a measurement. Each is killed when its handle is dropped, so that none outlives its row.
 
 use std::{
     fs::File,
@@ -25,23 +25,23 @@ use crate::{
     measure::{self, Event},
 };
 
-/// How long a process may take to end by itself.
+/// The time that a process gets to exit before it is killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How long a node may take until it serves, with a million schedules to read.
+/// The time allowed for a node to become ready, enough to load a million schedules.
 const NODE_PATIENCE: Duration = Duration::from_secs(300);
 
-/// Where ports are looked for: below the range from which the kernel takes ports for outgoing connections, so that a
-/// process that waits for a port to be served never connects to itself on it.
+/// The range searched for free ports. It is below the kernel's ephemeral port range, so that a process polling a port
+/// cannot connect to itself.
 const PORTS: std::ops::Range<u16> = 18_000..32_000;
 
 /// The kernel's clock ticks per second in `/proc`: 100 on every architecture that Rust's Linux targets support.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A process of this binary, which tells what it does in events.
+/// A child process of this binary, which reports its progress as events.
 pub(crate) struct Peer {
     child: Child,
-    /// Closing it asks the process to end.
+    /// Closing stdin asks the process to exit.
     stdin: Option<ChildStdin>,
     events: Lines<BufReader<ChildStdout>>,
 }
@@ -60,7 +60,7 @@ impl Peer {
         Ok(Self { child, stdin, events: BufReader::new(stdout).lines() })
     }
 
-    /// Waits for the first event that `pick` takes; others are passed over.
+    /// Waits for the first event for which `pick` returns a value, and skips the others.
     pub(crate) async fn wait_for<T>(
         &mut self,
         patience: Duration,
@@ -72,14 +72,14 @@ impl Peer {
                     return Ok(picked);
                 }
             }
-            Err(Error::failed("a process ended before it was done; see its message above"))
+            Err(Error::failed("a child process exited early; see its message above"))
         };
         timeout(patience, picked)
             .await
-            .unwrap_or_else(|_| Err(Error::failed("a process took too long")))
+            .unwrap_or_else(|_| Err(Error::failed("timed out waiting for a child process")))
     }
 
-    /// Asks the process to end, and kills it if it does not.
+    /// Asks the process to exit, and kills it if it does not.
     pub(crate) async fn stop(mut self) -> Result<(), Error> {
         drop(self.stdin.take());
         if timeout(STOP_PATIENCE, self.child.wait()).await.is_err() {
@@ -89,7 +89,7 @@ impl Peer {
     }
 }
 
-/// A node on a data folder.
+/// A node process.
 pub(crate) struct Node {
     child: Child,
     address: String,
@@ -98,7 +98,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node that is alone and waits until it serves. Its output goes to `node.log` beside the data folder.
+    /// Starts a standalone node and waits until it is ready. Its output goes to a `.log` file next to the data
+    /// directory.
     pub(crate) async fn start(node_bin: &Path, data: &Path) -> Result<Self, Error> {
         let (port, admin_port) = (free_port()?, free_port()?);
         let mut command = Command::new(node_bin);
@@ -112,7 +113,7 @@ impl Node {
         node.until_ready(data).await
     }
 
-    /// Starts a node as a service with settings, as SECTION.KEY=VALUE, and does not wait.
+    /// Starts `callboard serve` with settings of the form SECTION.KEY=VALUE. Does not wait until the node is ready.
     pub(crate) fn serve(
         node_bin: &Path,
         data: &Path,
@@ -140,7 +141,7 @@ impl Node {
         Ok(Self { child, address, begun, ready_after: Duration::ZERO })
     }
 
-    /// Waits until the node serves.
+    /// Waits until the node is ready.
     pub(crate) async fn until_ready(mut self, data: &Path) -> Result<Self, Error> {
         let log = data.with_extension("log");
         tokio::select! {
@@ -149,40 +150,40 @@ impl Node {
                     return Err(node_failed("the node was not ready in time", &log));
                 }
             }
-            _ = self.child.wait() => return Err(node_failed("the node ended at its start", &log)),
+            _ = self.child.wait() => return Err(node_failed("the node exited during startup", &log)),
         }
         self.ready_after = self.begun.elapsed();
         Ok(self)
     }
 
-    /// Asks the node to end in order, and waits until it has.
+    /// Sends SIGTERM and waits for the node to shut down gracefully.
     pub(crate) async fn end_in_order(mut self) -> Result<(), Error> {
-        let pid = self.child.id().ok_or_else(|| Error::failed("the node has ended"))?;
+        let pid = self.child.id().ok_or_else(|| Error::failed("the node has exited"))?;
         let asked = Command::new("kill").args(["-TERM", &pid.to_string()]).status().await?;
         let ended = timeout(NODE_PATIENCE, self.child.wait()).await;
         match ended {
             Ok(Ok(status)) if asked.success() && status.success() => Ok(()),
-            _ => Err(Error::failed("the node did not end in order")),
+            _ => Err(Error::failed("the node did not shut down cleanly")),
         }
     }
 
-    /// host:port of the gateway.
+    /// Returns the gateway address as host:port.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    /// How long it took from the start of the process until it served.
+    /// Returns the time from process start until the node was ready.
     pub(crate) fn ready_after(&self) -> Duration {
         self.ready_after
     }
 
-    /// CPU time that the node has used, in user and kernel mode.
+    /// Returns the node's total user and kernel CPU time.
     pub(crate) fn cpu(&self) -> Result<Duration, Error> {
         let stat = std::fs::read_to_string(self.proc("stat")?)?;
         cpu_of(&stat).ok_or_else(|| Error::failed("cannot read the node's CPU time"))
     }
 
-    /// Memory that the node holds, in bytes.
+    /// Returns the node's resident memory in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64, Error> {
         let status = std::fs::read_to_string(self.proc("status")?)?;
         resident_bytes_of(&status).ok_or_else(|| Error::failed("cannot read the node's memory"))
@@ -195,12 +196,12 @@ impl Node {
     }
 
     fn proc(&self, file: &str) -> Result<PathBuf, Error> {
-        let pid = self.child.id().ok_or_else(|| Error::failed("the node has ended"))?;
+        let pid = self.child.id().ok_or_else(|| Error::failed("the node has exited"))?;
         Ok(PathBuf::from(format!("/proc/{pid}/{file}")))
     }
 }
 
-/// A loopback port that is free now.
+/// Returns a loopback port that is currently free.
 pub(crate) fn free_port() -> Result<u16, Error> {
     (0..100)
         .map(|_| rand::rng().random_range(PORTS))
@@ -242,7 +243,8 @@ fn node_failed(what: &str, log: &Path) -> Error {
     Error::failed(format!("{what}; the end of its log:\n{tail}"))
 }
 
-/// User and kernel time in a `/proc/PID/stat` line. The process name may hold spaces, so fields count from its end.
+/// Parses the user and kernel time from a `/proc/PID/stat` line. The process name may contain spaces, so fields are
+/// counted from the end of the name.
 fn cpu_of(stat: &str) -> Option<Duration> {
     let fields: Vec<_> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;

@@ -1,4 +1,4 @@
-//! The rows of the table, in groups that share processes. What is asked stands beside the measurement, once.
+//! The rows of the table, in groups that share processes. Each row's target is defined next to its measurement.
 
 mod cluster;
 mod data;
@@ -23,7 +23,7 @@ use crate::{
 
 /// Rows that are measured together.
 pub(crate) struct Group {
-    /// Their names.
+    /// The row names.
     pub(crate) rows: &'static [&'static str],
     kind: Kind,
 }
@@ -91,7 +91,7 @@ pub(crate) const GROUPS: &[Group] = &[
 ];
 
 impl Group {
-    /// Measures the group's wanted rows.
+    /// Measures the group's selected rows.
     pub(crate) async fn measure(
         &self,
         bench: &Bench,

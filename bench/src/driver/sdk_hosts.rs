@@ -1,4 +1,4 @@
-//! The list of SDK hosts, `bench/hosts.toml`: how to start a host of each language and what to call on it.
+//! Reads `bench/hosts.toml`, which describes how to start a host for each SDK and which action to call.
 
 use std::{fs::File, path::Path, process::Stdio, time::Duration};
 
@@ -10,7 +10,7 @@ use tokio::{
 
 use crate::error::Error;
 
-/// How long a host may take to drain after it was asked to end.
+/// The time that a host gets to drain before it is killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize)]
@@ -23,20 +23,20 @@ struct List {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SdkHost {
-    /// The language, for people.
+    /// The language's display name.
     pub(crate) name: String,
-    /// The program with its arguments, run in the folder that the driver was started in, with `CALLBOARD_SERVER` set.
+    /// The program and its arguments. It runs in the driver's working directory, with `CALLBOARD_SERVER` set.
     command: Vec<String>,
     /// The actor type to call.
     #[serde(rename = "type")]
     pub(crate) actor_type: String,
     /// The action to call.
     pub(crate) action: String,
-    /// Its argument as JSON without blanks.
+    /// The action's argument as JSON without white space.
     pub(crate) json: String,
     /// Calls in flight.
     pub(crate) in_flight: usize,
-    /// What the language's gRPC runtime reached without an SDK, for comparison.
+    /// The throughput of the language's gRPC runtime without an SDK, for comparison.
     pub(crate) runtime_alone: String,
 }
 
@@ -47,13 +47,13 @@ pub(crate) fn read(path: &Path) -> Result<Vec<SdkHost>, Error> {
     let list: List = toml::from_str(&text)
         .map_err(|error| Error::failed(format!("{}: {error}", path.display())))?;
     if let Some(host) = list.host.iter().find(|host| host.json.contains(char::is_whitespace)) {
-        return Err(Error::failed(format!("{}: the JSON holds blanks", host.name)));
+        return Err(Error::failed(format!("{}: the JSON argument must not contain white space", host.name)));
     }
     Ok(list.host)
 }
 
 impl SdkHost {
-    /// Starts the host in a process group of its own, because its program is often a script that starts another.
+    /// Starts the host in its own process group, because the command is often a script that starts another process.
     pub(crate) fn start(&self, server: &str, log: &Path) -> Result<RunningHost, Error> {
         let (program, arguments) = self
             .command
@@ -74,13 +74,13 @@ impl SdkHost {
     }
 }
 
-/// A host that runs.
+/// A running host process.
 pub(crate) struct RunningHost {
     child: Child,
 }
 
 impl RunningHost {
-    /// Asks the host's process group to end, then kills it.
+    /// Sends SIGTERM to the host's process group, then SIGKILL if it does not exit in time.
     pub(crate) async fn stop(mut self) -> Result<(), Error> {
         let Some(pid) = self.child.id() else {
             return Ok(());
@@ -94,7 +94,7 @@ impl RunningHost {
     }
 }
 
-/// Signals a process group. The standard library has no call for it.
+/// Signals a process group by running `kill`, because the standard library has no function for it.
 async fn signal_group(signal: &str, leader: u32) -> Result<(), Error> {
     Command::new("kill").args([signal, "--", &format!("-{leader}")]).status().await?;
     Ok(())

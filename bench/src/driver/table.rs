@@ -1,4 +1,4 @@
-//! The table of results: what was asked beside what was measured.
+//! The results table, which shows each target next to its measurement.
 
 use std::fmt::Write;
 
@@ -6,28 +6,28 @@ use serde::Serialize;
 
 use crate::{error::Error, measure::Report};
 
-/// Whether a row reaches what is asked of it.
+/// Whether a row meets its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verdict {
-    /// It does.
+    /// The target is met.
     Met,
-    /// It does not.
+    /// The target is missed.
     Missed,
-    /// Nothing is asked; the figure is for comparison.
+    /// The row has no target and is only for comparison.
     Info,
-    /// It could not be measured, or calls failed.
+    /// The row could not be measured, or calls failed.
     Failed,
 }
 
-/// One line of the table.
+/// One row of the table.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Row {
-    /// What was measured.
+    /// The name of the measurement.
     pub(crate) name: String,
-    /// What is asked; empty if nothing is.
+    /// The target, or empty if there is none.
     pub(crate) asked: String,
-    /// What came of it.
+    /// The measured value.
     pub(crate) measured: String,
     /// Throughput as a multiple of the echo's.
     pub(crate) times_echo: Option<f64>,
@@ -37,12 +37,12 @@ pub(crate) struct Row {
     pub(crate) p99_us: Option<f64>,
     /// CPU time of the node in microseconds per call.
     pub(crate) node_us: Option<f64>,
-    /// Whether it is enough.
+    /// Whether the target is met.
     pub(crate) verdict: Verdict,
 }
 
 impl Row {
-    /// A line with nothing but a figure.
+    /// Creates a row with a single value.
     pub(crate) fn figure(name: impl Into<String>, measured: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -56,7 +56,7 @@ impl Row {
         }
     }
 
-    /// A line with the throughput and latencies of a load.
+    /// Creates a row with the throughput and latencies of a load.
     pub(crate) fn load(name: impl Into<String>, report: &Report) -> Self {
         Self {
             p50_us: Some(report.p50_us),
@@ -77,7 +77,7 @@ impl Row {
         self
     }
 
-    /// Adds what is asked and whether it is met.
+    /// Adds the target and whether it is met.
     pub(crate) fn asks(mut self, asked: impl Into<String>, met: bool) -> Self {
         self.asked = asked.into();
         self.verdict = if met { Verdict::Met } else { Verdict::Missed };
@@ -85,29 +85,29 @@ impl Row {
     }
 }
 
-/// All lines of a run.
+/// All rows of a run.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Table {
     rows: Vec<Row>,
 }
 
 impl Table {
-    /// Adds lines.
+    /// Adds rows.
     pub(crate) fn extend(&mut self, rows: Vec<Row>) {
         self.rows.extend(rows);
     }
 
-    /// Adds a line for a row that could not be measured.
+    /// Adds a row for a measurement that failed.
     pub(crate) fn fail(&mut self, name: &str, error: &Error) {
         self.rows.push(Row { verdict: Verdict::Failed, ..Row::figure(name, error.to_string()) });
     }
 
-    /// True if a row could not be measured.
+    /// Returns true if any row could not be measured.
     pub(crate) fn has_failures(&self) -> bool {
         self.rows.iter().any(|row| row.verdict == Verdict::Failed)
     }
 
-    /// The table for people.
+    /// Formats the table as text.
     pub(crate) fn to_text(&self, quick: bool) -> String {
         let head = ["row", "asked", "measured", "x echo", "p50 us", "p99 us", "CPU us/call", ""];
         let mut cells = vec![head.map(String::from)];
@@ -137,7 +137,7 @@ impl Table {
             text.push_str(&format!("\n{}:\n{}\n", row.name, row.measured));
         }
         if quick {
-            text.push_str("\nQuick figures: too short and too small to publish.\n");
+            text.push_str("\nQuick run: these measurements are too short and too small to publish.\n");
         }
         text
     }
@@ -163,7 +163,7 @@ fn cells_of(row: &Row) -> [String; 8] {
     ]
 }
 
-/// A number rounded to whole units, with commas.
+/// Formats a number as an integer with thousands separators.
 pub(crate) fn thousands(value: f64) -> String {
     let digits = format!("{:.0}", value.abs());
     let mut text = String::new();

@@ -1,4 +1,5 @@
-//! The bench's actors: a volatile one, a durable one, and a durable one that hears a channel, each a counter in 100 bytes.
+//! The benchmark's actor types: volatile, durable, and durable with a channel subscription. The state of each is a
+//! counter in 100 bytes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -12,53 +13,54 @@ use callboard_proto::{
 
 use crate::{host::tally, payload};
 
-/// The type whose state lives as long as its activation.
+/// The type whose state lasts only as long as its activation.
 pub(crate) const VOLATILE: &str = "BenchVolatile";
 
-/// The type whose every reply is committed.
+/// The type that commits its state before every reply.
 pub(crate) const DURABLE: &str = "BenchDurable";
 
-/// A durable type whose every actor hears [`CHANNEL`].
+/// A durable type whose actors all subscribe to [`CHANNEL`].
 pub(crate) const SUBSCRIBER: &str = "BenchSubscriber";
 
 /// The channel of [`SUBSCRIBER`].
 pub(crate) const CHANNEL: &str = "bench";
 
-/// Answers the argument, touches no state.
+/// The action that returns its argument without using state.
 pub(crate) const ECHO: &str = "Echo";
 
-/// Adds one to the counter, answers the state.
+/// The action that increments the counter and returns the state.
 pub(crate) const ADD: &str = "Add";
 
-/// Answers the state, and is read-only.
+/// The read-only action that returns the state.
 pub(crate) const PEEK: &str = "Peek";
 
-/// Adds one to the counter and to the host's tally.
+/// The action that increments the counter and the host's tally.
 pub(crate) const COUNT: &str = "Count";
 
-/// Answers the host's tally, whichever actor is asked.
+/// The action that returns the host's tally, regardless of which actor is called.
 pub(crate) const TALLY: &str = "Tally";
 
-/// Adds one to the counter, and has another durable actor [`COUNT`].
+/// The action that increments the counter and sends a one-way [`COUNT`] call to another durable actor.
 pub(crate) const TELL: &str = "Tell";
 
-/// The first of three steps, each an [`ADD`] of another durable actor. The last one answers.
+/// The first of three pipe steps. Each step performs an [`ADD`] on a different durable actor, and the last step
+/// replies.
 pub(crate) const PIPE: &str = "Pipe";
 
-/// The second step.
+/// The second pipe step.
 pub(crate) const PIPE_ON: &str = "PipeOn";
 
-/// Actors that may be told something, or stand at a step of a pipe.
+/// The number of actors in each key range that one-way calls and pipe steps target.
 const OTHERS: u64 = 1_000;
 
-/// Where the keys of those who are told, or stand at the second and third step, begin. They differ, so that no chain
-/// meets itself.
+/// The first keys of the target ranges: one for one-way calls and the second pipe step, and one for the third step. The
+/// ranges are disjoint, so that no call chain forms a cycle.
 const OTHERS_START: [u64; 2] = [1_000_000, 2_000_000];
 
-/// Mailbox of one actor. A generator may put everything that it has in flight on one key.
+/// The mailbox limit of each actor. It is large because a generator may send all its in-flight calls to one key.
 const MAILBOX_LIMIT: u32 = 8_192;
 
-/// What the host registers.
+/// Returns the actor types that the host registers.
 pub(crate) fn definitions(idle_timeout_ms: u64) -> Vec<ActorTypeDefinition> {
     let (peek, tally) = (format!("{PEEK}?"), format!("{TALLY}?"));
     let actions = [ECHO, ADD, &peek, COUNT, &tally, TELL, PIPE, PIPE_ON];
@@ -105,7 +107,7 @@ pub(crate) fn act(turn: Turn, context: Context<'_>) -> Done {
     }
 }
 
-/// What a turn sets going.
+/// Returns the side effects of a turn.
 fn workflow(turn: &Turn, reply: &Payload) -> Option<Workflow> {
     let pipe = |start, action: &str| Workflow {
         next: Some(Next::Pipe(NextCall {
@@ -130,7 +132,7 @@ fn workflow(turn: &Turn, reply: &Payload) -> Option<Workflow> {
     }
 }
 
-/// Another durable actor, by the call's id, so that a turn that is run again means the same one.
+/// Picks another durable actor from the request id, so that a retried turn picks the same actor.
 fn other(turn: &Turn, start: u64) -> ActorId {
     let mut hasher = DefaultHasher::new();
     turn.request_id.hash(&mut hasher);

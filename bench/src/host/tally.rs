@@ -1,4 +1,5 @@
-//! What a host has counted, for rows about calls that nobody waits for: how many came, and when the newest did.
+//! The host's tally of calls, for rows whose callers do not wait for a reply: how many calls arrived, and when the last
+//! one did.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -10,12 +11,12 @@ use crate::payload;
 static COUNT: AtomicU64 = AtomicU64::new(0);
 static LAST_MS: AtomicI64 = AtomicI64::new(0);
 
-/// What a host has counted since it began.
+/// The calls that a host has counted since it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// Turns of the counted action.
+    /// The number of turns of the counted action.
     pub(crate) count: u64,
-    /// When the newest of them ran, in Unix milliseconds; 0 before the first.
+    /// The time of the latest counted turn, in Unix milliseconds; 0 before the first.
     pub(crate) last_ms: i64,
 }
 
@@ -25,7 +26,7 @@ pub(crate) fn count() {
     LAST_MS.store(payload::now_ms(), Ordering::Relaxed);
 }
 
-/// The tally as a reply.
+/// Returns the tally as a reply payload.
 pub(crate) fn reply() -> Payload {
     let tally =
         Tally { count: COUNT.load(Ordering::Relaxed), last_ms: LAST_MS.load(Ordering::Relaxed) };

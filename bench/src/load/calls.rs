@@ -1,4 +1,4 @@
-//! Makes the calls of a load: which key comes next, which id, which argument.
+//! Generates the calls of a load: their keys, request ids and arguments.
 
 use bytes::Bytes;
 use callboard_proto::{
@@ -11,7 +11,7 @@ use crate::{
     payload::{self, Ids},
 };
 
-/// A source of calls. Each caller of a generator may have its own, or they share one.
+/// A source of calls, used by one caller or shared by several.
 pub(crate) struct Calls {
     system: String,
     actor_type: String,
@@ -25,14 +25,14 @@ pub(crate) struct Calls {
     mode: InvokeMode,
     delay_ms: u64,
     due_at_ms: i64,
-    /// Added to the key's number from call to call when each key comes once, so that neighbours in the store are not
-    /// neighbours in time.
+    /// The step between key numbers when each key is visited once, so that consecutive calls do not hit adjacent rows
+    /// in the store.
     stride: u64,
     taken: u64,
 }
 
 impl Calls {
-    /// The calls that the arguments describe.
+    /// Creates the source that the arguments describe.
     pub(crate) fn new(args: &LoadArgs) -> Self {
         let payload = match &args.json {
             Some(text) => Payload {
@@ -60,7 +60,7 @@ impl Calls {
         }
     }
 
-    /// The next call, made at the given Unix time in milliseconds, or `None` after the last one.
+    /// Returns the next call, created at the given Unix time in milliseconds, or `None` after the last call.
     pub(crate) fn next(&mut self, now_ms: i64) -> Option<InvokeRequest> {
         let offset = match self.order {
             _ if self.taken >= self.most => return None,
@@ -78,7 +78,7 @@ impl Calls {
         Some(request)
     }
 
-    /// A call without an actor. `now_ms` 0 lets the server stamp it.
+    /// Returns a request without an actor. If `now_ms` is 0, the server sets the creation time.
     pub(crate) fn request(&mut self, now_ms: i64) -> InvokeRequest {
         InvokeRequest {
             after_request_id: String::new(),
@@ -97,14 +97,14 @@ impl Calls {
     }
 }
 
-/// A step that goes through all numbers below `keys` before it repeats one: it has no divisor in common with `keys`.
+/// Returns a step that is coprime with `keys`, so that it visits every number below `keys` before repeating one.
 fn stride(keys: u64) -> u64 {
-    // Near the golden section, which keeps successive numbers far apart.
+    // A step near the golden ratio keeps successive numbers far apart.
     let near = (keys as f64 * 0.618) as u64;
     (near.max(1)..).find(|step| divisor(*step, keys) <= 1).unwrap_or(1)
 }
 
-/// The greatest common divisor.
+/// Returns the greatest common divisor.
 fn divisor(a: u64, b: u64) -> u64 {
     if b == 0 { a } else { divisor(b, a % b) }
 }

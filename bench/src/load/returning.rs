@@ -1,4 +1,5 @@
-//! Clients that come back at once, as after a network's hiccup: each shakes hands, says who it is and makes one call.
+//! Clients that all reconnect at once, as after a network outage. Each performs a handshake, authenticates and makes
+//! one call.
 
 use futures::future::join_all;
 
@@ -9,7 +10,7 @@ use crate::{
     measure, payload, wire,
 };
 
-/// Runs as many clients as the arguments say. The slowest call tells when all were served.
+/// Runs `--concurrency` clients. The latency of the slowest call is the time until all were served.
 pub(crate) async fn run(args: &LoadArgs, shared: &Shared) -> Result<(), Error> {
     let begun = measure::now();
     shared.recorder().start(begun)?;

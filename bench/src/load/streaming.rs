@@ -1,4 +1,4 @@
-//! Callers over `InvokeStream`, as SDK clients call: everything that is ready goes into one message.
+//! Callers that use `InvokeStream` as SDK clients do, batching all ready calls into one message.
 
 use std::time::{Duration, Instant};
 
@@ -18,13 +18,13 @@ use crate::{
     measure, payload,
 };
 
-/// Messages that may wait to be sent. Each holds at most all calls in flight.
+/// The capacity of the send buffer, in messages. One message may contain all in-flight calls.
 const OUTBOX_MESSAGES: usize = 16;
 
-/// Messages that are taken together before their calls are replaced.
+/// The maximum number of reply messages that are read before new calls are sent.
 const INBOX_MESSAGES_MAX: usize = 64;
 
-/// How often a paced load looks at the clock.
+/// The timer interval of a fixed-rate load.
 const PACE_TICK: Duration = Duration::from_millis(1);
 
 /// Runs the streams that the arguments describe, each with its share of the calls in flight.
@@ -74,7 +74,7 @@ struct Caller {
     started: Vec<Option<Instant>>,
     free: Vec<usize>,
     rate: Option<u64>,
-    /// True once there is nothing more to call.
+    /// True once there are no more calls to send.
     exhausted: bool,
 }
 
@@ -108,7 +108,7 @@ impl Caller {
         Ok(())
     }
 
-    /// Every reply starts the next call.
+    /// Runs a closed loop in which every reply starts the next call.
     async fn run_closed(&mut self, stop: &CancellationToken) -> Result<(), Error> {
         while !stop.is_cancelled() {
             let due = std::iter::repeat_n(measure::now(), self.free.len());
@@ -121,7 +121,7 @@ impl Caller {
         Ok(())
     }
 
-    /// Calls start on schedule. A call that finds no free slot waits, and its wait counts.
+    /// Starts calls at a fixed rate. If no slot is free, the call waits, and the wait is included in its latency.
     async fn run_paced(&mut self, stop: &CancellationToken, rate: u64) -> Result<(), Error> {
         let begin = measure::now();
         let mut tick = tokio::time::interval(PACE_TICK);
@@ -148,7 +148,7 @@ impl Caller {
         self.started.len() - self.free.len()
     }
 
-    /// Sends one call for each time at which one was due, in one message.
+    /// Sends one message with a call for each due time.
     async fn send(&mut self, due: impl Iterator<Item = Instant>) -> Result<(), Error> {
         let now_ms = payload::now_ms();
         let mut message = InvokeStreamRequest::default();
@@ -167,10 +167,10 @@ impl Caller {
         self.outbox
             .send(message)
             .await
-            .map_err(|_| Error::failed("the stream was closed under the calls in flight"))
+            .map_err(|_| Error::failed("the stream was closed while calls were in flight"))
     }
 
-    /// Waits for a message and takes every other one that has arrived with it.
+    /// Waits for a reply message, then processes it and any others that have already arrived.
     async fn take_replies(&mut self) -> Result<(), Error> {
         let mut message = self.inbox.message().await?;
         for _ in 0..INBOX_MESSAGES_MAX {
@@ -198,7 +198,7 @@ impl Caller {
             .started
             .get_mut(slot)
             .and_then(Option::take)
-            .ok_or_else(|| Error::failed("a reply names a call that is not in flight"))?;
+            .ok_or_else(|| Error::failed("received a reply for a call that is not in flight"))?;
         self.free.push(slot);
         let mut recorder = self.shared.recorder();
         match reply.outcome {

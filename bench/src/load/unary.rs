@@ -19,7 +19,7 @@ use crate::{
     wire::echo::{EchoRequest, echo_service_client::EchoServiceClient},
 };
 
-/// Runs as many callers as the arguments say over one connection.
+/// Runs `--concurrency` callers over one connection.
 pub(crate) async fn run(args: &LoadArgs, channel: &Channel, shared: &Shared) -> Result<(), Error> {
     let stop = Arc::new(AtomicBool::new(false));
     let mut callers = JoinSet::new();

@@ -1,5 +1,5 @@
-//! The router's one table: which turn belongs to which call. One task owns it and takes its inputs in batches, so
-//! that whatever arrived together leaves together.
+//! The routing table, which maps turns to calls. One task owns it and processes inputs in batches, so that inputs that
+//! arrive together are sent on together.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -16,10 +16,10 @@ use tonic::Status;
 
 use crate::router::{Input, Replies, reply_frame, response};
 
-/// Inputs that are taken together.
+/// The maximum number of inputs in a batch.
 const BATCH_INPUTS: usize = 256;
 
-/// A call whose turn is at the host.
+/// A call whose turn has been sent to the host.
 struct Pending {
     replies: Arc<Replies>,
     stream_id: u64,
@@ -29,14 +29,14 @@ struct Pending {
 #[derive(Default)]
 struct Table {
     host: Option<mpsc::Sender<Result<ConnectResponse, Status>>>,
-    /// A turn's id is its place here.
+    /// The pending calls, indexed by turn id.
     turns: Vec<Option<Pending>>,
     free: Vec<usize>,
     to_host: Vec<NodeFrame>,
     to_callers: HashMap<usize, (Arc<Replies>, Vec<StreamReply>)>,
 }
 
-/// Runs the table until every connection is gone.
+/// Runs the table until all input senders are dropped.
 pub(crate) async fn run(mut inputs: mpsc::Receiver<Input>) {
     let mut table = Table::default();
     let mut batch = Vec::with_capacity(BATCH_INPUTS);
@@ -151,7 +151,7 @@ impl Table {
             .push(reply);
     }
 
-    /// Sends what has come together. A peer that is gone takes its frames with it.
+    /// Sends the buffered frames and replies. Those for a disconnected peer are dropped.
     async fn flush(&mut self) {
         if let Some(host) = self.host.as_ref().filter(|_| !self.to_host.is_empty()) {
             let frames = std::mem::take(&mut self.to_host);

@@ -1,5 +1,5 @@
-//! What the data plane writes for durable adds: one row per actor and transaction, with the newest outcomes in it, and
-//! now and then a pack of older ones.
+//! Imitates the data plane's writes for durable adds: one row per actor and transaction that contains the latest
+//! outcomes, and occasionally a pack of older outcomes.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use crate::{
     store::{EPOCH, SYSTEM},
 };
 
-/// One encoded outcome of an add: the id (36), the reply (100) with its content type (24), creation time, fingerprint
-/// and revision (18), and lengths (4).
+/// The size of one encoded outcome of an add: the id (36), the reply (100) with its content type (24), creation time,
+/// fingerprint and revision (18), and lengths (4).
 const OUTCOME_BYTES: usize = 182;
 
-/// Seed of the keys.
+/// The seed for choosing keys.
 const SEED: u64 = 1;
 
-/// The actors that are added to.
+/// The actors that receive the adds.
 pub(crate) struct Producers {
     actors: Vec<Actor>,
     ids: Ids,
@@ -31,13 +31,13 @@ struct Actor {
     id: ActorId,
     shard: u32,
     revision: Revision,
-    /// Outcomes in the row.
+    /// The number of outcomes stored in the actor's row.
     inline: usize,
     spilled_until: Millis,
 }
 
 impl Producers {
-    /// Actors that do not exist yet.
+    /// Creates `keys` actors that are not in the store yet.
     pub(crate) fn new(keys: u64) -> Result<Self, Error> {
         let actors = (0..keys.max(1)).map(|number| {
             let key = payload::key(number);
@@ -54,7 +54,7 @@ impl Producers {
         Ok(Self { actors: actors.collect::<Result<_, Error>>()?, ids: Ids::new(SEED) })
     }
 
-    /// One add of each producer, to actors at random. Adds to one actor share its row.
+    /// Returns a batch with one add per producer, each to a random actor. Adds to the same actor share one row.
     pub(crate) fn batch(&mut self, producers: usize) -> CommitBatch {
         let mut adds: BTreeMap<usize, usize> = BTreeMap::new();
         for _ in 0..producers {
@@ -72,7 +72,7 @@ impl Actor {
         let previous = self.revision;
         let mut leaving = 0;
         for _ in 0..adds {
-            // As the data plane does: a full row sends its outcomes away together.
+            // As in the data plane, a full row spills all its outcomes into one pack.
             if self.inline == limits::INLINE_OUTCOMES_MAX {
                 leaving += self.inline;
                 self.inline = 0;
@@ -112,7 +112,7 @@ impl Actor {
     }
 }
 
-/// Room for encoded outcomes. What is in it does not matter to a store.
+/// Returns filler bytes with the size of `count` encoded outcomes. The store does not interpret them.
 fn outcomes(count: usize) -> Bytes {
     vec![0x5a; count * OUTCOME_BYTES].into()
 }

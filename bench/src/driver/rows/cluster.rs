@@ -1,4 +1,4 @@
-//! What more than one node costs, and how long their loss is felt.
+//! Measures the overhead of a multi-node cluster, and how long callers are delayed when a node or host fails.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use crate::{
     measure::{self, Report},
 };
 
-/// How long probes run before and after what happens, so that they see the cluster at rest too.
+/// How long probes run before and after an event, so that they also cover the steady state.
 const AROUND: Duration = Duration::from_secs(2);
 
-/// A lease of a node, in the default settings.
+/// The default duration of a node's lease.
 const LEASE: Duration = Duration::from_secs(2);
 
-/// The margin that a leader waits after it, and the longest election.
+/// The leader's safety margin after a lease expires, plus the longest election.
 const MARGIN_AND_ELECTION: Duration = Duration::from_millis(200 + 600);
 
-/// Volatile calls through a node that owns nothing, beside the same calls at the owner.
+/// Compares volatile calls through a node that owns no shards with the same calls sent to the owner.
 pub(crate) async fn measure_forwarding(bench: &Bench) -> Result<Vec<Row>, Error> {
     let postgres = Postgres::start();
     let cluster = Cluster::start(bench, &postgres, "forwarding", 3).await?;
@@ -48,10 +48,11 @@ pub(crate) async fn measure_forwarding(bench: &Bench) -> Result<Vec<Row>, Error>
     ])
 }
 
-/// Callers of the rows about durable adds, over all nodes. With few, the commits of three nodes are small.
+/// The total numbers of callers in the durable `Add` rows. With few callers, each of the three nodes commits small
+/// batches.
 const ADDERS: [usize; 2] = [256, 1_024];
 
-/// Durable adds through three nodes, beside one node on the same server with as many callers.
+/// Compares durable adds on three nodes with one node, using the same database server and number of callers.
 pub(crate) async fn measure_durable(bench: &Bench) -> Result<Vec<Row>, Error> {
     let postgres = Postgres::start();
     let mut ones = Vec::new();
@@ -84,7 +85,7 @@ pub(crate) async fn measure_durable(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// A load of durable adds.
+/// Returns the arguments for a load of durable adds.
 pub(super) fn adds(bench: &Bench, callers: usize) -> String {
     let (warmup, seconds) = (bench.scale.warmup, bench.scale.seconds.max(5));
     format!(
@@ -92,7 +93,8 @@ pub(super) fn adds(bench: &Bench, callers: usize) -> String {
     )
 }
 
-/// The same load, in equal parts at three nodes: their sum, and the 99th percentile of the slowest.
+/// Splits a load of durable adds equally over three nodes. Returns the total throughput and the highest 99th
+/// percentile.
 async fn adds_through_three(
     bench: &Bench,
     cluster: &Cluster,
@@ -109,7 +111,7 @@ async fn adds_through_three(
     Ok(Report { per_second, p99_us: slowest, ..a.report })
 }
 
-/// Losses and drains, as callers of durable actors at all nodes see them.
+/// Measures how failures and drains affect callers of durable actors on all nodes.
 pub(crate) async fn measure_losses(bench: &Bench) -> Result<Vec<Row>, Error> {
     let postgres = Postgres::start();
     let mut cluster = Cluster::start(bench, &postgres, "losses", 3).await?;
@@ -118,7 +120,7 @@ pub(crate) async fn measure_losses(bench: &Bench) -> Result<Vec<Row>, Error> {
     cluster.until_balanced().await?;
     let mut rows = Vec::new();
 
-    // A host of each node is killed; another of each node is there.
+    // Kill one host on each node. Each node has a spare host.
     let probe = Probe::start(&cluster.addresses())?;
     tokio::time::sleep(AROUND).await;
     hosts.clear();
@@ -169,7 +171,7 @@ pub(crate) async fn measure_losses(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// A node ends in order while callers use the others.
+/// Shuts one node down gracefully while callers use the other nodes.
 async fn drain(cluster: &mut Cluster, at: usize) -> Result<Vec<Row>, Error> {
     let mut others = cluster.addresses();
     others.remove(at);
@@ -190,7 +192,7 @@ async fn drain(cluster: &mut Cluster, at: usize) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// Lets probes see the cluster at rest once more and takes what they saw.
+/// Runs the probe a little longer to cover the steady state, then returns its results.
 async fn settle(probe: Probe) -> Result<Seen, Error> {
     tokio::time::sleep(AROUND).await;
     probe.stop().await
@@ -206,7 +208,7 @@ fn millis(duration: Duration) -> String {
     format!("{:.0} ms", duration.as_secs_f64() * 1e3)
 }
 
-/// A load at one node, with the CPU time of all of them.
+/// Runs a load against one node and measures the CPU time of all nodes.
 pub(super) async fn cluster_load(
     bench: &Bench,
     cluster: &Cluster,

@@ -1,4 +1,4 @@
-//! Actors in bulk, through the command line as an operator moves them.
+//! Measures bulk import, export and backup through the CLI, as an operator would run them.
 
 use std::{
     fs::{self, File},
@@ -19,7 +19,7 @@ use crate::{
 };
 
 const EXPORTED_PER_SECOND_MIN: f64 = 50_000.0;
-/// A million in under four minutes.
+/// The target import rate: a million actors in under four minutes.
 const IMPORTED_PER_SECOND_MIN: f64 = 5_000.0;
 
 /// Imports actors into an empty node, exports them, and backs them up.

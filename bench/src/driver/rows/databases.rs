@@ -1,4 +1,5 @@
-//! What another database, TLS to it and more nodes on it cost, beside one node on PostgreSQL in plaintext.
+//! Measures the cost of MariaDB, of TLS to the database, and of three nodes, relative to one node on PostgreSQL without
+//! TLS.
 
 use futures::future::try_join_all;
 
@@ -17,10 +18,10 @@ use crate::{
     error::Error,
 };
 
-/// Callers over all nodes.
+/// The total number of callers across all nodes.
 const CALLERS: usize = 768;
 
-/// What is compared.
+/// The configurations to compare.
 #[derive(Clone, Copy)]
 enum Setup {
     Plain,
@@ -29,7 +30,7 @@ enum Setup {
     Three,
 }
 
-/// Forwards and backwards, so that a machine that drifts favours none.
+/// The run order: forwards, then backwards, so that drift in the machine's speed favours no setup.
 const ORDER: [Setup; 8] = {
     use Setup::{MariaDb, Plain, Three, Tls};
     [MariaDb, Tls, Plain, Three, Three, Plain, Tls, MariaDb]
@@ -43,7 +44,7 @@ struct Sum {
     node_us: f64,
 }
 
-/// Durable adds in each setup, every time with new nodes on an empty database.
+/// Measures durable adds in each setup. Every run uses new nodes and an empty database.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let (postgres, mariadb) = (Postgres::start_tls(), Mysql::start(Flavor::MariaDb));
     let mut sums = [Sum::default(); 4];
@@ -76,7 +77,7 @@ fn at_least(name: &str, share: f64, asked: f64) -> Row {
 }
 
 impl Sum {
-    /// Adds a run with a host and an equal part of the callers at each node.
+    /// Runs the load once and adds its result. Each node has a host and an equal share of the callers.
     async fn run(&mut self, bench: &Bench, cluster: &Cluster) -> Result<(), Error> {
         let nodes: Vec<usize> = (0..cluster.addresses().len()).collect();
         let _hosts = cluster.hosts(bench, &nodes).await?;
@@ -84,7 +85,7 @@ impl Sum {
         let line = adds(bench, CALLERS / nodes.len());
         let parts = nodes.iter().map(|at| cluster_load(bench, cluster, *at, &line));
         let parts = try_join_all(parts).await?;
-        // Each part has set its own calls against the CPU time of all nodes.
+        // Each part divides the CPU time of all nodes by only its own calls, so sum the reciprocals.
         let calls_per_us: f64 = parts.iter().filter_map(|part| part.node_us).map(f64::recip).sum();
         self.node_us += calls_per_us.recip();
         self.per_second += parts.iter().map(|part| part.report.per_second).sum::<f64>();

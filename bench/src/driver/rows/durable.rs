@@ -1,4 +1,4 @@
-//! Durable adds beside what the store alone commits, and beside the echo.
+//! Compares durable adds with the commit rate of the store alone and with the echo baseline.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::{
     measure::{Event, Report},
 };
 
-/// Adds per second that one hot key must take.
+/// The target throughput for one hot key, in adds per second.
 const HOT_KEY_PER_SECOND_MIN: f64 = 20_000.0;
 
-/// 256 in flight over 1,000 keys, past one outcome window in the full measurement.
+/// Measures throughput with 256 calls in flight over 1,000 keys. A full run lasts longer than outcomes are kept.
 pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(256).await?;
     let store = store_alone(bench, 256, 1_000).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
     let store_after = store_alone(bench, 256, 1_000).await?;
     stage.stop().await?;
     let report = &measured.report;
-    // The machine drifts over ten minutes, so the store is measured on both sides of the row.
+    // The machine's speed drifts over ten minutes, so the store is measured before and after the row.
     let ceiling = (store.per_second + store_after.per_second) / 2.0;
     let ratio = report.per_second / ceiling;
     let cost = measured.node_us.zip(volatile_us).map_or(f64::INFINITY, |(one, other)| one / other);
@@ -59,7 +59,7 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
     ])
 }
 
-/// One caller on one key beside one commit at a time.
+/// Compares the latency of one caller on one key with that of a single store commit.
 pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
     let store = store_alone(bench, 1, 1).await?;
     let stage = bench.stage(&bench.folder("durable-latency")).await?;
@@ -79,7 +79,7 @@ pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// 64 callers on one key: the turns of one actor share runs and commits.
+/// Measures 64 callers on one key, where the actor's turns share runs and commits.
 pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(64).await?;
     let stage = bench.stage(&bench.folder("durable-hot")).await?;
@@ -98,7 +98,7 @@ pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// What the store commits without a node around it, for the same rows and bytes per call.
+/// Measures the store's commit rate without a node, using the same rows and bytes per call.
 async fn store_alone(bench: &Bench, concurrency: usize, keys: usize) -> Result<Report, Error> {
     let folder = tempfile::tempdir_in(bench.folder.path())?;
     let data = folder.path().display().to_string();

@@ -1,4 +1,5 @@
-//! What looking costs: a live trace and sampled spans beside volatile calls, which are the cheapest, and pages of actors.
+//! Measures the overhead of observability: live traces and sampled spans on volatile calls, which are the cheapest
+//! calls, and the time to list actors.
 
 use std::process::Stdio;
 
@@ -19,10 +20,11 @@ use crate::{
     measure,
 };
 
-/// Times that each page is asked for; the median counts.
+/// The number of times that each listing is requested. The median is reported.
 const ROUNDS: usize = 5;
 
-/// Times that each way of looking is measured. The aims are a few per cent, and two equal nodes differ by more.
+/// The number of measurements of each tracing mode. Many are needed, because the targets are a few per cent and two
+/// identical nodes differ by more.
 const LOOKS: usize = 30;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,7 +64,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// The median of the rounds, and between which figures their middle half lies.
+/// Returns a row with the median and interquartile range of the rounds.
 fn share(name: &str, mut shares: Vec<f64>, aim: f64) -> Row {
     shares.sort_by(f64::total_cmp);
     let [low, middle, high] = [1, 2, 3].map(|quarter| shares[shares.len() * quarter / 4]);
@@ -70,7 +72,8 @@ fn share(name: &str, mut shares: Vec<f64>, aim: f64) -> Row {
         .asks(format!("≥ {aim} x"), middle >= aim)
 }
 
-/// Calls a second at a new node: one process keeps its luck for as long as it lives.
+/// Measures calls per second on a new node. Each round needs a new process, because a process that starts out slow or
+/// fast stays that way.
 async fn rate(bench: &Bench, look: Look, endpoint: &str, round: usize) -> Result<f64, Error> {
     let (data, port) = (bench.folder(&format!("look-{round}-{}", look as usize)), free_port()?);
     let mut settings = vec![
@@ -99,7 +102,7 @@ async fn rate(bench: &Bench, look: Look, endpoint: &str, round: usize) -> Result
     Ok(rate)
 }
 
-/// The times of whole commands, the start of the program included.
+/// Times complete `actors list` commands, including process startup.
 async fn pages(bench: &Bench, stage: &Stage) -> Result<Vec<Row>, Error> {
     let file = bench.folder("listed.jsonl");
     let line = |key| format!(r#"{{"type":"BenchDurable","key":"{key:09}","state":{key}}}"#) + "\n";
@@ -122,7 +125,7 @@ async fn pages(bench: &Bench, stage: &Stage) -> Result<Vec<Row>, Error> {
         let (millis, actors) = (median(times), thousands(bench.scale.actors as f64));
         let row =
             Row::figure(format!("actors list {flags}, of {actors}"), format!("{millis:.0} ms"));
-        // That one is all pages.
+        // `--largest` reads all pages, so it has no target.
         rows.push(if flags.contains("largest") {
             row
         } else {
@@ -132,7 +135,7 @@ async fn pages(bench: &Bench, stage: &Stage) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// A collector that reads each request and keeps nothing.
+/// Acts as an OTLP collector that reads and discards each request.
 async fn take_all(connection: TcpStream) -> std::io::Result<()> {
     let (mut connection, mut line, mut length) = (BufReader::new(connection), String::new(), 0);
     while connection.read_line(&mut line).await? > 0 {

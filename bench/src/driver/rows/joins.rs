@@ -1,4 +1,5 @@
-//! How soon every node knows what was registered at one, and what callers feel of many hosts and types that come at once.
+//! Measures how quickly a registration reaches all nodes, and how callers are affected when many hosts or types
+//! register at once.
 
 use std::time::Duration;
 
@@ -22,32 +23,32 @@ use crate::{
     host, measure, wire,
 };
 
-/// How often something is registered to see how soon others know it.
+/// The number of registrations used to measure propagation time.
 const REGISTRATIONS: usize = 200;
 
-/// How often they are asked.
+/// The interval at which the other nodes are polled.
 const LOOK: Duration = Duration::from_micros(500);
 
-/// Hosts that join at once.
+/// The number of hosts in the mass join.
 const HOSTS: usize = 1_000;
 
-/// Hosts that are joining at any time.
+/// The number of hosts that join concurrently.
 const JOINING: usize = 32;
 
-/// Types that are registered at once, and how many a frame has.
+/// The number of types in the mass registration, and the number per frame.
 const TYPES: usize = 10_000;
 const TYPES_OF_FRAME: usize = 250;
 
-/// How long callers are watched while nothing happens.
+/// How long call latency is recorded in the steady state.
 const AT_REST: Duration = Duration::from_secs(3);
 
-/// How long they are watched after what happened: shards of new types are still given to nodes.
+/// How long latency is still recorded after an event, while the shards of new types are being assigned.
 const AFTER: Duration = Duration::from_secs(3);
 
-/// How many turns a host takes at a time.
+/// The number of turns that a host accepts concurrently.
 const CREDITS: u32 = 64;
 
-/// Three nodes with hosts and callers, and what joins them.
+/// Runs three nodes with hosts and callers, then adds many hosts and types.
 pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let postgres = Postgres::start();
     let cluster = Cluster::start(bench, &postgres, "joins", 3).await?;
@@ -84,7 +85,7 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// From the node's answer to a host that registered a type, until the other nodes know that type.
+/// Measures the time from a node's reply to a registration until all other nodes have the type.
 async fn propagation(cluster: &Cluster, crowd: &mut Crowd) -> Result<Row, Error> {
     let mut nodes = Vec::new();
     for address in cluster.addresses() {
@@ -120,20 +121,20 @@ async fn knows(node: &Channel, name: &str) -> Result<bool, Error> {
     }
 }
 
-/// Hosts of this process. They leave with it.
+/// Hosts that run inside this process. Dropping the value disconnects them.
 #[derive(Default)]
 struct Crowd(JoinSet<()>);
 
 impl Crowd {
-    /// Answers a session's pings for as long as it lasts.
+    /// Keeps a session alive by replying to its pings.
     fn keep(&mut self, session: Session) {
         self.0.spawn(async move {
-            // It ends with its node.
+            // The session fails when its node stops, which is expected.
             let _ = host::serve(session).await;
         });
     }
 
-    /// Lets hosts join, each at one of the nodes with its types, a few at a time.
+    /// Connects hosts to the nodes and registers their types, a few hosts at a time.
     async fn join(
         &mut self,
         cluster: &Cluster,
@@ -165,12 +166,12 @@ impl Crowd {
     }
 }
 
-/// A type that nobody calls.
+/// Returns the definition of a type that is never called.
 fn definition(name: &str) -> ActorTypeDefinition {
     callboard_host::definition(name, Durability::Volatile, &["Echo"])
 }
 
-/// What callers of other actors felt.
+/// Returns rows for the latency and rejections that callers of other actors observed.
 fn felt(name: &str, seen: &Seen) -> [Row; 3] {
     let refused = seen.repeated();
     [

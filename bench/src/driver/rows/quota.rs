@@ -1,4 +1,4 @@
-//! What the callers of one system feel of another one that calls far more often than its quota allows.
+//! Measures how callers of one system are affected when another system far exceeds its quota.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use crate::{
     wire,
 };
 
-/// The system that floods.
+/// The name of the system that exceeds its quota.
 const FLOODING: &str = "flooding";
-/// Calls per second of the other one.
+/// The call rate of the well-behaved system, per second.
 const CALM_PER_SECOND: u64 = 200;
-/// What the flooding system may call.
+/// The flooding system's quota, in calls per second.
 const QUOTA_PER_SECOND: u64 = 200;
-/// What it tries to.
+/// The rate at which the flooding system sends calls, per second.
 const FLOOD_PER_SECOND: u64 = 5_000;
 
-/// The same paced durable adds, alone and beside the flood.
+/// Measures fixed-rate durable adds, first alone and then during the flood.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let stage = bench.stage(&bench.folder("quota")).await?;
     let address = stage.node.address().to_owned();
@@ -48,7 +48,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let patience = Duration::from_secs(seconds + 120);
     flood.wait_for(patience, |event| matches!(event, Event::Measuring).then_some(())).await?;
     let beside = stage.load(bench, &calm).await?.report;
-    // Most of its calls are refused, as they should be.
+    // Most of the flood's calls are rejected, as intended.
     let flooded = flood
         .wait_for(patience, |event| match event {
             Event::Done(report) => Some(*report),

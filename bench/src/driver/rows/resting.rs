@@ -1,4 +1,4 @@
-//! Actors that nobody calls: what waking a stored one costs, and what an idle one holds.
+//! Measures the cost of activating a stored actor, and the memory use of an idle actor.
 
 use crate::{
     driver::{
@@ -13,10 +13,10 @@ const COLD_PER_SECOND_MIN: f64 = 20_000.0;
 const COLD_P99_US_MAX: f64 = 3_000.0;
 const IDLE_BYTES_MAX: f64 = 1_024.0;
 
-/// Longest time that going once through all actors may take, in seconds.
+/// The time limit for one pass over all actors, in seconds.
 const ONCE_SECONDS_MAX: u64 = 600;
 
-/// Stores actors, wakes them in a new node at full speed and at a pace, and looks at what they hold.
+/// Stores actors, activates them on a new node at full speed and at a fixed rate, and measures their memory use.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let data = bench.folder("resting");
     let actors = bench.scale.actors;
@@ -74,7 +74,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let after = stage.node.resident_bytes()?;
     rows.push(idle("volatile", actors, before, after));
 
-    // States that came in different messages must not keep those messages alive.
+    // A stored state must not keep alive the whole message buffer that it arrived in.
     let churn = format!(
         "--mode stream --concurrency 256 --keys {actors} --type BenchVolatile --action Add --warmup 0 \
          --seconds {}",
@@ -88,7 +88,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// Memory of a node that has served a few calls, so that what every node needs is not counted as the actors'.
+/// Returns the node's memory use after a few calls, so that fixed overhead is not attributed to the actors.
 async fn resident_after_probe(
     bench: &Bench,
     stage: &Stage,

@@ -1,4 +1,4 @@
-//! Calls that are registered to be made later: how fast they are taken, what they hold, and how soon they are made.
+//! Measures delayed calls: registration rate, memory use, and how promptly they fire.
 
 use std::{path::Path, time::Duration};
 
@@ -15,39 +15,39 @@ use crate::{
     payload,
 };
 
-/// Registrations per second, on one node and on three.
+/// The target registrations per second, on one node and on three.
 const REGISTRATIONS_MIN: [f64; 2] = [20_000.0, 10_000.0];
 
-/// How long a registration may take, in microseconds.
+/// The target p99 latency of a registration, in microseconds.
 const REGISTRATION_P99_US_MAX: f64 = 50_000.0;
 
-/// Calls that are due at one instant.
+/// The number of calls that are due at the same instant.
 const AT_ONCE: u64 = 10_000;
 
-/// How late the last of them may be, in milliseconds.
+/// The maximum delay of the last call in a burst, in milliseconds.
 const LAST_MS_MAX: i64 = 500;
 
-/// Calls made per second while many are due.
+/// The target firing rate during a large burst, in calls per second.
 const FIRINGS_MIN: f64 = 20_000.0;
 
-/// Registrations on their way.
+/// The number of registrations in flight.
 const IN_FLIGHT: usize = 512;
 
-/// Between the end of the registrations and when they are due, in milliseconds.
+/// The gap between the last registration and the due time, in milliseconds.
 const REST_MS: i64 = 2_000;
 
-/// Schedules that are not due while anything is measured.
+/// The argument for schedules that do not fall due during the benchmark.
 const LATER: &str = "--delay-ms 86400000";
 
 /// A burst of calls that were due at one instant.
 struct Burst {
-    /// From when they were due to when the last ran, in milliseconds.
+    /// The time from the due time until the last call ran, in milliseconds.
     last_ms: i64,
-    /// Calls per second meanwhile.
+    /// The firing rate during the burst, in calls per second.
     per_second: f64,
 }
 
-/// One node: registrations, firing with few and with many schedules pending, memory, and a start with all of them.
+/// Measures one node: registration rate, firing with few and with many pending schedules, memory use, and restart time.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let data = bench.folder("schedules");
     let pending = bench.scale.pending;
@@ -96,7 +96,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// Three nodes: registrations at all of them.
+/// Measures registrations sent to all three nodes of a cluster.
 pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
     let postgres = Postgres::start();
     let cluster = Cluster::start(bench, &postgres, "schedules-three", 3).await?;
@@ -134,7 +134,7 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// A node that takes more schedules than one does by default, with a host.
+/// Starts a node with a raised schedule limit, and a host.
 async fn stage(bench: &Bench, data: &Path) -> Result<Stage, Error> {
     let node = node(bench, data).await?;
     let host = bench.host(node.address()).await?;
@@ -155,7 +155,8 @@ fn registers() -> String {
     format!("--mode stream --concurrency {IN_FLIGHT} --action Count --warmup 0 --ready-seconds 0")
 }
 
-/// Registers calls that are due at one instant, at a rate that is surely reached, and waits until they have run.
+/// Registers calls that are due at the same instant, and waits until they have run. `rate` is a conservative estimate
+/// of the registration rate, used to choose the due time.
 async fn burst(bench: &Bench, stage: &Stage, calls: u64, rate: f64) -> Result<Burst, Error> {
     let counted = stage.tally().await?.count;
     let due = payload::now_ms() + REST_MS + (calls as f64 / rate * 1e3) as i64;

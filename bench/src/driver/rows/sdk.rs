@@ -1,4 +1,4 @@
-//! Echo turns through the node to a host of each SDK.
+//! Measures echo calls through a node to a host of each SDK.
 
 use crate::{
     driver::{
@@ -10,7 +10,7 @@ use crate::{
     error::Error,
 };
 
-/// Measures each host of the list. A host that cannot be measured fails alone.
+/// Measures each listed host. A failure of one host does not affect the other rows.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let hosts = sdk_hosts::read(&bench.hosts)?;
     let mut rows = Vec::new();

@@ -1,4 +1,5 @@
-//! What TLS and the question who calls cost: nodes beside each other, measured in turn, because the machine drifts.
+//! Measures the cost of TLS and authentication. The nodes run side by side and are measured in turn, because the
+//! machine's speed drifts.
 
 mod returning;
 
@@ -16,27 +17,27 @@ use crate::{
     error::Error,
 };
 
-/// Times that each node is measured; the median counts.
+/// The number of measurements of each node. The median is reported.
 const ROUNDS: usize = 3;
-/// How long a node may take until it serves.
+/// The time allowed for a node to become ready.
 const START_PATIENCE: Duration = Duration::from_secs(30);
-/// The key of the first admin.
+/// The initial admin key.
 const ADMIN: &str = "the-key-of-the-admin-of-a-measurement";
 
-/// How nodes are protected: not at all, by keys and rules, by TLS as well.
+/// The security levels: no authentication, API keys and rules, and keys with TLS.
 const OPEN: usize = 0;
 const KEYS: usize = 1;
 const TLS: usize = 2;
 
-/// A node, and what it asks of callers.
+/// A node with the credentials needed to call it.
 struct Guarded {
     stage: Stage,
-    /// Further arguments of `load`.
+    /// Additional `load` arguments that pass the credentials.
     shows: String,
 }
 
-/// Measures calls of open nodes, of such that ask who calls, and of such that speak TLS as well. Of two nodes that do the
-/// same, the later one is slower, by more than what is looked for: so there are two of each, in both orders.
+/// Measures calls to nodes without authentication, with authentication, and with TLS as well. Of two identical nodes,
+/// the one started later is slower by more than the effect being measured, so each kind runs twice, in opposite orders.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let mut nodes = Vec::new();
     for (at, kind) in [OPEN, KEYS, TLS, TLS, KEYS, OPEN].into_iter().enumerate() {
@@ -83,7 +84,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// A node that lets hosts in without a key, and callers with one; or everybody.
+/// Starts a node at the given security level. With authentication, callers need a key but hosts do not.
 async fn guarded(bench: &Bench, name: &str, kind: usize) -> Result<Guarded, Error> {
     let data = bench.folder(name);
     let (port, admin_port) = (free_port()?, free_port()?);
@@ -129,7 +130,7 @@ async fn guarded(bench: &Bench, name: &str, kind: usize) -> Result<Guarded, Erro
     Ok(Guarded { stage: Stage { node, host }, shows })
 }
 
-/// Runs the command line. What it printed.
+/// Runs the `callboard` CLI and returns its standard output.
 pub(super) async fn callboard(node_bin: &Path, arguments: &[&str]) -> Result<String, Error> {
     let output = Command::new(node_bin).args(arguments).output().await?;
     if !output.status.success() {

@@ -1,4 +1,5 @@
-//! What users' own services cost beside `Invoke`: the same actor and message over each protocol, measured in turn.
+//! Compares the cost of user-defined services with `Invoke`, by sending the same message to the same actor over each
+//! protocol in turn.
 
 mod listeners;
 
@@ -36,15 +37,15 @@ pub(crate) use listeners::measure as measure_listeners;
 const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/orders.binpb"));
 const ORDER: &str = "shop.v1.Order";
 const METHOD: &str = "/shop.v1.Orders/Echo";
-/// Lines of an order that has 1 kB as JSON.
+/// The number of lines that makes an order 1 kB as JSON.
 const LINES: usize = 12;
 const CALLERS: u64 = 64;
-/// Times that each protocol is measured; the median counts.
+/// The number of measurements of each protocol. The median is reported.
 const ROUNDS: usize = 5;
 const SERVICES: usize = 1_000;
 const SERVICES_PER_HOST: usize = 10;
 
-/// A request that is made again and again.
+/// A request that is sent repeatedly.
 struct Post {
     path: String,
     content_type: &'static str,
@@ -53,7 +54,7 @@ struct Post {
 
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let node = Node::start(&bench.node_bin, &bench.folder("services")).await?;
-    let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build made them");
+    let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build script writes valid descriptors");
     let host = join(&node, vec![definition("shop.v1")], DESCRIPTORS.to_vec()).await?;
     let _host = AbortOnDropHandle::new(tokio::spawn(host::serve(host)));
     let channel = wire::connect(node.address()).await?;
@@ -103,7 +104,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-/// One caller's request to `Invoke`, to the typed method, by Connect, and by HTTP/JSON.
+/// Returns one caller's request in four forms: `Invoke`, typed gRPC, Connect and HTTP/JSON.
 fn posts(pool: &DescriptorPool, caller: u64) -> Result<[Post; 4], Error> {
     let key = payload::key(caller);
     let line = json!({ "sku": "SKU-00417-B", "name": "Stage light, warm white", "quantity": 3, "price": 129.95 });
@@ -147,7 +148,7 @@ impl Post {
         let request = http::Request::post(&self.path).header("content-type", self.content_type);
         let request = request.body(Body::new(Full::new(self.body.clone()))).expect("a request");
         let (head, body) = channel.clone().oneshot(request).await?.into_parts();
-        // A gRPC call that fails has no message.
+        // A failed gRPC call has an empty body.
         let reply = body.collect().await?.to_bytes();
         if !head.status.is_success() || reply.is_empty() {
             return Err(Error::failed(format!("{} failed: {head:?} {reply:?}", self.path)));
@@ -156,7 +157,7 @@ impl Post {
     }
 }
 
-/// The type of the service `Orders` of a package, named as the package.
+/// Returns the actor type for a package's `Orders` service. The type is named after the package.
 fn definition(package: &str) -> ActorTypeDefinition {
     let mut definition = callboard_host::definition(package, Durability::Volatile, &[actors::ECHO]);
     definition.service = format!("{package}.Orders");

@@ -1,4 +1,4 @@
-//! How soon `callboard dev` serves, and what it holds when nobody calls.
+//! Measures the startup time and idle memory use of `callboard dev`.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use crate::{
     error::Error,
 };
 
-/// Starts of each kind; the median counts.
+/// The number of starts of each kind. The median is reported.
 const STARTS: usize = 5;
 
-/// How long a node rests before its memory is read.
+/// How long a node is left idle before its memory use is read.
 const REST: Duration = Duration::from_secs(2);
 
 const READY_MAX: Duration = Duration::from_millis(500);
 const IDLE_BYTES_MAX: u64 = 50 << 20;
 
-/// Starts nodes on empty folders, and again on the same folders.
+/// Starts nodes on empty data directories, then restarts them on the same directories.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let mut fresh = Vec::new();
     let mut again = Vec::new();

@@ -1,4 +1,4 @@
-//! Actors that talk to each other, beside as many plain calls in the same run.
+//! Compares messaging between actors with the same number of plain calls.
 
 use crate::{
     driver::{
@@ -8,30 +8,30 @@ use crate::{
     error::Error,
 };
 
-/// What an effect may cost, as a multiple of a plain durable call.
+/// The target cost of an effect, as a multiple of a plain durable call.
 const EFFECT_MAX: f64 = 1.5;
 
-/// Pipes of three steps per second.
+/// The target throughput of three-step pipes, per second.
 const PIPES_PER_SECOND_MIN: f64 = 3_000.0;
 
-/// Runs of the pipe.
+/// The number of times that the pipe load is run.
 const PIPE_RUNS: usize = 10;
 
-/// What the last run must reach of the first.
+/// The minimum throughput of the last run, as a fraction of the first.
 const LAST_RUN_MIN: f64 = 0.95;
 
 /// Subscribers of one channel.
 const SUBSCRIBERS: u64 = 10_000;
 
-/// What a subscriber may cost, as a multiple of a plain asynchronous call.
+/// The target cost per subscriber, as a multiple of a plain asynchronous call.
 const SUBSCRIBER_MAX: f64 = 1.2;
 
-/// Durable turns that each tell another durable actor something.
+/// Measures durable turns that each send a one-way call to another durable actor.
 pub(crate) async fn measure_effects(bench: &Bench) -> Result<Vec<Row>, Error> {
     let calls = bench.scale.calls();
     let stage = bench.stage(&bench.folder("effects")).await?;
     let tell = "--concurrency 256 --type BenchDurable --action Tell";
-    // Both sides are in memory before anything counts.
+    // Warm up, so that senders and targets are active before the measurement.
     stage.spend(bench, tell, calls / 4).await?;
     let plain =
         stage.spend(bench, "--concurrency 256 --type BenchDurable --action Count", calls).await?;
@@ -48,7 +48,7 @@ pub(crate) async fn measure_effects(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// A pipe of three steps over durable actors, again and again.
+/// Measures a three-step pipe over durable actors in repeated runs.
 pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
     let stage = bench.stage(&bench.folder("pipe")).await?;
     let line = format!(
@@ -74,14 +74,14 @@ pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// Messages to a channel that every stored actor of a type hears exactly once.
+/// Measures publishing to a channel whose messages every stored actor of a type receives exactly once.
 pub(crate) async fn measure_broadcast(bench: &Bench) -> Result<Vec<Row>, Error> {
     let messages = bench.scale.calls() / SUBSCRIBERS;
     let stage = bench.stage(&bench.folder("broadcast")).await?;
     let subscribers = format!("--concurrency 256 --type BenchSubscriber --keys {SUBSCRIBERS}");
     let make = format!("--action Count --key-order once {subscribers}");
     stage.spend(bench, &make, SUBSCRIBERS).await?;
-    // The first message finds its subscribers in the store.
+    // Warm up: the first message has to find its subscribers in the store.
     stage.publish(1, SUBSCRIBERS).await?;
     let plain = format!("--action Count --accept {subscribers}");
     let plain = stage.spend(bench, &plain, messages * SUBSCRIBERS).await?;

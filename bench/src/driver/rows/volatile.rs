@@ -1,11 +1,12 @@
-//! Calls that no store stands behind: what routing, mailboxes and sessions cost beside a bare echo.
+//! Measures calls that do not use the store, to show the cost of routing, mailboxes and sessions relative to a bare
+//! echo.
 
 use crate::{
     driver::{Bench, table::Row},
     error::Error,
 };
 
-/// The router without actors, for scale.
+/// Measures the router without actors, for comparison.
 pub(crate) async fn measure_router(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo_1 = bench.echo(1).await?;
     let echo_256 = bench.echo(256).await?;
@@ -29,7 +30,7 @@ pub(crate) async fn measure_router(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// Volatile actors over the stream and unary.
+/// Measures streaming and unary calls to volatile actors.
 pub(crate) async fn measure(
     bench: &Bench,
     wanted: &dyn Fn(&str) -> bool,

@@ -1,4 +1,4 @@
-//! How long a thousand clients take to come back, and what somebody who stayed feels of it.
+//! Measures how long a thousand clients take to reconnect, and the effect on a client that stayed connected.
 
 use std::{path::Path, time::Duration};
 
@@ -9,11 +9,11 @@ use crate::{
     measure::Event,
 };
 
-/// Clients that come back.
+/// The number of clients that reconnect.
 const CLIENTS: &str = "1000";
-/// Calls per second of somebody who stays.
+/// The call rate of the client that stays connected, per second.
 const OTHERS_PER_SECOND: u64 = 500;
-/// How long the clients may take before the measurement is given up.
+/// The time limit for all clients to reconnect.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) async fn measure(bench: &Bench, node: &Guarded) -> Result<Vec<Row>, Error> {
@@ -24,9 +24,10 @@ pub(super) async fn measure(bench: &Bench, node: &Guarded) -> Result<Vec<Row>, E
     );
     let alone = node.stage.load(bench, &other).await?.report;
     let returning = async {
-        // The other's time is measured by then.
+        // Wait until the connected client has finished its warm-up.
         tokio::time::sleep(Duration::from_secs(2)).await;
-        // In earnest clients have machines of their own. Here they must not keep the node or the other client waiting.
+        // Real clients run on other machines. Run these at low priority, so that they do not take CPU time from the
+        // node or the connected client.
         let exe = bench.exe.display().to_string();
         let mut line = vec!["-n", "19", &exe, "load", "--mode", "returning"];
         line.extend(["--concurrency", CLIENTS, "--server", node.stage.node.address()]);

@@ -1,4 +1,5 @@
-//! Many listeners of one channel over server-sent events: what each takes of the node, and when the last has a message.
+//! Measures many server-sent event subscribers on one channel: the node's memory per subscriber, and the time for a
+//! message to reach all of them.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use http_body_util::BodyExt as _;
@@ -22,7 +23,7 @@ use crate::{
 };
 
 const LISTENERS: usize = 10_000;
-/// Listeners on one connection of HTTP/2, as from a proxy.
+/// The number of subscribers that share one HTTP/2 connection, as they would behind a proxy.
 const SHARING: usize = 100;
 const MESSAGES: usize = 5;
 const PATH: &str = "/v1/channels/news";
