@@ -1,5 +1,5 @@
 #!/bin/sh
-# Stands in for the entry point of the official image: makes the database at the first start, then serves it.
+# Replaces the entry point of the official image: creates the database on the first start, then runs the server.
 set -eu
 bin=$(echo /usr/lib/postgresql/*/bin)
 data=/var/lib/postgresql/data

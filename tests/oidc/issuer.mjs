@@ -1,5 +1,5 @@
-// An OpenID provider for tests: one client, `shop`, whose tokens are for `callboard` and name the group `support`.
-// Prints such a token once it serves.
+// An OpenID provider for tests. Its only client, `shop`, gets tokens with the audience `callboard` and the group
+// `support`. Prints such a token once the provider is listening.
 import { generateKeyPairSync } from "node:crypto";
 import Provider from "oidc-provider";
 

@@ -81,7 +81,7 @@ class Cluster:
         ]
 
     def ask(self, node: Node, *arguments: str) -> dict[str, Any]:
-        """The JSON output of a command, or nothing if it fails."""
+        """Returns the JSON output of a command, or an empty dict if it fails."""
         command = ["callboard", *arguments, "-o", "json", "--server", node.gateway]
         env = self.env | {"CALLBOARD_TOKEN": self._admin_key}
         result = subprocess.run(command, env=env, capture_output=True, check=False)
@@ -91,7 +91,7 @@ class Cluster:
         return str(self.ask(self.nodes[0], "keys", "create", role, "--role", role)["secret"])
 
     def wait_until_tolerant(self, node: Node) -> None:
-        """Waits as the manual tells an operator to, before the next node is stopped."""
+        """Waits until the cluster tolerates the loss of a node, as the manual advises."""
         wait_until("the node is healthy", lambda: self.ask(node, "health"))
         wait_until(
             "the cluster tolerates a loss",

@@ -60,7 +60,8 @@ class Repository:
 
 
 def context(environment: Mapping[str, str]) -> str:
-    """What a pass depends on besides files: tool versions, and variables that change tests.
+    """Returns the inputs of a pass other than files: tool versions, and variables that change
+    tests.
 
     A pass with CALLBOARD_CHAOS_MINUTES=0.1 must not count as a pass of the full suite.
     """

@@ -1,4 +1,4 @@
-"""What this machine can run, and how fast it is."""
+"""Detects which suites this machine can run, and measures its speed."""
 
 import os
 import shutil

@@ -13,7 +13,7 @@ buf=$tools/node_modules/.bin/buf
 
 install() {
   if [ -x "$buf" ]; then return; fi
-  # Two test runs may come here at once: install aside, then move into place.
+  # Two test runs may install concurrently, so install into a temporary directory and then rename it.
   local aside
   mkdir -p "$(dirname "$tools")"
   aside=$(mktemp -d "$(dirname "$tools")/buf.XXXXXX")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Plays the SDK conformance suite (tests/conformance.md) against the SDKs, or those that are named.
+# Runs the SDK conformance suite (tests/conformance.md) against the given SDKs. Default: all SDKs.
 #
 #   tests/scripts/conformance.sh [typescript|python|java]...
 set -uo pipefail

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# The web console (console/): its types, its built files, and its pages in Chromium against running nodes.
+# Tests the web console (console/): its types, its built files, and its pages in Chromium against running nodes.
 #
-#   tests/scripts/console.sh           checks all that, with the console that the binary embeds; pictures go to target/console
-#   tests/scripts/console.sh build     writes console/dist anew
-#   tests/scripts/console.sh disk      the same, then the checks with those files in place of the binary's
-#   tests/scripts/console.sh picture   writes docs/console.png anew
+#   tests/scripts/console.sh           tests the console that the binary embeds; screenshots go to target/console
+#   tests/scripts/console.sh build     rebuilds console/dist
+#   tests/scripts/console.sh disk      rebuilds console/dist, then tests those files instead of the embedded ones
+#   tests/scripts/console.sh picture   regenerates docs/console.png
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -25,7 +25,7 @@ mode=${1:-test}
 command -v chromium >/dev/null || "$tools" debian chromium
 # Installs PostgreSQL, which must not count against a test's time.
 tests/scripts/postgres.sh programs >/dev/null
-# The playground's snippets are run.
+# The tests run the playground's code snippets, which need these tools.
 grpcurl=$("$tools" grpcurl)
 venv=$("$tools" venv python sdks/python)
 export PATH=$target/debug:$(dirname "$grpcurl"):$venv/bin:$root/console/node_modules/.bin:$PATH

@@ -1,5 +1,6 @@
-# What the scripts of database servers share. Sourced by them; they bring `create FOLDER [HOW...]`, `url FOLDER`, `launch FOLDER`,
-# `halt FOLDER`, `crash FOLDER` and `remove FOLDER`, and OWNER, the user that root hands the server to.
+# Shared code of the database server scripts, which source this file. Each script defines the functions
+# `create FOLDER [HOW...]`, `url FOLDER`, `launch FOLDER`, `halt FOLDER`, `crash FOLDER` and `remove FOLDER`. It also
+# sets OWNER, the user that runs the server if the script runs as root.
 # shellcheck shell=bash disable=SC2034
 
 USER_NAME=callboard
@@ -17,7 +18,7 @@ as_owner() {
     fi
 }
 
-# One that nobody listens on or has reserved by UDP, as the tests do, below those that the system gives to clients.
+# Prints a port below the ephemeral range that is not in use. Tests reserve a port by binding its UDP counterpart.
 free_port() {
     local port
     while :; do
@@ -26,10 +27,10 @@ free_port() {
     done
 }
 
-# A process that has ended stays listed until somebody waits for it, and its last thread may still hold its files.
+# Checks every thread: an exited process stays listed until it is reaped, and its last thread may still hold its files.
 is_running() { [[ $(ps -L -o stat= -p "$1") =~ [DRST] ]]; }
 
-# end_process SIGNAL FILE_WITH_ITS_ID
+# end_process SIGNAL PID_FILE
 end_process() {
     local process
     process=$(cat "$2" 2>/dev/null) || return 0
@@ -38,7 +39,7 @@ end_process() {
     rm -f "$2"
 }
 
-# A CA, what it signed for the server and for the user "certified", and a CA that has nothing to do with them.
+# Creates a CA, certificates from that CA for the server and for the user "certified", and an unrelated second CA.
 certificates() (
     command -v openssl >/dev/null || "$tools" debian openssl
     cd "$1"
@@ -67,7 +68,7 @@ main() {
         if [ "$1" = run ]; then cat >/dev/null; else trap - EXIT; fi
         ;;
     stop)
-        [ -f "$folder/port" ] || die "stop takes the folder that start printed"
+        [ -f "$folder/port" ] || die "stop requires the directory that start printed"
         remove "$folder"
         ;;
     halt | crash) "$1" "$folder" ;;
@@ -76,7 +77,7 @@ main() {
     esac
 }
 
-# Another test may take a port between the look and the start.
+# Retries, because another test may take the port before the server binds it.
 launch_anywhere() {
     for _ in $(seq 5); do
         free_port >"$1/port"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The demonstration: hosts in three languages add to the same durable actors, everything is killed with SIGKILL in the
-# middle of it, and after a restart nothing is lost and nothing was applied twice. At a terminal it then waits, so that the
-# console can be looked at. Leaves nothing running.
+# Runs the demo. Hosts in three languages add to the same durable actors. All processes are killed with SIGKILL under
+# load, and after a restart no call is lost or applied twice. In a terminal, the script then waits so that you can
+# explore the console. It stops all processes before it exits.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -9,7 +9,7 @@ cd "$root"
 target=${CARGO_TARGET_DIR:-$root/target}
 export PATH="$target/debug:$PATH"
 
-# The calls that the kill interrupts.
+# The number of calls in the series that the kill interrupts.
 CALLS=30
 START_SECONDS_MAX=180
 CALL_TIMEOUT=3m
@@ -22,7 +22,7 @@ fail() {
   exit 1
 }
 
-# === what runs in the background ===
+# === background processes ===
 
 declare -A pids
 
@@ -40,7 +40,7 @@ finish() {
   exit $code
 }
 
-# Every program leads a process group of its own, so that killing it takes what it started along.
+# Starts a program in its own process group, so that killing the group also kills its children.
 start() {
   local name=$1
   shift
@@ -63,14 +63,14 @@ wait_until() {
   local what=$1 deadline=$((SECONDS + START_SECONDS_MAX))
   shift
   until "$@" >/dev/null 2>&1; do
-    [ $SECONDS -lt $deadline ] || fail "$what does not happen"
+    [ $SECONDS -lt $deadline ] || fail "timed out waiting until $what"
     sleep 0.1
   done
 }
 
 start_node() {
   start node callboard dev --port "$port" --admin-port 0 --data "$folder/data"
-  wait_until "the node serves" callboard health --service readiness
+  wait_until "the node is ready" callboard health --service readiness
 }
 
 start_host() {
@@ -79,14 +79,14 @@ start_host() {
 
 invoke() { callboard invoke --timeout "$CALL_TIMEOUT" "$@"; }
 
-# How many hosts offer the counter.
+# Succeeds if exactly $1 hosts serve the Incrementor type.
 hosts_are() {
   local hosts
   hosts=$(callboard types list -o jsonl -q | sed -nE 's/.*"name":"Incrementor".*"hosts":([0-9]+).*/\1/p')
   [ "${hosts:-0}" -eq "$1" ]
 }
 
-# A UUIDv7 holds the time of the first try, which a retry has to repeat: SDKs draw the same.
+# Generates a request id as the SDKs do: a UUIDv7, which contains the time of the first attempt. Retries reuse it.
 new_id() {
   python3 -c '
 import os, time, uuid
@@ -105,7 +105,7 @@ seconds = (serial + parallel / machine.processors()) * machine.calibration_secon
 print(max(1, round(0.6 * seconds / 60)), "to", max(3, round(1.4 * seconds / 60)))')
 }
 
-# === the story ===
+# === the demo ===
 
 began=$SECONDS
 if [ -x "$target/debug/callboard" ]; then
@@ -127,7 +127,7 @@ done
 
 folder=$(mktemp -d "$target/demo.XXXXXX")
 trap finish EXIT
-# Below the ports of outgoing connections, and those that tests draw: one of them could take the node's while it is down.
+# Picks a port below the ephemeral range and the range that tests use, so that it stays free while the node is down.
 port=$(python3 -c '
 import random, socket
 while True:
@@ -138,35 +138,35 @@ while True:
 print(port)')
 export CALLBOARD_SERVER=127.0.0.1:$port
 
-say "One node, with an embedded store in a folder"
+say "Starting one node with an embedded store"
 start_node
 callboard health
 
 say "Each language in turn adds 1 to the same two actors; its host is then killed with SIGKILL"
 for language in typescript python java; do
   start_host "$language"
-  wait_until "the $language host is there" hosts_are 1
+  wait_until "the $language host is connected" hosts_are 1
   for key in alpha beta; do
     echo "Incrementor/$key Add 1 -> $(invoke "Incrementor/$key" Add -d '{"amount": 1}' -o jsonl |
       sed -E 's/.*"reply":(\{[^}]*\}).*/\1/')"
   done
   kill_hard "$language"
-  wait_until "the node sees that the host is gone" hosts_are 0
+  wait_until "the node detects that the host has disconnected" hosts_are 0
 done
 
-say "Now all three together"
+say "Running all three hosts together"
 for language in typescript python java; do start_host "$language"; done
-wait_until "three hosts are there" hosts_are 3
+wait_until "three hosts are connected" hosts_are 3
 invoke Incrementor/alpha Add -d '{"amount": 1}' -q
 callboard hosts list
 
-say "$CALLS calls begin; in the middle of them the node and all hosts are killed with SIGKILL"
+say "Making $CALLS calls; halfway through, the node and all hosts are killed with SIGKILL"
 ids=()
 for _ in $(seq "$CALLS"); do ids+=("$(new_id)"); done
 mkfifo "$folder/acknowledged"
 (
   for call in "${!ids[@]}"; do
-    # The kill waits for the first half, however slow. Only later calls may give up soon.
+    # The first half must succeed before the kill, however slowly. Only later calls get a short timeout.
     [ "$call" -lt $((CALLS / 2)) ] || CALL_TIMEOUT=5s
     invoke Incrementor/gamma Add -d '{"amount": 1}' --key "${ids[call]}" -q -o name || break
   done >"$folder/acknowledged" 2>"$folder/interrupted.log"
@@ -179,13 +179,13 @@ while read -r _; do
 done <"$folder/acknowledged"
 wait "$caller" || true
 [ "$acknowledged" -ge $((CALLS / 2)) ] || fail "a call failed before anything was killed"
-echo "$acknowledged of $CALLS calls were acknowledged before everything died:"
+echo "$acknowledged of $CALLS calls were acknowledged before the kill:"
 head -n 1 "$folder/interrupted.log"
 
-say "Everything starts again; all $CALLS calls are made again with their request ids"
+say "Restarting everything, and retrying all $CALLS calls with the same request ids"
 start_node
 for language in typescript python java; do start_host "$language"; done
-wait_until "three hosts are there" hosts_are 3
+wait_until "three hosts are connected" hosts_are 3
 for id in "${ids[@]}"; do
   invoke Incrementor/gamma Add -d '{"amount": 1}' --key "$id" -q -o name >/dev/null
 done
@@ -206,19 +206,19 @@ if [ -t 0 ] && [ -t 1 ] && [ -z "${CI:-}" ]; then
   say "The console: http://$CALLBOARD_SERVER/console/"
   echo "For the command line: export CALLBOARD_SERVER=$CALLBOARD_SERVER"
   echo "The node and the hosts run until you press Enter or Ctrl-C."
-  # Ctrl-C ends the subshell alone: the node and the hosts are in process groups of their own.
+  # Ctrl-C stops only the subshell, because the node and the hosts have their own process groups.
   trap : INT
   (read -r _) || true
   trap - INT
 fi
 
-say "All stop in good order"
+say "Shutting down gracefully"
 stop() {
   local name
   for name in "$@"; do
     kill -TERM "${pids[$name]}"
-    wait "${pids[$name]}" || fail "$name ended with code $?"
-    kill -0 -- "-${pids[$name]}" 2>/dev/null && fail "$name left something running"
+    wait "${pids[$name]}" || fail "$name exited with code $?"
+    kill -0 -- "-${pids[$name]}" 2>/dev/null && fail "$name left a child process running"
     unset "pids[$name]"
   done
 }

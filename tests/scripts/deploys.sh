@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tells the story of the second deploy (tests/src/deploys.rs) with hosts in three languages, which it builds first.
+# Builds hosts in three languages, and runs the deployment test (tests/src/deploys.rs) with them.
 #
-#   tests/scripts/deploys.sh [OPTION...]    options are those of callboard-deploys
+#   tests/scripts/deploys.sh [OPTION...]    options are passed to callboard-deploys
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)

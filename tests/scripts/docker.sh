@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Builds the images of docker/ and runs the cluster of compose.yaml in containers, in an engine of its own: three nodes,
-# PostgreSQL, a host in each language. Plays docs/cluster.md: a node and a host are killed under load, and totals
-# must be exact.
+# Builds the images in docker/ and runs the cluster of compose.yaml in a private Docker engine: three nodes, PostgreSQL,
+# and a host in each language. Follows docs/cluster.md: a node and a host are killed under load, and the totals must be
+# exact.
 #
-# No image is pulled: the base is made with debootstrap, and the images take what was built before. The engine lives in a
-# network namespace of its own and leaves nothing behind. Needs root. Exits with code 77 if no engine can start.
+# No image is pulled: debootstrap creates the base image, and the other images use prebuilt artifacts. The engine runs
+# in its own network namespace and is removed afterwards. Needs root. Exits with code 77 if the engine cannot start.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -36,17 +36,17 @@ install_tools() {
   tests/scripts/tools.sh debian docker.io docker-compose debootstrap iptables iproute2
 }
 
-# One image for everything that the official ones bring: PostgreSQL, Node, Python and Java.
+# Builds one base image that replaces the official images of PostgreSQL, Node, Python and Java.
 make_base() {
   [ -f "$base_tar" ] && return
   local mirror tree
   mirror=$(sed -nE 's/^(deb|URIs:)[^h]*(https?:[^ ]+).*/\2/p' /etc/apt/sources.list /etc/apt/sources.list.d/* 2>/dev/null | head -n 1) || true
-  [ -n "$mirror" ] || fail "no Debian mirror is configured, so that no base image can be made"
+  [ -n "$mirror" ] || fail "cannot build the base image: no Debian mirror is configured"
   mkdir -p "$target/tools"
   tree=$(mktemp -d "$target/docker-base.XXXXXX")
   debootstrap --variant=minbase --include=postgresql,python3,ca-certificates,libstdc++6 bookworm "$tree" "$mirror" >"$target/debootstrap.log" ||
-    fail "the base image cannot be made; see $target/debootstrap.log"
-  # Java's package wants /proc while it is configured.
+    fail "failed to build the base image; see $target/debootstrap.log"
+  # Configuring the Java package requires /proc.
   cp /etc/resolv.conf "$tree/etc/resolv.conf"
   mount --bind /proc "$tree/proc"
   chroot "$tree" apt-get install -y -qq --no-install-recommends openjdk-17-jre-headless >>"$target/debootstrap.log" 2>&1 ||
@@ -60,7 +60,7 @@ make_base() {
   rm -rf "$tree"
 }
 
-# What the images take instead of compiling it again.
+# Collects prebuilt artifacts, so that the image builds do not compile them again.
 gather() {
   cargo build --quiet --locked --bin callboard
   for language in typescript python java; do tests/scripts/incrementor.sh build "$language"; done
@@ -96,14 +96,14 @@ finish() {
   exit $code
 }
 
-# Everything that talks to containers does it from their network.
+# Runs a command in the engine's network namespace, where the containers are reachable.
 inside() { nsenter --net="/var/run/netns/$namespace" env PATH="/usr/bin:$target/debug:$PATH" "$@"; }
 compose() { inside docker/compose.sh "$@"; }
 
 start_engine() {
   state=$(mktemp -d /var/tmp/callboard-docker.XXXXXX)
   export DOCKER_HOST=unix://$state/docker.sock
-  ip netns add "$namespace" || no_engine "network namespaces cannot be made here"
+  ip netns add "$namespace" || no_engine "cannot create a network namespace"
   ip -n "$namespace" link set lo up
   nsenter --net="/var/run/netns/$namespace" dockerd --data-root "$state/data" --exec-root "$state/run" \
     --pidfile "$state/pid" -H "$DOCKER_HOST" >"$target/dockerd.log" 2>&1 &
@@ -117,7 +117,7 @@ start_engine() {
   done
 }
 
-# === the story ===
+# === the test ===
 
 export CALLBOARD_BASE=callboard-slim CALLBOARD_CERTIFICATES_BASE=callboard-base
 export CALLBOARD_RUST_BASE=callboard-base CALLBOARD_NODE_BASE=callboard-base \
@@ -126,10 +126,10 @@ export CALLBOARD_RUST_BASE=callboard-base CALLBOARD_NODE_BASE=callboard-base \
   CALLBOARD_PYTHON=python-given CALLBOARD_JAVA=java-given
 CALLBOARD_SECRET=$(head -c 32 /dev/urandom | base64)
 export CALLBOARD_SECRET CALLBOARD_COMPOSE=../tests/docker/compose.yaml
-# Compose 1 gives the engine a minute for each answer, of which a node that stops may take 40 s.
+# By default, Compose 1 waits one minute for each engine response, and stopping a node can take 40 s of that.
 export COMPOSE_HTTP_TIMEOUT=600
 
-# The manual's walk-through: its commands in one shell, each with what it is said to print.
+# Runs the commands of the manual's walk-through in one shell, and compares their output with the manual.
 walk_through() {
   python3 tests/scripts/readme_story.py docs/cluster.md cluster >"$target/walk-through.sh"
   inside bash "$target/walk-through.sh"
@@ -147,19 +147,19 @@ check_image() {
     fail "the image trusts no CA"
   # compose.yaml replaces the image's own admin address, so the walk-through does not check it.
   inside docker run --rm --env CALLBOARD__LISTEN__TLS_CERT=/certs/server.pem --env CALLBOARD__ACCESS__REQUIRED=true \
-    callboard config view >/dev/null || fail "the image's settings are refused with TLS and keys"
+    callboard config view >/dev/null || fail "the image's settings are invalid with TLS and authentication enabled"
 }
 
 trap finish EXIT
 install_tools
-say "Making a base image, the binary and the hosts"
+say "Building the base image, the binary and the hosts"
 make_base
 gather
-say "Starting an engine of its own, then the cluster"
+say "Starting a private engine and the cluster"
 start_engine
 inside docker import "$base_tar" callboard-base >/dev/null
 make_slim_base
-say "The walk-through of docs/cluster.md, as it stands there"
-walk_through || fail "the walk-through of docs/cluster.md does not do what it says"
+say "Running the walk-through in docs/cluster.md"
+walk_through || fail "the walk-through in docs/cluster.md failed"
 check_image
-say "docker: the cluster does what docs/cluster.md says"
+say "docker: the cluster behaves as docs/cluster.md describes"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Three nodes under load on a database of three members, of which the one in use is killed again and again. Prints the table of
-# outages, and fails if a call failed, anything was lost or doubled, or a node ended.
+# Runs three nodes under load on a three-member database, and repeatedly kills the active member. Prints a table of
+# outages. Fails if a call fails, an update is lost or duplicated, or a node exits.
 #
-#   tests/scripts/failover.sh patroni|galera [--kills 5] [OPTION...]    further options are those of callboard-chaos
+#   tests/scripts/failover.sh patroni|galera [--kills 5] [OPTION...]    other options are passed to callboard-chaos
 #
-# Needs root, or a kernel that grants user namespaces. Installs the database from Debian's packages if it is not there.
+# Needs root, or a kernel that allows user namespaces. Installs the database from Debian's packages if it is missing.
 set -euo pipefail
 
 cd "$(dirname "$0")/../.."

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Writes all generated code anew, or with --check compares it with what is committed and writes nothing.
+# Regenerates all generated code. With --check, compares it with the committed files and writes nothing.
 #
 #   tests/scripts/gen.sh [--check]
 #
-# Rust makes its part at build time; what is committed is the output of `callboard gen`, and docs/reference/.
+# Rust code is generated at build time. The committed files are the output of `callboard gen`, and docs/reference/.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds or runs the incrementor's host of one language. The node is CALLBOARD_SERVER.
+# Builds or runs the incrementor example's host in one language. The host connects to CALLBOARD_SERVER.
 #
 #   tests/scripts/incrementor.sh build|run typescript|python|java
 set -euo pipefail

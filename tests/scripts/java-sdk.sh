@@ -8,14 +8,14 @@ jars=$(realpath -m "$1")
 cd "$(dirname "$0")/../.."
 java=sdks/java/sdk
 
-# Maven takes its time even if nothing has changed.
+# Skip Maven if nothing has changed, because it is slow even then.
 built=$java/target/dependency
 if [ ! -d "$built" ] || [ -n "$(find "$java/pom.xml" "$java/src/main" "$java/gen" proto -newer "$built" -print -quit)" ]; then
   mvn --quiet --batch-mode -f sdks/java/pom.xml -pl sdk -am -Dmaven.test.skip=true \
     package dependency:copy-dependencies >&2
   touch "$built"
 fi
-# Other suites build the SDK too: programs run on copies, made under Maven's lock.
+# Other suites rebuild the SDK concurrently, so copy the jars while holding the Maven lock.
 rm -rf "$jars"
 mkdir -p "$jars" ~/.m2
 flock ~/.m2/.callboard-tests.lock find "$java/target" "$built" -maxdepth 1 -name '*.jar' -exec cp -t "$jars" {} +

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# The alert rules and the dashboard of monitoring/ in Prometheus, and what nodes and hosts send by OTLP (tests/monitoring).
+# Tests the alert rules and dashboard in monitoring/ with Prometheus, and the OTLP export of nodes and hosts
+# (tests/monitoring).
 #
-#   tests/scripts/monitoring.sh [NAME...]    all files of tests, or some of: rules prometheus otlp story
+#   tests/scripts/monitoring.sh [NAME...]    runs all test files, or some of: rules prometheus otlp story
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -25,7 +26,7 @@ build_python() {
 build_java() {
   local sdk=$root/sdks/java/sdk own=$target/monitoring/java
   local built=$sdk/target/dependency
-  # Maven takes its time even if nothing has changed.
+  # Skip Maven if nothing has changed, because it is slow even then.
   if [ ! -d "$built" ] || [ -n "$(find "$sdk/pom.xml" "$sdk/src/main" "$sdk/gen" proto -newer "$built" -print -quit)" ]; then
     mvn --quiet --batch-mode -f sdks/java/pom.xml -pl sdk -am -Dmaven.test.skip=true package dependency:copy-dependencies
     touch "$built"
@@ -34,7 +35,7 @@ build_java() {
     rm -rf "$own/otel"
     mvn --quiet --batch-mode -f "$tests/hosts/java/pom.xml" dependency:copy-dependencies -DoutputDirectory="$own/otel"
   fi
-  # Other suites build the SDK too: the host runs on copies, made under Maven's lock.
+  # Other suites rebuild the SDK concurrently, so copy the jars while holding the Maven lock.
   rm -rf "$own/sdk"
   mkdir -p "$own/sdk"
   flock ~/.m2/.callboard-tests.lock find "$sdk/target" "$built" -maxdepth 1 -name '*.jar' \

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# A MariaDB or MySQL server for tests: private, in a folder of its own, on a free port, with every durability setting on. Its
-# user has only the rights that docs/databases.md names.
+# Runs a private MariaDB or MySQL server for tests, in its own directory, on a free port, with all durability settings
+# enabled. The test user has only the privileges that docs/databases.md lists.
 #
-#   mysql.sh mariadb|mysql start|run [tls]              as postgres.sh, and so are stop, halt, crash and again
-#   mysql.sh mariadb start|run galera [FOLDER]          the first member of a Galera cluster, or one beside that of FOLDER
-#   mysql.sh mariadb|mysql sql FOLDER STATEMENTS        runs them as the administrator
-#   mysql.sh mariadb|mysql programs                     prints where its programs are, as a part of PATH
+#   mysql.sh mariadb|mysql start|run [tls]              see postgres.sh, also for stop, halt, crash and again
+#   mysql.sh mariadb start|run galera [FOLDER]          starts a Galera cluster, or joins the member in FOLDER
+#   mysql.sh mariadb|mysql sql FOLDER STATEMENTS        runs the statements as the administrator
+#   mysql.sh mariadb|mysql programs                     prints the directories of the server's programs, in PATH format
 #
-# Installs MariaDB from Debian's packages, which takes root or sudo. Debian has no MySQL: that takes micromamba.
+# Installs MariaDB from Debian's packages, which needs root or sudo. Debian has no MySQL package, so MySQL needs
+# micromamba.
 set -euo pipefail
 
 OWNER=$(id -un)
@@ -38,7 +39,7 @@ launch() {
     done
 }
 
-# A member that joins gets its data from the other one.
+# Prints the Galera settings. A joining member copies its data from the existing member.
 galera() {
     free_port >"$1/group"
     cat <<SETTINGS
@@ -55,7 +56,7 @@ SETTINGS
 
 create() {
     local folder=$1 how=${2:-} beside=${3:-}
-    # The copy for a new member is written by rsync, which does not do that as root.
+    # A new member receives its data through rsync, which does not write it as root.
     if [ "$how" = galera ] && [ "$(id -u)" -eq 0 ]; then OWNER=mysql; chown mysql "$folder"; fi
     cat >"$folder/settings" <<SETTINGS
 [mysqld]

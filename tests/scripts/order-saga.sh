@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds or runs a host of the example order-saga, or tests its three hosts together at a node. The node of `run` is
-# CALLBOARD_SERVER; `test` starts one.
+# Builds or runs a host of the order-saga example, or tests its three hosts together. `run` connects to
+# CALLBOARD_SERVER, and `test` starts its own node.
 #
 #   tests/scripts/order-saga.sh build|run order|stock|payment
 #   tests/scripts/order-saga.sh test

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Builds the packages around the debug binary, installs each in a clean folder outside the repository, and runs the main job
-# from it: a node, a host, a call. Projects are made by `callboard new`, and set up by the commands that it prints.
+# Packages the debug binary, installs each package in a clean directory outside the repository, and smoke-tests it with
+# a node, a host and a call. Projects are created with `callboard new`, and set up with the commands that it prints.
 #
 #   tests/scripts/packages.sh [CHECK...]
 #
-# CALLBOARD_PACKAGES names a folder that `make packages` has filled, to be tested in their place.
-# Callboard is installed from files only: its names in registries are not ours. The image is the business of docker.sh.
+# To test the output of `make packages` instead, set CALLBOARD_PACKAGES to its directory. Callboard is installed only
+# from files, because the project does not own its names in the registries. docker.sh tests the image.
 set -uo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -19,7 +19,7 @@ WAIT_SECONDS_MAX=300
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 PACKAGES=$(realpath -m "${CALLBOARD_PACKAGES:-$scratch/packages}")
-# Other suites have nodes too: no default port is listened on.
+# Avoid the default ports, because other suites run nodes concurrently.
 export CALLBOARD__LISTEN__GATEWAY=127.0.0.1:0 CALLBOARD__LISTEN__ADMIN=127.0.0.1:0
 export npm_config_audit=false npm_config_fund=false PIP_DISABLE_PIP_VERSION_CHECK=1
 export MAVEN_OPTS="-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
@@ -32,7 +32,7 @@ fail() {
 # Not grep -q, which may close the pipe before its writer is done.
 has() { grep -F -- "$1" >/dev/null || fail "missing: $1"; }
 
-# A file credits what the program holds: a crate with its licence, the text of a crate and of its C code, the console's libraries.
+# Checks that a notices file credits a crate's licence, a crate's authors, bundled C code, and the console's libraries.
 has_notices() {
   local text
   for text in 'Third-party notices' ': MPL-2.0' 'Tokio Contributors' 'Microsoft Corporation, Daan Leijen' 'Svelte Contributors'; do
@@ -40,9 +40,9 @@ has_notices() {
   done
 }
 
-# === a node, a host, a call ===
+# === smoke test ===
 
-# Every program leads a process group of its own, so that a check that fails can end what it started.
+# Each program has its own process group, so that a failed check can kill the program's children too.
 started=()
 start() {
   set -m
@@ -60,18 +60,18 @@ end_check() {
 wait_until() {
   local deadline=$((SECONDS + WAIT_SECONDS_MAX)) pid
   until "$@"; do
-    for pid in "${started[@]}"; do kill -0 "$pid" || fail "a program ended before $1"; done
-    [ $SECONDS -lt $deadline ] || fail "after $WAIT_SECONDS_MAX s still not $1"
+    for pid in "${started[@]}"; do kill -0 "$pid" || fail "a program exited while waiting for $1"; done
+    [ $SECONDS -lt $deadline ] || fail "timed out after $WAIT_SECONDS_MAX s waiting for $1"
     sleep 0.5
   done
 }
 
-# Up to the line's end or a comma: half a port is no address.
+# Requires a delimiter after the port, because the log line may be only partly written.
 node_listens() { CALLBOARD_SERVER=$(sed -nE 's/.*(OpenAPI +http:..|serves at )(127\.0\.0\.1:[0-9]+)[,/].*/\2/p' programs.log | grep .); }
 
 host_is_there() { callboard types list -o jsonl -q | grep -E '"name":"Counter".*"hosts":1' >/dev/null; }
 
-# Starts a node, and a host unless the node does that; calls the counter twice; stops all in good order.
+# Starts a node and, optionally, a separate host. Calls the counter twice, then stops both gracefully.
 main_job() {
   local node=$1 host=${2:-} call=${3:-"callboard invoke Counter/u1 add -d '{\"amount\": 2}'"} index
   : >programs.log
@@ -84,12 +84,13 @@ main_job() {
   eval "$call --timeout ${WAIT_SECONDS_MAX}s" | has '"total": 4'
   for ((index = ${#started[@]} - 1; index >= 0; index--)); do
     kill -TERM "${started[index]}"
-    wait "${started[index]}" || fail "a program ended with code $?"
+    wait "${started[index]}" || fail "a program exited with code $?"
     unset 'started[index]'
   done
 }
 
-# Makes a project with the given `callboard`, enters it, and types what comes before `callboard dev` in what was printed.
+# Creates a project with the given `callboard`, enters it, and runs the printed setup commands that precede
+# `callboard dev`.
 new_project() {
   local language=$1 printed line
   shift
@@ -99,7 +100,7 @@ new_project() {
   call_command=$(grep '^callboard invoke' <<<"$printed")
   while read -r line; do
     echo "+ $line"
-    # The user's own Maven repository is left alone.
+    # Do not modify the user's own Maven repository.
     eval "${line//\~\/.m2/$scratch/m2}" </dev/null
     [[ $line == "cd "* ]] || has "$line" <README.md
   done < <(sed '/^callboard dev/,$d' <<<"$printed")
@@ -108,7 +109,7 @@ new_project() {
   has callboard-data <.gitignore
 }
 
-# The program of a package comes before any other on the PATH.
+# Puts a package's binary first on the PATH.
 use_program() {
   [ -x "$1/callboard" ] || fail "there is no program in $1"
   PATH=$1:$PATH
@@ -140,7 +141,7 @@ check_npm() {
   main_job "$dev_command" "" "$call_command"
 }
 
-# The SDK that is installed here, as ES module and as CommonJS. Arguments are the compiler's.
+# Tests the installed SDK as an ES module and as CommonJS. The arguments are passed to tsc.
 both_forms() {
   cp "$root/packaging/checks/user.ts" user.mts
   cp "$root/packaging/checks/user.ts" user.cts
@@ -149,7 +150,7 @@ both_forms() {
   node installed.cjs "$root"
   node user.mjs | has counted
   node user.cjs | has counted
-  # As a loader that cannot require ES modules.
+  # Simulates a loader that cannot require ES modules.
   node --no-experimental-require-module user.cjs | has counted
   use_program "$target/debug"
   main_job "callboard dev -- node --no-experimental-require-module user.cjs serve"
@@ -171,7 +172,7 @@ check_pypi() {
   "${uvx[@]}" dev --ephemeral -- callboard health --timeout ${WAIT_SECONDS_MAX}s
   new_project python "${uvx[@]}"
 
-  # The extra alone must ask for the program, and find this version of it.
+  # The `node` extra must pull in the binary's package, at this version.
   .venv/bin/pip install --no-index --find-links "$PACKAGES" "$sdk[node]"
   use_program "$PWD/.venv/bin"
   main_job "$dev_command" "" "$call_command"
@@ -181,7 +182,8 @@ check_pypi() {
   tar -tzf "$PACKAGES/callboard-$version.tar.gz" | has "callboard-$version/LICENSE"
 }
 
-# A local repository that has what the user's has, but for Callboard: nothing is fetched twice, and nothing of ours gets there.
+# Creates a local Maven repository that links to the user's artifacts, except Callboard's. This avoids downloads, and
+# keeps test builds out of the user's repository.
 own_maven_repository() {
   local entry own=$scratch/m2/repository
   mkdir -p "$own/io"
@@ -207,13 +209,13 @@ check_deb() {
   local system=$PWD/system unit=$PWD/system/usr/lib/systemd/system/callboard.service dpkg command
   mkdir -p "$system"/{etc,var/lib/dpkg/{info,updates}}
   touch "$system"/etc/{passwd,group}
-  # This machine's own records, so that the package's dependencies are checked.
+  # Copy this machine's package status, so that dpkg checks the package's dependencies.
   dpkg-query --status libc6 libgcc-s1 passwd >"$system/var/lib/dpkg/status"
   dpkg=(env PATH="$PATH:/usr/sbin:/sbin" dpkg --root "$system" --log "$PWD/dpkg.log" --force-script-chrootless --path-include '*')
   [ "$(id -u)" -eq 0 ] || dpkg=(fakeroot "${dpkg[@]}")
   "${dpkg[@]}" --install "$PACKAGES/callboard_${version}_"*.deb
   has "$(sed -n 's/^User=//p' "$unit"):" <"$system/etc/passwd"
-  [ "$(stat -c %a "$system/etc/callboard")" = 750 ] || fail "everybody may read the settings"
+  [ "$(stat -c %a "$system/etc/callboard")" = 750 ] || fail "the settings directory does not have mode 750"
   has_notices "$system/usr/share/doc/callboard/copyright"
   dpkg-deb --field "$PACKAGES/callboard_${version}_"*.deb Recommends | has ca-certificates
   dpkg-deb --field "$PACKAGES/callboard_${version}_"*.deb Maintainer | grep -E '^[^<]+ <[^ @]+@[^ @]+>$'
@@ -225,10 +227,11 @@ check_deb() {
   bash -c '. "$0"; COMP_WORDS=(callboard inv) COMP_CWORD=1; _callboard callboard inv callboard; echo "${COMPREPLY[@]}"' \
     "$system/usr/share/bash-completion/completions/callboard" | has invoke
 
-  # No systemd runs here: it reads the unit, and the unit's command is run by hand. It only warns of a line that it does not know.
+  # systemd is not running, so verify the unit statically and run its command directly. Unknown lines only cause
+  # warnings.
   sed -E "/^ExecStart=/s#([= ])/#\1$system/#g" "$unit" >callboard.service
   systemd-analyze verify --man=no ./callboard.service >verify.log 2>&1 || fail "$(cat verify.log)"
-  if grep -F callboard.service verify.log; then fail "systemd has something to say about the unit"; fi
+  if grep -F callboard.service verify.log; then fail "systemd-analyze reported warnings for the unit"; fi
   command=$(sed -n 's/^ExecStart=//p' callboard.service)
   callboard config view --config "$system/etc/callboard/callboard.toml" | has "/var/lib/$(sed -n 's/^StateDirectory=//p' "$unit")"
   callboard new python my-shop
@@ -246,11 +249,11 @@ check_deb() {
   "${dpkg[@]}" --install "$PACKAGES/callboard_${version}_"*.deb
   has '# mine' <"$system/etc/callboard/callboard.toml"
   "${dpkg[@]}" --purge callboard
-  [ ! -e "$system/usr/bin/callboard" ] || fail "the program outlives a purge"
-  [ -n "$(ls "$system/var/lib/callboard")" ] || fail "a purge takes the data"
+  [ ! -e "$system/usr/bin/callboard" ] || fail "the binary still exists after a purge"
+  [ -n "$(ls "$system/var/lib/callboard")" ] || fail "a purge deleted the data"
 }
 
-# The work tree as it is now, committed in a repository of its own.
+# Commits a copy of the working tree to a temporary repository.
 repository() {
   [ ! -d "$scratch/repository" ] || return 0
   "$root/packaging/copy.sh" "$scratch/repository"
@@ -278,7 +281,7 @@ check_pip_from_git() {
   main_job "callboard dev -- venv/bin/python my-shop/main.py"
 }
 
-# === all of them, with their times ===
+# === run and time the checks ===
 
 run() (
   set -e
@@ -295,7 +298,7 @@ failed=0
 TIMEFORMAT='%R %U %S'
 for check in "${checks[@]}"; do
   mkdir "$scratch/$check"
-  # Not in a condition, where set -e would mean nothing.
+  # Do not run this in a condition, which would disable set -e.
   { time run "$check" >"$scratch/$check.log" 2>&1 </dev/null; } 2>"$scratch/time"
   code=$?
   record "$check" $code

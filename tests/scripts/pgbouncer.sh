@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# PgBouncer for tests, with its defaults, in front of a server of postgres.sh. Commands as there:
+# Runs PgBouncer with default settings in front of a postgres.sh server. The commands are those of postgres.sh:
 #
 #   pgbouncer.sh start|run session|transaction HOST:PORT
 #   pgbouncer.sh stop FOLDER

@@ -1,17 +1,18 @@
 #!/usr/bin/env bash
-# A PostgreSQL server for tests: private, in a folder of its own, on a free port, with every durability setting on.
+# Runs a private PostgreSQL server for tests, in its own directory, on a free port, with all durability settings
+# enabled.
 #
-#   postgres.sh start          starts one in the background; prints its URL, then its folder
-#   postgres.sh run            the same in the foreground: ends when its standard input does, and removes the folder
-#                              after either: `tls` to offer it, or `standby URL` for a standby of that server
-#   postgres.sh stop FOLDER    stops it and removes the folder
-#   postgres.sh halt FOLDER    stops it and keeps the folder
-#   postgres.sh crash FOLDER   kills it as a power cut would
-#   postgres.sh again FOLDER   starts it again after halt or crash, on the same port
-#   postgres.sh programs       prints the folder of its programs
+#   postgres.sh start          starts a server in the background; prints its URL, then its directory
+#   postgres.sh run            runs a server until standard input closes, then removes the directory
+#                              both accept `tls` to enable TLS, or `standby URL` to start a standby of that server
+#   postgres.sh stop FOLDER    stops the server and removes the directory
+#   postgres.sh halt FOLDER    stops the server and keeps the directory
+#   postgres.sh crash FOLDER   kills the server with SIGKILL
+#   postgres.sh again FOLDER   restarts the server on the same port after halt or crash
+#   postgres.sh programs       prints the directory of the server's programs
 #
-# Installs the server from Debian's packages if there is none, which takes root or sudo. The server itself never runs as
-# root: root hands it to the user postgres.
+# Installs the server from Debian's packages if it is missing, which needs root or sudo. If this script runs as root,
+# the server runs as the user postgres.
 set -euo pipefail
 
 OWNER=postgres
@@ -29,7 +30,7 @@ programs() {
 
 launch() {
     local folder=$1
-    # A server that was killed leaves its shared memory for a moment.
+    # Retry, because the shared memory of a killed server lingers briefly.
     for _ in $(seq 50); do
         if as_owner "$BIN/pg_ctl" -D "$folder/data" -l "$folder/log" -w -t 60 \
             -o "-p $(cat "$folder/port")" start >/dev/null 2>&1; then
@@ -50,7 +51,7 @@ create() {
     fi
     echo "$PASSWORD" >"$folder/password"
     chmod 644 "$folder/password"
-    # Tests connect thousands of times, and SCRAM is made to be slow. Roles that tests make have it.
+    # Use md5, because tests connect thousands of times and SCRAM is slow by design. Roles that tests create use SCRAM.
     as_owner "$BIN/initdb" -D "$folder/data" -U "$USER_NAME" --pwfile="$folder/password" \
         --auth=md5 --encoding=UTF8 --locale=C.UTF-8 --no-sync >/dev/null
     as_owner tee -a "$folder/data/postgresql.conf" >/dev/null <<CONF
@@ -81,7 +82,7 @@ halt() { as_owner "$BIN/pg_ctl" -D "$1/data" -m immediate -w stop >/dev/null 2>&
 crash() {
     local postmaster
     postmaster=$(head -1 "$1/data/postmaster.pid")
-    # The postmaster first, so that it restarts nobody.
+    # Kill the postmaster first, so that it cannot restart its children.
     local children
     children=$(ps -o pid= --ppid "$postmaster" || true)
     # shellcheck disable=SC2086

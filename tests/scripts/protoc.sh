@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs protoc, which grpcio-tools carries: nobody has to install it. The first call makes a virtual environment in
-# target/tools. Arguments are those of protoc.
+# Runs the protoc that is bundled with grpcio-tools, so that protoc need not be installed. The first call creates a
+# virtual environment in target/tools. The arguments are passed to protoc.
 set -euo pipefail
 
 VERSION=1.85.1
@@ -8,8 +8,8 @@ root=$(cd "$(dirname "$0")/../.." && pwd)
 tools=${CARGO_TARGET_DIR:-$root/target}/tools/grpcio-tools-$VERSION
 
 if [ ! -x "$tools/bin/python" ]; then
-  # Two test runs may come here at once: install aside, then move into place. Nothing uses the scripts of the
-  # environment, whose first lines name where it was made.
+  # Two test runs may install concurrently, so install into a temporary directory and then rename it. This breaks the
+  # shebang lines of the environment's scripts, which are not used.
   mkdir -p "$(dirname "$tools")"
   aside=$(mktemp -d "$(dirname "$tools")/grpcio-tools.XXXXXX")
   python3 -m venv "$aside" >&2

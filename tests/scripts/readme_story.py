@@ -1,4 +1,5 @@
-"""Turns the blocks of one story on a page into a script: what is to be run, what it has to print, and what is refused.
+"""Converts the tagged code blocks of a page into a script that runs the commands and checks their
+output and errors.
 
     readme_story.py PAGE STORY
 """
@@ -21,13 +22,13 @@ refused() {
   fi
 }
 output=$(mktemp)
-# Whoever looks into a failure wants to see what the last block printed.
+# On failure, print the output of the last block.
 trap '[ $? -eq 0 ] || cat "$output" >&2; rm -f "$output"' EXIT
 """
 
 
 def blocks(text: str, story: str) -> list[tuple[str, str]]:
-    """(verb, block) of each directive of the story, in order."""
+    """Returns (verb, block) for each directive of the story, in order."""
     found = re.findall(r"<!-- test:(\w+) ([^\n]*?) -->\n```[^\n]*\n(.*?)\n```", text, re.DOTALL)
     return [(verb, block) for owner, verb, block in found if owner == story]
 
@@ -41,7 +42,8 @@ def main() -> None:
     script = PRELUDE
     for verb, block in steps:
         if verb == "run":
-            # In this shell, and not beside a pipe: what a block exports is there in the next.
+            # Avoid a pipe and its subshell, so that a block's exports are visible to the next
+            # block.
             script += f"{{\n{block}\n}} >\"$output\"\ncat \"$output\"\n"
         elif verb.startswith("refused "):
             script += f"set +e\n{{\n{block}\n}} >\"$output\" 2>&1\nset -e\n"

@@ -1,9 +1,9 @@
-"""Writes docs/reference/ from the code, or with --check compares it and writes nothing.
+"""Generates docs/reference/ from the code. With --check, only checks that it is up to date.
 
     CALLBOARD=target/debug/callboard python3 tests/scripts/reference.py [--check]
 
-A page is a module of manual/: configuration.py, commands.py, errors.py, metrics.py, limits.py and
-permissions.py. What they share is in sources.py and markdown.py.
+Each page has a module in manual/: configuration.py, commands.py, errors.py, metrics.py, limits.py
+and permissions.py. Shared code is in sources.py and markdown.py.
 """
 
 import argparse
@@ -29,7 +29,7 @@ PAGES: dict[str, Callable[[Sources], str]] = {
 
 
 def settle(path: Path, wanted: str, check: bool) -> None:
-    """Makes the file say what is wanted, or with `check` fails unless it does."""
+    """Writes `wanted` to the file. With `check`, raises Fault instead if the file differs."""
     found = path.read_text(encoding="utf-8") if path.exists() else ""
     if found == wanted:
         return

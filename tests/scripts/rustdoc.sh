@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Stands in for rustdoc in `RUSTDOC=tests/scripts/rustdoc.sh cargo test --doc`: runs a crate's examples, and then writes its
+# Wraps rustdoc in `RUSTDOC=tests/scripts/rustdoc.sh cargo test --doc`. Runs a crate's doctests, and then builds its
 # documentation with the same arguments, so that broken links fail.
 #
-# `cargo doc` does the latter too, but checks every dependency anew for it. This takes what the tests were built with.
+# `cargo doc` also finds broken links, but it checks every dependency again. This script reuses the test build.
 set -euo pipefail
 
 case " $* " in *" --test "*) ;; *) exec rustdoc "$@" ;; esac
 
-# Looking for examples takes as long as writing the documentation; most crates have none.
+# Searching for doctests takes as long as building the documentation, so skip crates that have none.
 for argument in "$@"; do
   case $argument in */src/lib.rs | src/lib.rs) sources=$(dirname "$argument") ;; esac
 done

@@ -21,7 +21,8 @@ fail() {
   exit 1
 }
 
-# Suites run side by side: one installs, the others wait for it and find it done. The lock ends with this script.
+# Takes a lock, so that only one of several concurrent suites installs a tool. The lock is released when the script
+# exits.
 one_at_a_time() {
   mkdir -p "$tools"
   exec 9>"$tools/$1.lock"
@@ -34,14 +35,14 @@ grpcurl() {
   if [ ! -x "$folder/grpcurl" ]; then
     command -v go >/dev/null || fail "grpcurl is built from source: install Go (https://go.dev/dl)"
     mkdir -p "$folder"
-    # Compiling it without optimising takes a third less.
+    # Disabling optimisation cuts the compile time by a third.
     GOBIN=$folder GOFLAGS=-mod=mod go install -gcflags='all=-N -l' \
       "github.com/fullstorydev/grpcurl/cmd/grpcurl@$GRPCURL_VERSION" >&2
   fi
   echo "$folder/grpcurl"
 }
 
-# The environment is rebuilt when what it was made from changes.
+# Creates a virtual environment, or rebuilds it if its inputs have changed.
 venv() {
   local name=$1
   shift
@@ -69,7 +70,7 @@ venv() {
 
 node() {
   cd "$1"
-  # Installs only what is not there: npm ci would throw everything away first.
+  # Skip npm ci if the packages are up to date, because it deletes node_modules first.
   [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --silent --no-audit --no-fund
   npm run --silent prepare
   npm run --silent build
@@ -79,7 +80,7 @@ mysql() {
   local folder=$tools/mysql-$MYSQL_VERSION
   one_at_a_time mysql
   if [ ! -x "$folder/bin/mysqld" ]; then
-    command -v micromamba >/dev/null || fail "MySQL is installed with micromamba, and there is none"
+    command -v micromamba >/dev/null || fail "installing MySQL requires micromamba, which is not on the PATH"
     micromamba create -y -q -p "$folder" -c conda-forge "mysql-server=$MYSQL_VERSION" "mysql-client=$MYSQL_VERSION" >&2
   fi
   echo "$folder/bin"

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Users' own services as others' tools meet them: fetch, grpcurl, Chromium, a generator of OpenAPI clients (tests/web).
+# Tests user-defined services with third-party clients: fetch, grpcurl, Chromium and an OpenAPI client generator
+# (tests/web).
 #
-#   tests/scripts/web.sh           those tests
-#   tests/scripts/web.sh connect   the conformance suite of Connect, gRPC-Web and gRPC; building it takes minutes
+#   tests/scripts/web.sh           runs those tests
+#   tests/scripts/web.sh connect   runs the conformance suite for Connect, gRPC-Web and gRPC, which takes minutes to build
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)

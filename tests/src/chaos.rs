@@ -1,10 +1,10 @@
-//! The chaos test: a cluster of real processes in a network of their own, clients that call it, and faults that overlap.
-//! Everything that clients sent and were told goes into one history, by one clock, and [`crate::check`] looks in it for
-//! broken promises.
+//! The chaos test runs a cluster of real processes in a private network, calls it, and injects overlapping faults. All
+//! calls and replies are recorded in one history with one clock, and [`crate::check`] searches that history for
+//! violated guarantees.
 //!
-//! The network is [`crate::net`]: each node, the database and each host has an address of its own, and the switch between
-//! them does what the nemesis says. The clients run in this process, and retry as SDKs do: with the same request id, on
-//! any node, where the answer allows it.
+//! The network is [`crate::net`]. Each node, the database and each host has its own address, and the nemesis (the fault
+//! injector) controls the switch between them. The clients run in this process. Like the SDKs, they retry retryable
+//! errors with the same request id, on any node.
 
 pub mod actors;
 pub mod alarms;
@@ -38,55 +38,55 @@ use std::{path::PathBuf, time::Duration};
 pub use crate::Error;
 pub(crate) use crate::now;
 
-/// What to test, and how hard.
+/// The configuration of a chaos run.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// The `callboard` binary.
     pub node_bin: PathBuf,
     /// Hosts to run, each with the command that starts it.
     pub hosts: Vec<HostCommand>,
-    /// Where data, logs and the history go.
+    /// The directory for data, logs and the history.
     pub folder: PathBuf,
-    /// Seed of everything that is drawn.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// How long faults are made.
+    /// How long to inject faults.
     pub duration: Duration,
-    /// Nodes at the start. One node means SQLite and only the faults that make sense for it.
+    /// The initial number of nodes. A single node uses SQLite, and only the faults that apply to one node.
     pub nodes: u8,
-    /// What more than one node share.
+    /// The shared database, if there are several nodes.
     pub database: database::Engine,
     /// True if the database's disk is small enough to be filled.
     pub small_database_disk: bool,
-    /// Clients, each with one call at a time.
+    /// The number of clients. Each makes one call at a time.
     pub clients: u32,
     /// Calls per second, over all clients.
     pub rate: u32,
-    /// Of a hundred calls, how many set something going.
+    /// The percentage of calls that trigger side effects.
     pub talk: u32,
-    /// True if all calls without side effects go to counters, which show two owners of one actor most directly.
+    /// True to send all calls without side effects to counters, which most directly reveal two owners of one actor.
     pub counters_only: bool,
-    /// The faults that may be made.
+    /// The kinds of faults to inject.
     pub kinds: Vec<plan::Kind>,
-    /// The planted bug that the nodes are to have, if any.
+    /// The planted bug to enable in the nodes, if any.
     pub planted: Option<String>,
 }
 
-/// How a host is started. The node's addresses are in `CALLBOARD_SERVER`, separated by commas.
+/// The command that starts a host. The host receives the nodes' addresses in `CALLBOARD_SERVER`, separated by commas.
 #[derive(Debug, Clone)]
 pub struct HostCommand {
-    /// For people and file names.
+    /// The name used in messages and file names.
     pub name: String,
     /// The program and its arguments.
     pub command: Vec<String>,
-    /// Where it runs.
+    /// The working directory.
     pub folder: PathBuf,
 }
 
 impl HostCommand {
-    /// Reads NAME:FOLDER:COMMAND.
+    /// Parses NAME:FOLDER:COMMAND.
     ///
     /// # Errors
-    /// How to write it.
+    /// Returns a usage message if a part is missing.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut parts = text.splitn(3, ':');
         match (parts.next(), parts.next(), parts.next()) {
@@ -95,14 +95,14 @@ impl HostCommand {
                 folder: folder.into(),
                 command: command.split_whitespace().map(str::to_owned).collect(),
             }),
-            _ => Err("write it as NAME:FOLDER:COMMAND".into()),
+            _ => Err("expected NAME:FOLDER:COMMAND".into()),
         }
     }
 }
 
-/// How long the cluster may take until it serves, once everything is healed.
+/// The time within which the cluster must serve again after all faults are healed.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
-/// How long a client tries to get an answer for one call: longer than the faults of a test suite last. Where a node needs
-/// seconds to start, it may not live long enough for a chain of calls until then.
+/// How long a client retries one call. This exceeds the duration of a test suite's faults, because a node that starts
+/// slowly may not stay up long enough to complete a chain of calls until the faults stop.
 pub const GIVE_UP: Duration = Duration::from_secs(120);

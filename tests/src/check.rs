@@ -1,7 +1,7 @@
-//! Checks what clients saw: unique adds to ledgers, each of which keeps the list of all adds that it took.
+//! Checks a history of unique adds to ledgers. Each ledger keeps the ordered list of the adds that it applied.
 //!
-//! With the list at hand no search is needed: every promise is a property that one pass over the list decides, however
-//! many calls ended without an answer. Times come from the one monotonic clock of the process that made the calls.
+//! That list makes a search unnecessary: one pass over it decides every guarantee, regardless of how many calls got no
+//! reply. All times come from the monotonic clock of the process that made the calls.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,67 +15,67 @@ pub mod register;
 #[cfg(test)]
 mod tests;
 
-/// One unique add, however often it was sent.
+/// One unique add, including all its attempts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Add {
-    /// Which ledger it was sent to.
+    /// The ledger that the add was sent to.
     pub ledger: String,
-    /// How much it adds.
+    /// The amount to add.
     pub amount: u32,
-    /// When it was first sent, in nanoseconds.
+    /// The time of the first attempt, in nanoseconds.
     pub invoked_ns: u64,
-    /// Every answer that came, in the order in which they came. Attempts without an answer leave nothing.
+    /// The replies, in order of arrival. Attempts without a reply have no entry.
     pub answers: Vec<Answer>,
 }
 
-/// The answer to one attempt of an add.
+/// The reply to one attempt of an add.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// When it came, in nanoseconds.
+    /// The arrival time, in nanoseconds.
     pub returned_ns: u64,
-    /// What it said.
+    /// The outcome that the reply reported.
     pub outcome: Outcome,
 }
 
-/// What an answer said.
+/// The outcome that a reply reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The add is in the list.
+    /// The add was applied.
     Applied(Receipt),
-    /// The add will be in the list, whatever happens: an asynchronous call was accepted.
+    /// An asynchronous call was accepted, so the add must eventually be applied.
     Accepted,
     /// The add will never be applied, for this reason.
     Refused(String),
 }
 
-/// A ledger as one reply shows it.
+/// A ledger's state, as one reply reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {
-    /// How many adds the ledger held; for the reply to an add, it included.
+    /// The number of adds in the ledger. In the reply to an add, this includes that add.
     pub count: u64,
-    /// Their sum.
+    /// The sum of the adds.
     pub total: u64,
 }
 
 /// One read of a ledger.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
-    /// Which ledger.
+    /// The ledger that was read.
     pub ledger: String,
-    /// When it was sent, in nanoseconds.
+    /// The time at which the read was sent, in nanoseconds.
     pub invoked_ns: u64,
-    /// When the answer came, in nanoseconds.
+    /// The arrival time of the reply, in nanoseconds.
     pub returned_ns: u64,
-    /// What it showed.
+    /// The state that the read returned.
     pub seen: Receipt,
 }
 
-/// An add as a ledger holds it.
+/// An add as stored in a ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
     /// The add's number.
     pub add: u64,
-    /// Its amount.
+    /// The add's amount.
     pub amount: u32,
 }
 
@@ -84,22 +84,22 @@ pub struct Entry {
 pub struct Ledger {
     /// The adds in the order in which they were applied.
     pub entries: Vec<Entry>,
-    /// The sum that the ledger kept beside them.
+    /// The running total that the ledger stored.
     pub total: u64,
 }
 
-/// Everything that a test saw.
+/// All observations of a test.
 #[derive(Debug, Clone, Default)]
 pub struct History {
     /// Adds by their number.
     pub adds: BTreeMap<u64, Add>,
-    /// Reads while the test ran.
+    /// The reads that were made during the test.
     pub reads: Vec<Read>,
-    /// The ledgers at the end, by name. A ledger that is missing holds nothing.
+    /// The final ledgers, by name. A missing ledger is treated as empty.
     pub ledgers: BTreeMap<String, Ledger>,
 }
 
-/// A broken promise.
+/// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Violation {
     /// An acknowledged add is not in its ledger.
@@ -107,7 +107,7 @@ pub enum Violation {
         /// The add.
         add: u64,
     },
-    /// A ledger holds an add that nobody sent to it, or with another amount.
+    /// A ledger contains an add that was never sent to it, or that has the wrong amount.
     Invented {
         /// The ledger.
         ledger: String,
@@ -119,25 +119,25 @@ pub enum Violation {
         /// The add.
         add: u64,
     },
-    /// An add that was refused for good is in its ledger.
+    /// A permanently rejected add is in its ledger.
     RefusedButApplied {
         /// The add.
         add: u64,
-        /// The refusal.
+        /// The reason for the rejection.
         reason: String,
     },
-    /// Two attempts of an add were answered differently.
+    /// Two attempts of an add got different replies.
     AnswersDiffer {
         /// The add.
         add: u64,
     },
-    /// The reply to an add does not fit its place in the ledger.
+    /// The reply to an add does not match the add's position in the ledger.
     WrongReceipt {
         /// The add.
         add: u64,
-        /// What the reply said.
+        /// The state that the reply reported.
         said: Receipt,
-        /// What the ledger says.
+        /// The state according to the final ledger.
         is: Receipt,
     },
     /// A ledger's total is not the sum of its adds.
@@ -145,19 +145,19 @@ pub enum Violation {
         /// The ledger.
         ledger: String,
     },
-    /// An add was acknowledged before another was sent, and yet stands behind it.
+    /// An add was acknowledged before another was sent, but comes after it in the ledger.
     OutOfOrder {
-        /// The add that stands too late.
+        /// The add that was applied too late.
         add: u64,
     },
-    /// A read missed an add that was acknowledged before the read was sent, or saw one that was not yet sent, or a
-    /// total that the ledger never had.
+    /// A read missed an acknowledged add, saw an add that had not been sent yet, or saw a total that the ledger never
+    /// had.
     BadRead {
         /// The ledger.
         ledger: String,
-        /// What the read showed.
+        /// The state that the read returned.
         seen: Receipt,
-        /// Why that cannot be.
+        /// Why that state is impossible.
         why: &'static str,
     },
 }
@@ -167,19 +167,19 @@ impl fmt::Display for Violation {
         match self {
             Self::Lost { add } => write!(f, "add {add} was acknowledged and is lost"),
             Self::Invented { ledger, add } => {
-                write!(f, "{ledger} holds add {add}, which nobody sent to it")
+                write!(f, "{ledger} contains add {add}, which was never sent to it")
             }
             Self::Doubled { add } => write!(f, "add {add} was applied more than once"),
             Self::RefusedButApplied { add, reason } => {
-                write!(f, "add {add} was refused ({reason}) and yet applied")
+                write!(f, "add {add} was refused ({reason}) but applied")
             }
-            Self::AnswersDiffer { add } => write!(f, "attempts of add {add} got different answers"),
+            Self::AnswersDiffer { add } => write!(f, "attempts of add {add} got different replies"),
             Self::WrongReceipt { add, said, is } => {
-                write!(f, "add {add} was answered {said:?}, but its place is {is:?}")
+                write!(f, "add {add} got the reply {said:?}, but its position in the ledger is {is:?}")
             }
-            Self::WrongTotal { ledger } => write!(f, "the total of {ledger} is not its sum"),
+            Self::WrongTotal { ledger } => write!(f, "the total of {ledger} is not the sum of its adds"),
             Self::OutOfOrder { add } => {
-                write!(f, "add {add} was acknowledged before an add that stands before it was sent")
+                write!(f, "add {add} was applied after an add that was sent after its acknowledgement")
             }
             Self::BadRead { ledger, seen, why } => {
                 write!(f, "a read of {ledger} showed {seen:?}: {why}")
@@ -188,7 +188,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Every broken promise of a history. Takes time in proportion to its length, and its sort.
+/// Returns all violations in a history. Runs in linear time, apart from sorting.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -215,7 +215,8 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Every entry was sent to this ledger, once, and the total is their sum. Notes each add's place.
+/// Checks that each entry was sent to this ledger and appears once, and that the total is their sum. Records each add's
+/// position in `places`.
 fn check_entries(
     history: &History,
     name: &str,
@@ -242,14 +243,14 @@ fn check_entries(
     }
 }
 
-/// An add that was acknowledged before another was sent stands before it.
+/// Checks real-time order: an add that was acknowledged before another was sent must precede it.
 fn check_order(history: &History, ledger: &Ledger, violations: &mut Vec<Violation>) {
     let mut latest_invoked = 0;
     for entry in &ledger.entries {
         let Some(add) = history.adds.get(&entry.add) else {
             continue;
         };
-        // Acceptance promises that an add is applied, not that it is applied before later ones.
+        // Acceptance guarantees that an add is applied, but not that it precedes later adds.
         let applied = |answer: &&Answer| matches!(answer.outcome, Outcome::Applied(_));
         let acknowledged =
             add.answers.iter().filter(applied).map(|answer| answer.returned_ns).min();
@@ -260,7 +261,7 @@ fn check_order(history: &History, ledger: &Ledger, violations: &mut Vec<Violatio
     }
 }
 
-/// All answers agree with each other and with the ledger.
+/// Checks that all replies to an add agree with each other and with the ledger.
 fn check_answers(number: u64, add: &Add, place: Option<Receipt>, violations: &mut Vec<Violation>) {
     let Some(first) = add.answers.first() else {
         return;
@@ -282,11 +283,11 @@ fn check_answers(number: u64, add: &Add, place: Option<Receipt>, violations: &mu
     }
 }
 
-/// When adds were sent and acknowledged, per ledger, sorted, to judge reads.
+/// The sorted send and acknowledgement times of each ledger's adds, used to check reads.
 struct Timelines<'a> {
     /// Times at which adds were sent.
     invoked: HashMap<&'a str, Vec<u64>>,
-    /// (acknowledged at, highest count acknowledged until then).
+    /// Pairs of an acknowledgement time and the highest count acknowledged up to that time.
     acknowledged: HashMap<&'a str, Vec<(u64, u64)>>,
 }
 
@@ -302,7 +303,7 @@ impl<'a> Timelines<'a> {
             });
             acknowledged.entry(&add.ledger).or_default().extend(receipts);
         }
-        // What a read showed is as binding for later reads as an acknowledgement.
+        // A completed read constrains later reads just as an acknowledgement does.
         for read in &history.reads {
             let shown = (read.returned_ns, read.seen.count);
             acknowledged.entry(&read.ledger).or_default().push(shown);
@@ -321,14 +322,14 @@ impl<'a> Timelines<'a> {
         Self { invoked, acknowledged }
     }
 
-    /// Why a read cannot be right, if it cannot.
+    /// Returns the reason why a read is impossible, or `None` if the read is valid.
     fn refute(&self, read: &Read, ledger: &Ledger) -> Option<&'static str> {
         let name = read.ledger.as_str();
         let acknowledged = self.acknowledged.get(name).map_or(&[][..], Vec::as_slice);
         let before = acknowledged.partition_point(|(returned, _)| *returned < read.invoked_ns);
         let at_least = before.checked_sub(1).map_or(0, |last| acknowledged[last].1);
         if read.seen.count < at_least {
-            return Some("it is stale: more had been acknowledged before it was sent");
+            return Some("it is stale: more adds had been acknowledged before it was sent");
         }
         let invoked = self.invoked.get(name).map_or(&[][..], Vec::as_slice);
         let sent = invoked.partition_point(|sent| *sent < read.returned_ns) as u64;

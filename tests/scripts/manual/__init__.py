@@ -1,1 +1,1 @@
-"""Makes and checks the manual; see reference.py beside this folder."""
+"""Generates and checks the manual. The entry point is tests/scripts/reference.py."""

@@ -1,4 +1,4 @@
-"""The checks of the manual find what they are there for."""
+"""Tests that the manual's checks detect the mistakes that they are meant to detect."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The command line, from what `--help` of each command prints."""
+"""Generates the CLI reference from the `--help` output of each command."""
 
 import re
 from collections.abc import Iterator
@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from .markdown import document, prose, table
 from .sources import Fault, Sources, described
 
-# A heading with what is indented below it. Clap begins a paragraph of its own in the first column.
+# A section heading, followed by indented entries. Clap starts each new paragraph in the first
+# column.
 SECTION = re.compile(r"(Commands|Arguments|(?:[A-Z][\w ]* o|O)ptions):\n")
 PARAGRAPHS = re.compile(r"\n\n(?=\S)")
 
@@ -47,7 +48,7 @@ def read(name: str, text: str) -> Help:
 
 
 def meaning(text: str, what: str) -> str:
-    """What clap prints below an option, for one cell of a table."""
+    """Formats clap's description of an option as a table cell."""
     described(re.split(r"Possible values:|\[(?:default|env|possible values):", text)[0], what)
     parts = re.split(r"\n\s*\n|\n +(?=- \S+:|\[(?:default|env):)", text.strip())
     lines = [re.sub(r"^\[env: (\w+)=\]", r"[env: \1]", " ".join(part.split())) for part in parts]
@@ -57,7 +58,7 @@ def meaning(text: str, what: str) -> str:
 def sections(
     sources: Sources, path: list[str], said: Help, common: list[tuple[str, str]]
 ) -> Iterator[str]:
-    """The blocks of a command, and of those below it. Options in `common` were told above."""
+    """Yields the Markdown blocks of a command and its subcommands, omitting `common` options."""
     name = " ".join(["callboard", *path])
     yield f"{'#' * min(len(path) + 1, 3)} {name}" if path else "# The command line"
     yield from map(prose, said.about)
@@ -67,7 +68,7 @@ def sections(
         rows = [(f"[`{word}`](#{anchor}-{word})", prose(about)) for word, about in said.commands]
         yield table(("command", "what it does"), rows)
     if not path:
-        yield "Every command takes these, but for `--version`:"
+        yield "Every command accepts these options, except `--version`:"
     if own := [
         (f"`{option}`", text) for option, text in said.options if (option, text) not in common
     ]:

@@ -1,4 +1,4 @@
-"""Settings: their defaults from `callboard config view`, their meaning from the structs."""
+"""Generates the settings reference from `callboard config view` and the structs' comments."""
 
 import json
 import re
@@ -9,21 +9,21 @@ from .sources import Fault, Sources, comment_above
 INTRODUCTION = """
 # Configuration
 
-A node takes each setting from the first of these that has it. An unknown key is an error.
+A node reads each setting from the first of these layers that sets it. An unknown key is an error.
 
 | layer | example |
 |---|---|
 | a flag | `callboard serve --set node.workers=4` |
 | the environment | `CALLBOARD__NODE__WORKERS=4`; a list as `a,b,c` |
 | the TOML file that `--config` names | `workers = 4` under `[node]` |
-| the default | below; a blank one is empty |
+| the default | listed below; a blank cell means an empty value |
 
 `callboard config view --origin` shows each value and where it comes from.
 """
 
 
 def fields(code: str, struct: str) -> dict[str, tuple[str, str]]:
-    """The type and the description of each field of a struct, in their order."""
+    """Returns the type and description of each field of a struct, in declaration order."""
     found = re.search(rf"^pub struct {struct} \{{$.*?^\}}", code, re.MULTILINE | re.DOTALL)
     if not found:
         raise Fault(f"there is no `pub struct {struct}` in server/src")

@@ -1,4 +1,4 @@
-"""Reasons of errors, from the one list that the server has of them."""
+"""Generates the error reference from the server's list of error kinds."""
 
 import re
 
@@ -18,9 +18,9 @@ INTRODUCTION = """
 # Errors
 
 An error has a gRPC code, a stable reason to match on, a message for people, and a rule for retries.
-One that an action declares has the code and the reason that the action chose.
-[Your own API](../api.md#errors) shows the form over HTTP, and
-[Troubleshooting](../troubleshooting.md) what to do.
+An error that an action declares has the code and the reason that the action chose.
+[Your own API](../api.md#errors) shows the HTTP format, and
+[Troubleshooting](../troubleshooting.md) explains what to do.
 """
 
 

@@ -1,4 +1,4 @@
-"""The Python programs in docs/, saved in one folder and tested as a reader would."""
+"""Extracts the Python examples in docs/ into one directory, and runs their tests."""
 
 import re
 import subprocess

@@ -1,4 +1,4 @@
-"""The named bounds of the server, with their values worked out."""
+"""Generates the limits reference by evaluating the server's limit constants."""
 
 import ast
 import operator
@@ -18,7 +18,7 @@ OPERATORS: dict[type[ast.operator], Callable[[int, int], int]] = {
     ast.LShift: operator.lshift,
 }
 
-# By a word of the constant's name: the largest unit first.
+# Units, largest first, keyed by a word in the constant's name.
 UNITS = {
     "BYTES": [(1 << 20, "MiB"), (1 << 10, "KiB")],
     "MS": [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")],
@@ -27,15 +27,15 @@ UNITS = {
 INTRODUCTION = f"""
 # Limits
 
-These bounds are compiled in ([limits.rs](../../{PATH})).
-Those with `DEFAULT` in their name count unless a type, an action or a call says otherwise.
-What an operator can set is under
+These limits are compiled in ([limits.rs](../../{PATH})).
+A type, an action or a call can override the values that have `DEFAULT` in their name.
+For the limits that an operator can set, see
 [Configuration](configuration.md#limits) and [quotas](../security.md#how-much-a-system-may-use).
 """
 
 
 def evaluate(node: ast.expr, known: dict[str, int]) -> int:
-    """Rust's arithmetic of whole numbers reads as Python's."""
+    """Evaluates a Rust integer expression that was parsed as Python."""
     match node:
         case ast.Constant(value=int(number)):
             return number
@@ -64,7 +64,7 @@ def page(sources: Sources) -> str:
             uncast = re.sub(r" as \w+", "", expression)
             known[name] = evaluate(ast.parse(f"({uncast})", mode="eval").body, known)
         except (SyntaxError, ValueError) as error:
-            raise Fault(f"cannot work out {name} = {expression}") from error
+            raise Fault(f"cannot evaluate {name} = {expression}") from error
         meaning = comment_above(code, constant.start(), name)
         rows.append((f"`{name}`", shown(name, known[name]), prose(meaning)))
     return document(INTRODUCTION, table(("name", "value", "meaning"), rows))

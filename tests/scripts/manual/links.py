@@ -1,4 +1,4 @@
-"""Fails unless every relative link and anchor in the repository's Markdown leads somewhere."""
+"""Checks that every relative link and anchor in the repository's Markdown resolves."""
 
 import posixpath
 import re
@@ -18,12 +18,12 @@ LINK = re.compile(r'(?:\]\(\s*|^\[[^\]^\n]+\]: +|<\w[^>]*\b(?:href|src)=")([^\s)
 
 
 def without(pattern: re.Pattern[str], text: str) -> str:
-    """The text without what matches, with every line where it was."""
+    """Removes the matches of a pattern from the text, preserving line numbers."""
     return pattern.sub(lambda found: "\n" * found[0].count("\n"), text)
 
 
 def anchors(text: str) -> set[str]:
-    """The names that GitHub gives the headings."""
+    """Returns the anchors that GitHub generates for the headings."""
     seen: Counter[str] = Counter()
     names = set()
     for heading in re.findall(r"^#{1,6} +(.*)", without(FENCED, text), re.MULTILINE):
@@ -35,7 +35,7 @@ def anchors(text: str) -> set[str]:
 
 
 def broken(root: Path, files: set[str]) -> Iterator[str]:
-    """Links that lead to none of the files, nor to a folder of theirs."""
+    """Yields a message for each link whose file, directory or heading does not exist."""
     there = files | {str(folder) for file in files for folder in PurePosixPath(file).parents}
     pages = {file: (root / file).read_text("utf-8") for file in files if file.endswith(".md")}
     for page in sorted(pages):
@@ -55,7 +55,7 @@ def broken(root: Path, files: set[str]) -> Iterator[str]:
 
 
 def main() -> int:
-    # What git ignores is not in a reader's clone, even if it is here.
+    # Files that git ignores are not valid link targets, because a fresh clone lacks them.
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     listed = subprocess.check_output(command, cwd=ROOT, encoding="utf-8").split("\0")
     faults = list(broken(ROOT, {file for file in listed if (ROOT / file).is_file()}))

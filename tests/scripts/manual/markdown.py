@@ -1,12 +1,12 @@
-"""Comments of the code as Markdown."""
+"""Converts source comments to Markdown."""
 
 import re
 from collections.abc import Iterable, Sequence
 
 
 def prose(text: str) -> str:
-    """A comment's code spans stay; nothing else in it is taken for markup."""
-    # A link of rustdoc leads nowhere here.
+    """Escapes Markdown syntax in a comment, except for code spans."""
+    # Strip rustdoc links, which do not resolve in the manual.
     parts = re.split(r"(`[^`]*`)", re.sub(r"\[(`[^`]*`)\](\([\w:]+\))?", r"\1", text))
     for index in range(0, len(parts), 2):
         plain = re.sub(r"[*<\\]|(?<=\])\(", r"\\\g<0>", parts[index])

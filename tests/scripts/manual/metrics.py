@@ -1,4 +1,4 @@
-"""Metrics, from the constants that hold their names."""
+"""Generates the metrics reference from the constants that define the metric names."""
 
 import re
 
@@ -11,10 +11,10 @@ UNNAMED = re.compile(r'\b(?:counter|gauge|histogram)!\(\s*"(callboard_\w+)"')
 INTRODUCTION = """
 # Metrics
 
-Each node serves its own at `/metrics` on the port of `listen.admin`, in the text format of
-Prometheus. Many appear only once there is something to count. Names that end in `_total` are
-counters; the `# TYPE` lines there tell gauges from histograms. [Monitoring](../monitoring.md) says
-which to watch.
+Each node serves its metrics at `/metrics` on the `listen.admin` port, in the text format of
+Prometheus. Many metrics appear only after their first event. Names that end in `_total` are
+counters; the `# TYPE` lines distinguish gauges from histograms. [Monitoring](../monitoring.md) lists
+the metrics to watch.
 """
 
 

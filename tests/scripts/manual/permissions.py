@@ -1,11 +1,11 @@
-"""What each method of the protocol needs, from the option that the door goes by."""
+"""Generates the permissions reference from each RPC's `permission` option."""
 
 import re
 
 from .markdown import document, prose, table
 from .sources import Fault, Sources, comment_above
 
-# As `Role::has` in server/types/src/access/rule.rs decides.
+# Must match `Role::has` in server/types/src/access/rule.rs.
 ROLES = {
     "NONE": "everybody",
     "CALL": "`caller`, `operator`, `admin`",
@@ -24,9 +24,9 @@ METHOD = re.compile(r"\brpc (\w+)\([^{;]*(?:;|\{[^}]*\})")
 INTRODUCTION = """
 # Permissions
 
-What a node with `access.required` asks of whoever calls a method. Rules give roles, for some or all
+With `access.required`, each method requires a permission. Rules grant roles for some or all
 systems, types, keys and actions: see [Security](../security.md#what-they-may-do). Methods of
-[your own services](../api.md) need `call`, reflection any role, and gRPC health none.
+[your own services](../api.md) need `call`. Reflection needs any role, and gRPC health needs none.
 """
 
 
@@ -49,11 +49,12 @@ def page(sources: Sources) -> str:
             raise Fault(f"tests/scripts/manual/permissions.py does not say who has {value[1]}")
         meaning = comment_above(options, value.start(), value[1], "//")
         rows.append((f"`{value[1].lower()}`", ROLES[value[1]], prose(meaning)))
-    blocks = [INTRODUCTION, table(("permission", "who has it", "meaning"), rows)]
+    blocks = [INTRODUCTION, table(("permission", "roles", "meaning"), rows)]
     for path in sorted((sources.root / "proto/callboard").rglob("*.proto")):
         text = path.read_text(encoding="utf-8")
         package = text.split("\npackage ")[1].split(";")[0]
-        # Nodes speak these on a port of their own, where the cluster's secret counts and no rule.
+        # Peer services use a separate port, which is protected by the cluster secret instead of
+        # access rules.
         if package.startswith("callboard.peer."):
             continue
         for service in SERVICE.finditer(text):

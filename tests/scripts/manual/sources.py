@@ -1,4 +1,4 @@
-"""What the pages are made from: the repository's files, their comments, and the binary."""
+"""The inputs of the reference pages: the repository's files, their comments, and the binary."""
 
 import subprocess
 from dataclasses import dataclass
@@ -6,12 +6,13 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 
-# Only these: a setting, a key or a terminal's width in the environment would show in the pages.
+# The binary's whole environment. Inherited settings, keys or terminal widths would appear in the
+# pages.
 ENVIRONMENT = {"COLUMNS": "100", "NO_COLOR": "1"}
 
 
 class Fault(Exception):
-    """A page cannot be made, or is not what the code says."""
+    """A page cannot be generated, or is out of date."""
 
 
 @dataclass(frozen=True)
@@ -23,7 +24,7 @@ class Sources:
         return (self.root / path).read_text(encoding="utf-8")
 
     def rust(self, *folders: str) -> dict[str, str]:
-        """The Rust files below the folders by their paths, without tests."""
+        """Returns the Rust sources under the directories, keyed by path and excluding tests."""
         found = (path for folder in folders for path in (self.root / folder).rglob("*.rs"))
         paths = sorted(path.relative_to(self.root).as_posix() for path in found)
         return {
@@ -33,7 +34,7 @@ class Sources:
         }
 
     def run(self, *arguments: str) -> str:
-        """What the binary prints."""
+        """Runs the binary and returns its standard output."""
         try:
             done = subprocess.run(
                 [self.binary, *arguments],
@@ -51,7 +52,7 @@ class Sources:
 
 
 def comment_above(text: str, offset: int, what: str, marker: str = "///") -> str:
-    """The comment above the line that holds `offset`, as one line. Attributes may stand between."""
+    """Returns the comment above the line at `offset` as one line, skipping attributes."""
     said: list[str] = []
     for line in reversed(text[:offset].split("\n")[:-1]):
         line = line.strip()
@@ -63,7 +64,7 @@ def comment_above(text: str, offset: int, what: str, marker: str = "///") -> str
 
 
 def described(description: str, what: str) -> str:
-    """The description as one line; there must be one."""
+    """Returns the description as one line. Raises Fault if it is empty."""
     if not description.strip():
         raise Fault(f"{what} has no description; give it a comment")
     return " ".join(description.split())

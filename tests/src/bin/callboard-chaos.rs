@@ -1,7 +1,8 @@
-//! `callboard-chaos` runs a cluster in a network of its own, makes faults that overlap, and fails if a promise is broken.
+//! `callboard-chaos` runs a cluster in a private network, injects overlapping faults, and fails if a guarantee is
+//! violated.
 //!
-//! It needs root, or a kernel that grants user namespaces; `ip` and `mount`; a database for more than one node; and the C
-//! compiler that Rust links with. Nothing of it is left when it ends, however it ends, but the folder of a failed run.
+//! It needs root or user namespaces, `ip` and `mount`, a database if there are several nodes, and the C compiler that
+//! Rust links with. However it exits, it leaves behind only the directory of a failed run.
 
 use std::{fmt::Display, io::Write, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -20,7 +21,7 @@ use clap::{Args, Parser, Subcommand};
 const SKIP_EXIT_CODE: u8 = 77;
 const NO_POWER_CUTS: &str = "this machine cannot simulate power cuts";
 
-/// Runs a cluster in a network of its own, makes faults that overlap, and looks for broken promises.
+/// Run a cluster in a private network, inject overlapping faults, and check its guarantees.
 #[derive(Debug, Parser)]
 #[command(name = "callboard-chaos")]
 struct Program {
@@ -28,91 +29,90 @@ struct Program {
     command: Option<Command>,
     #[command(flatten)]
     cluster: Cluster,
-    /// How long faults are made, in minutes.
+    /// How long to inject faults, in minutes.
     #[arg(long, default_value_t = 10.0, global = true)]
     minutes: f64,
-    /// Only these faults; by default all that so many nodes can meet.
+    /// Faults to inject. Default: all faults that apply to this number of nodes.
     #[arg(long, value_delimiter = ',', global = true)]
     faults: Vec<Kind>,
 }
 
 #[derive(Debug, Clone, Args)]
 struct Cluster {
-    /// The `callboard` binary. By default the one beside this binary.
+    /// The `callboard` binary. Default: the one in this binary's directory.
     #[arg(long, value_name = "PATH", global = true)]
     node_bin: Option<PathBuf>,
-    /// Seed of everything that is drawn. By default the time.
+    /// Seed for all random choices. Default: the current time.
     #[arg(long, global = true)]
     seed: Option<u64>,
-    /// Nodes at the start. One node means SQLite.
+    /// Initial number of nodes. A single node uses SQLite.
     #[arg(long, default_value_t = 3, global = true)]
     nodes: u8,
-    /// What more than one node share.
+    /// The shared database, if there are several nodes.
     #[arg(long, default_value = "postgres", global = true)]
     database: Engine,
-    /// Clients, each with one call at a time.
+    /// Number of clients. Each makes one call at a time.
     #[arg(long, default_value_t = 32, global = true)]
     clients: u32,
     /// Calls per second, over all clients.
     #[arg(long, default_value_t = 400, global = true)]
     rate: u32,
-    /// Of a hundred calls, how many set something going at other actors.
+    /// Percentage of calls that trigger side effects on other actors.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=100), global = true)]
     talk: u32,
-    /// Hosts in Rust.
+    /// Number of Rust hosts.
     #[arg(long, default_value_t = 1, global = true)]
     rust_hosts: u8,
-    /// Another host, as NAME:FOLDER:COMMAND. It finds the nodes' addresses in CALLBOARD_SERVER.
+    /// An additional host, as NAME:FOLDER:COMMAND. It receives the nodes' addresses in CALLBOARD_SERVER.
     #[arg(long, value_name = "HOST", value_parser = HostCommand::parse, global = true)]
     host: Vec<HostCommand>,
-    /// Where logs and the history go. By default a new temporary folder, kept if the run fails.
+    /// Directory for the logs and the history. Default: a temporary directory, which is kept if the run fails.
     #[arg(long, value_name = "DIR", global = true)]
     folder: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Restarts every node and host in turn under load: no call may fail.
+    /// Restart every node and host in turn under load, and check that no call fails.
     Rolling {
-        /// An older binary that the nodes begin with, so that the restart is an upgrade.
+        /// An older binary to start the nodes with, so that the restart is an upgrade.
         #[arg(long, value_name = "PATH")]
         old_binary: Option<PathBuf>,
     },
-    /// Kills the member in use of a replicated database, again and again: no call may fail.
+    /// Repeatedly kill the active member of a replicated database, and check that no call fails.
     Failover {
         /// patroni or galera.
         #[arg(value_parser = replicated)]
         engine: Engine,
-        /// How often.
+        /// Number of kills.
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
         kills: u64,
     },
-    /// Fills the database's disk until callers are told so, and makes room again.
+    /// Fill the database's disk until calls are rejected, then free the space.
     FullDatabase,
-    /// Looks for a bug that was planted in the nodes, which must be built with the feature `planted`; fails if none of
-    /// the runs finds it.
+    /// Search for a planted bug, and fail if no run finds it. The nodes must be built with the feature `planted`.
     Hunt {
-        /// The bug.
+        /// The name of the bug.
         #[arg(value_parser = bug)]
         bug: Bug,
     },
-    /// Tests the test: makes the ledgers volatile, and fails unless adds are found to be lost.
+    /// Test the checker: make the ledgers volatile, and fail unless lost adds are detected.
     Sabotage,
-    /// Judges a history that was written before.
+    /// Check a recorded history.
     Check {
-        /// The file.
+        /// The history file.
         history: PathBuf,
     },
-    /// Tests the tools of this test.
+    /// Test the fault injection tools.
     SelfTest,
-    /// Checks that this machine can simulate power cuts. If not, prints the reason and exits with code 77.
+    /// Check that this machine can simulate power cuts. If not, print the reason and exit with code 77.
     ProbePowerCuts,
-    /// Runs the actors of this test until SIGTERM.
+    /// Host the test's actors until SIGTERM.
     Host {
         /// The nodes' addresses, separated by commas.
         #[arg(long, env = "CALLBOARD_SERVER")]
         server: String,
-        /// Lets a crash lose the ledgers.
+        /// Make the ledgers volatile, so that a crash loses them.
         #[arg(long)]
         volatile: bool,
     },
@@ -152,7 +152,7 @@ fn start(program: &Program) -> Result<bool, Error> {
     let needs_network =
         !matches!(program.command, Some(Command::Check { .. } | Command::Host { .. }));
     if needs_network {
-        // Before there is any other thread: namespaces are a property of threads.
+        // Namespaces are per thread, so enter them before any other thread starts.
         net::enter()?;
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -162,13 +162,13 @@ fn start(program: &Program) -> Result<bool, Error> {
     runtime.block_on(async {
         tokio::select! {
             outcome = command(program) => outcome,
-            // Processes go with the future that is dropped here, and namespaces and mounts with this process.
+            // Dropping the future kills the child processes. Namespaces and mounts disappear when this process exits.
             _ = tokio::signal::ctrl_c() => Err(Error::failed("interrupted")),
         }
     })
 }
 
-/// Does what the arguments ask for. False if a promise was broken.
+/// Runs the selected command. Returns false if a check failed.
 async fn command(program: &Program) -> Result<bool, Error> {
     match &program.command {
         Some(Command::Host { server, volatile }) => {
@@ -248,7 +248,7 @@ async fn command(program: &Program) -> Result<bool, Error> {
     }
 }
 
-/// The default command. Power cuts are left out where they cannot be made, unless `--faults` names them.
+/// Runs the default command. Skips power cuts if this machine cannot simulate them, unless `--faults` lists them.
 async fn run_faults(program: &Program, options: &Options) -> Result<bool, Error> {
     let mut options = options.clone();
     if options.kinds.contains(&Kind::PowerCut)
@@ -265,7 +265,7 @@ async fn run_faults(program: &Program, options: &Options) -> Result<bool, Error>
     Ok(summary.findings.is_empty())
 }
 
-/// Makes a run in a folder that is kept if it fails, with the command that repeats it.
+/// Runs `make` in a directory. On failure, keeps the directory and prints a command that reproduces the run.
 async fn in_folder(
     program: &Program,
     make: impl AsyncFnOnce(&Options) -> Result<bool, Error>,
@@ -273,8 +273,8 @@ async fn in_folder(
     let temporary = temporary()?;
     let folder = match &program.cluster.folder {
         Some(folder) => {
-            std::fs::create_dir_all(folder).map_err(Error::io("making the run's folder"))?;
-            std::path::absolute(folder).map_err(Error::io("looking for the run's folder"))?
+            std::fs::create_dir_all(folder).map_err(Error::io("creating the run's directory"))?;
+            std::path::absolute(folder).map_err(Error::io("resolving the run's directory"))?
         }
         None => temporary.path().into(),
     };
@@ -286,7 +286,7 @@ async fn in_folder(
             say(error);
         }
         if program.cluster.folder.is_none() {
-            // From here on nobody removes it.
+            // Keep the directory for debugging.
             let _ = temporary.keep();
         }
         say(format_args!("history and logs are in {}", options.folder.display()));
@@ -300,7 +300,7 @@ fn temporary() -> Result<tempfile::TempDir, Error> {
     tempfile::Builder::new()
         .prefix("callboard-chaos-")
         .tempdir()
-        .map_err(Error::io("making a temporary folder"))
+        .map_err(Error::io("creating a temporary directory"))
 }
 
 fn options(program: &Program, folder: PathBuf) -> Result<Options, Error> {
@@ -309,7 +309,7 @@ fn options(program: &Program, folder: PathBuf) -> Result<Options, Error> {
     let node_bin = cluster.node_bin.clone().unwrap_or_else(|| exe.with_file_name("callboard"));
     if !node_bin.is_file() {
         return Err(Error::failed(format!(
-            "there is no node at {}: build it, or name it with --node-bin",
+            "no node binary at {}; build it, or pass its path with --node-bin",
             node_bin.display()
         )));
     }
@@ -341,7 +341,7 @@ fn options(program: &Program, folder: PathBuf) -> Result<Options, Error> {
     })
 }
 
-/// This command line, with the seed.
+/// Returns this process's command line, including the seed.
 fn reproduce(program: &Program, seed: u64) -> String {
     let mut words: Vec<String> = std::env::args().collect();
     if program.cluster.seed.is_none() {
@@ -350,7 +350,7 @@ fn reproduce(program: &Program, seed: u64) -> String {
     words.join(" ")
 }
 
-/// Prints a line. A closed standard output is no reason to stop.
+/// Prints a line, ignoring a closed standard output.
 fn say(text: impl Display) {
     let _ = writeln!(std::io::stdout().lock(), "{text}");
 }

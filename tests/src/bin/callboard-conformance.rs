@@ -1,4 +1,4 @@
-//! `callboard-conformance`: plays the SDK conformance suite against a program.
+//! `callboard-conformance` runs the SDK conformance suite against a program.
 
 use std::{
     io::{self, Write},
@@ -12,7 +12,7 @@ const USAGE: &str =
     "usage: callboard-conformance --lang NAME [--only TEXT] [--jobs N] [--junit FILE] -- COMMAND...
        callboard-conformance --list";
 
-/// Scenarios that are played at a time for each processor: many wait, for a program to start or for time to pass.
+/// Concurrent scenarios per processor. Many scenarios mostly wait for a program to start or for a timer.
 const JOBS_PER_PROCESSOR: usize = 3;
 
 struct Arguments {
@@ -52,7 +52,7 @@ fn parse(arguments: impl Iterator<Item = String>) -> Option<Arguments> {
 #[tokio::main]
 async fn main() -> ExitCode {
     let say = |text: &str| {
-        // A closed pipe is no reason to fail a scenario.
+        // Ignore write errors, so that a closed pipe does not fail a scenario.
         let _ = writeln!(io::stdout().lock(), "{text}");
     };
     if std::env::args().nth(1).as_deref() == Some("--list") {

@@ -1,13 +1,13 @@
-//! The actors of the chaos test as callers see them. Hosts in several languages run them; all speak JSON.
+//! The client side of the chaos test's actors. Hosts in several languages implement them, and all payloads are JSON.
 //!
 //! | type | durability | actions |
 //! |---|---|---|
-//! | ChaosLedger | durable | `add {add, amount}` and `read` answer `{count, total}`; the state keeps every add |
+//! | ChaosLedger | durable | `add {add, amount}` and `read` → `{count, total}`; the state records every add |
 //! | ChaosRegister | durable | `write {value}`, `swap {expected, value}` → `{swapped}`, `read` → `{value}` |
 //! | ChaosCounter | volatile | `count` → `{epoch, life, count}` |
 //! | ChaosTally | snapshot | `count` → `{epoch, life, count}` |
 //!
-//! Those of [`talk`] set each other going.
+//! The actors that trigger side effects on each other are in [`side_effects`].
 
 use callboard_proto::types::v1::{ActorId, Payload};
 use serde::{Deserialize, Serialize};
@@ -19,28 +19,28 @@ use super::{
 };
 use crate::check::{Entry, Ledger};
 
-/// The ledger.
+/// The type name of the ledger.
 pub const LEDGER: &str = "ChaosLedger";
-/// The register.
+/// The type name of the register.
 pub const REGISTER: &str = "ChaosRegister";
-/// The volatile counter.
+/// The type name of the volatile counter.
 pub const COUNTER: &str = "ChaosCounter";
-/// The counter that is saved now and then.
+/// The type name of the counter with snapshot durability.
 pub const TALLY: &str = "ChaosTally";
 
-/// An actor's id.
+/// Returns the id of an actor in the default system.
 #[must_use]
 pub fn id(kind: &str, key: &str) -> ActorId {
     ActorId { system: String::new(), r#type: kind.into(), key: key.into() }
 }
 
-/// JSON as a payload.
+/// Encodes a JSON value as a payload.
 #[must_use]
 pub fn payload(value: &Value) -> Payload {
     callboard_host::json(&value.to_string())
 }
 
-/// The action and argument of an act with a number.
+/// Returns the action name and argument for the call `number`, which performs `act`.
 #[must_use]
 pub fn request(number: u64, act: &Act) -> (&'static str, Option<Payload>) {
     match act {
@@ -57,7 +57,7 @@ pub fn request(number: u64, act: &Act) -> (&'static str, Option<Payload>) {
     }
 }
 
-/// What a reply says; `None` if it is no reply to that act.
+/// Parses the reply to `act`. Returns `None` if the reply has the wrong shape.
 #[must_use]
 pub fn reply(act: &Act, data: &[u8]) -> Option<Reply> {
     let value: Value = match data {
@@ -102,7 +102,7 @@ impl From<LedgerState> for Ledger {
     }
 }
 
-/// Reads a ledger's state; `None` if it is torn. No bytes are a ledger that was never added to.
+/// Parses a ledger's state. Returns `None` if it is corrupt. Empty data is an empty ledger.
 #[must_use]
 pub fn ledger(data: &[u8]) -> Option<Ledger> {
     if data.is_empty() {
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_ledger_keeps_the_order_of_its_adds() {
-        let read = ledger(br#"{"total":5,"entries":[[9,2],[4,3]]}"#).expect("it is whole");
+        let read = ledger(br#"{"total":5,"entries":[[9,2],[4,3]]}"#).expect("the state is valid");
         assert_eq!(read.entries, [Entry { add: 9, amount: 2 }, Entry { add: 4, amount: 3 }]);
         assert_eq!(ledger(b"{"), None);
     }

@@ -1,5 +1,5 @@
-//! Schedules of a run: single times and intervals, made and sometimes deleted while faults go on. Each calls an actor of
-//! its own, which keeps what it was called for.
+//! The schedule workload. Creates one-time and interval schedules ("alarms") while faults are injected, and deletes
+//! some of them. Each schedule calls its own actor, which records every firing.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -22,41 +22,42 @@ use super::{Error, GIVE_UP, actors, client::Shared, history::Event, node, talk::
 
 /// How much each firing adds.
 pub const AMOUNT: u32 = 3;
-/// Schedules that are looked after at a time.
+/// The maximum number of concurrent schedule tasks.
 const ALARMS_MAX: usize = 16;
-/// Pause between two of them for each call of a hundred that does not set something going, in milliseconds.
+/// The pause between two new schedules, in milliseconds. It is multiplied by the percentage of calls without side
+/// effects.
 const PAUSE_MS: std::ops::Range<u64> = 3..9;
-/// How far ahead the first occurrence is, in milliseconds.
+/// The delay until the first occurrence, in milliseconds.
 const AHEAD_MS: std::ops::Range<i64> = 300..3_000;
 /// The interval, in milliseconds.
 const INTERVAL_MS: std::ops::Range<u64> = 150..600;
-/// How often an interval fires.
+/// The number of firings of an interval schedule.
 const FIRINGS: std::ops::Range<u32> = 4..12;
-/// When a schedule is deleted after it was made, in milliseconds.
+/// The delay between creating and deleting a schedule, in milliseconds.
 const DELETE_MS: std::ops::Range<u64> = 0..2_500;
-/// However late, everything is made up for: a clock that jumps must not count as lateness. In milliseconds.
+/// The catch-up window, in milliseconds. It is long enough that a clock jump never causes a firing to be skipped.
 const WINDOW_MS: u64 = 24 * 3_600 * 1_000;
-/// How long one attempt may take.
+/// The timeout of one attempt.
 const ATTEMPT: Duration = Duration::from_secs(5);
 /// Pause between attempts.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Makes schedules until the run stops, and waits for the last ones.
+/// Creates schedules until the run stops, then waits for the remaining schedule tasks.
 ///
 /// # Errors
-/// If a task of it panicked.
+/// Fails if a schedule task panicked.
 pub async fn run(shared: Arc<Shared>, seed: u64) -> Result<(), Error> {
     let mut random = StdRng::seed_from_u64(seed);
     let share = u64::from(100 - shared.talk.min(99));
     let mut lives = JoinSet::new();
-    let ended = |error| Error::failed(format!("an alarm: {error}"));
+    let ended = |error| Error::failed(format!("a schedule task failed: {error}"));
     while !shared.stopping.load(Ordering::Relaxed) {
         if lives.len() >= ALARMS_MAX
             && let Some(life) = lives.join_next().await
         {
             life.map_err(ended)?;
         }
-        // However short the run, one is deleted.
+        // Always delete the first schedule, so that even a short run tests deletion.
         let deleted = lives.is_empty() || random.random_ratio(1, 3);
         lives.spawn(live(Arc::clone(&shared), random.random(), deleted));
         tokio::time::sleep(Duration::from_millis(random.random_range(PAUSE_MS) * share)).await;
@@ -67,7 +68,7 @@ pub async fn run(shared: Arc<Shared>, seed: u64) -> Result<(), Error> {
     Ok(())
 }
 
-/// The life of one schedule.
+/// Creates one schedule and, if `deleted` is true, deletes it after a delay.
 async fn live(shared: Arc<Shared>, seed: u64, deleted: bool) {
     let mut random = StdRng::seed_from_u64(seed);
     let alarm = shared.next_call();
@@ -95,7 +96,7 @@ async fn live(shared: Arc<Shared>, seed: u64, deleted: bool) {
             catchup_window_ms: WINDOW_MS,
             ..ScheduleSpec::default()
         }),
-        // An attempt that nobody answered may be late, and must not make the schedule once more after its deletion.
+        // An attempt that timed out may arrive late. The request id keeps it from recreating a deleted schedule.
         request_id: name(alarm),
         ..CreateScheduleRequest::default()
     };
@@ -118,7 +119,7 @@ async fn live(shared: Arc<Shared>, seed: u64, deleted: bool) {
     }
 }
 
-/// What is asked of the cluster.
+/// A request to the schedules service.
 enum Ask {
     Create(Box<CreateScheduleRequest>),
     Delete(DeleteScheduleRequest),
@@ -135,13 +136,13 @@ impl Ask {
     }
 }
 
-/// The name of a schedule, and the key of its actor.
+/// Returns the name of a schedule, which is also the key of its actor.
 #[must_use]
 pub fn name(alarm: u64) -> String {
     format!("a{alarm}")
 }
 
-/// Asks one node after the other until one agrees. False if none does, or never will.
+/// Sends a request to random nodes until it succeeds. Returns false on a permanent error or a timeout.
 async fn settle(shared: &Shared, random: &mut StdRng, ask: &Ask) -> bool {
     let give_up = super::now() + GIVE_UP;
     while super::now() < give_up {
@@ -151,7 +152,7 @@ async fn settle(shared: &Shared, random: &mut StdRng, ask: &Ask) -> bool {
                 Ok(Err(refused)) => {
                     let error = status::from_status(&refused);
                     if error.retry() == Retry::Never {
-                        shared.recorder().say(format!("an alarm is refused: {error}"));
+                        shared.recorder().say(format!("a schedule request was rejected: {error}"));
                         return false;
                     }
                 }

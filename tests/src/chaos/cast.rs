@@ -1,4 +1,4 @@
-//! Everybody who takes part in a run, each in a namespace of its own, tied to one switch.
+//! The processes of a run. Each has its own network namespace, and one switch connects them all.
 
 use std::{path::Path, process::Command, sync::Arc, time::Duration};
 
@@ -14,22 +14,22 @@ use super::{
 };
 use crate::net::{Namespace, Port, Ports, Switch};
 
-/// The database's place at the switch.
+/// The database's switch port.
 pub const DATABASE: Port = 20;
 
-/// The place of the first host.
+/// The first host's switch port.
 pub const FIRST_HOST: Port = 30;
 
-/// This process's place, where the clients are.
+/// The switch port of this process, which runs the clients.
 pub const CLIENTS: Port = 60;
 
-/// How long a host may take to leave.
+/// The timeout for a host's graceful shutdown.
 const LEAVE_MAX: Duration = Duration::from_secs(30);
 
-/// A host.
+/// A host process.
 #[derive(Debug)]
 pub struct Host {
-    /// Its place at the switch.
+    /// The host's switch port.
     pub port: Port,
     command: HostCommand,
     servers: String,
@@ -38,10 +38,10 @@ pub struct Host {
 }
 
 impl Host {
-    /// Starts it, unless it runs.
+    /// Starts the host, unless it is already running.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// Fails if the process cannot be spawned.
     pub fn start(&mut self) -> Result<(), Error> {
         let [program, arguments @ ..] = self.command.command.as_slice() else {
             return Err(Error::failed("a host has no command"));
@@ -55,50 +55,50 @@ impl Host {
         self.process.start(command)
     }
 
-    /// Kills it with SIGKILL.
+    /// Kills the host with SIGKILL.
     ///
     /// # Errors
-    /// If it is still there afterwards.
+    /// Fails if the process does not exit.
     pub async fn kill(&mut self) -> Result<(), Error> {
         self.process.kill().await
     }
 
-    /// Asks it to leave in good order. True if it did.
+    /// Sends SIGTERM to the host. Returns true if it shut down gracefully.
     ///
     /// # Errors
-    /// If it cannot be signalled.
+    /// Fails if the signal cannot be sent.
     pub async fn leave(&mut self) -> Result<bool, Error> {
         self.process.stop(libc::SIGTERM, LEAVE_MAX).await
     }
 
-    /// For people.
+    /// Returns the host's display name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.command.name
     }
 }
 
-/// Everybody.
+/// The nodes, hosts, database and network of a run.
 pub struct Cast {
-    /// What ties them together.
+    /// The switch that connects all processes.
     pub switch: Switch,
     /// The database, unless there is only one node.
     pub database: Option<Mutex<Database>>,
-    /// Nodes by port, from 1; the last ones are spare and not started.
+    /// The nodes, ordered by port from 1. The last ones are spares that are not started initially.
     pub nodes: Vec<Mutex<Node>>,
-    /// Nodes at the start.
+    /// The number of nodes that are started initially.
     pub started: u8,
-    /// Hosts.
+    /// The host processes.
     pub hosts: Vec<Mutex<Host>>,
     /// The history.
     pub recorder: Arc<Recorder>,
 }
 
 impl Cast {
-    /// Builds the network and starts everybody but the clients.
+    /// Builds the network, and starts the database, the nodes and the hosts.
     ///
     /// # Errors
-    /// What keeps somebody from starting.
+    /// Fails if any of them cannot start.
     pub async fn start(options: &Options, recorder: Arc<Recorder>) -> Result<Self, Error> {
         let ports = node_ports(options.nodes);
         let host_ports = (FIRST_HOST..).take(options.hosts.len());
@@ -111,7 +111,7 @@ impl Cast {
             let found = parties.iter().find(|(at, _)| *at == port);
             found
                 .map(|(_, namespace)| namespace.clone())
-                .ok_or_else(|| Error::failed(format!("nobody is at port {port}")))
+                .ok_or_else(|| Error::failed(format!("no namespace is attached to port {port}")))
         };
         let cluster = options.nodes > 1;
         let database = match cluster {
@@ -155,10 +155,10 @@ impl Cast {
         Ok(Self { switch, database, nodes, started: options.nodes, hosts, recorder })
     }
 
-    /// The node at a port.
+    /// Returns the node at a port.
     ///
     /// # Errors
-    /// If there is none.
+    /// Fails if the port has no node.
     pub fn node(&self, port: Port) -> Result<&Mutex<Node>, Error> {
         let index = usize::from(port).checked_sub(1);
         index
@@ -166,15 +166,15 @@ impl Cast {
             .ok_or_else(|| Error::failed(format!("there is no node at port {port}")))
     }
 
-    /// The database.
+    /// Returns the database.
     ///
     /// # Errors
-    /// If there is only one node.
+    /// Fails in a single-node run, which has no database server.
     pub fn database(&self) -> Result<&Mutex<Database>, Error> {
-        self.database.as_ref().ok_or_else(|| Error::failed("one node alone has no database server"))
+        self.database.as_ref().ok_or_else(|| Error::failed("a single-node run has no database server"))
     }
 
-    /// Everybody who is not a node.
+    /// Returns all ports that do not belong to a node.
     #[must_use]
     pub fn others(&self) -> Ports {
         Ports::of(1..=self.nodes.len() as Port).others()
@@ -185,7 +185,7 @@ fn host_process(command: &HostCommand, folder: &Path) -> Process {
     Process::new(&command.name, &folder.join(format!("host-{}.log", command.name)))
 }
 
-/// The ports of all nodes that a run can have.
+/// Returns the ports of all nodes of a run, including the spares.
 #[must_use]
 pub fn node_ports(nodes: u8) -> Vec<Port> {
     let spare = if nodes > 1 { node::SPARE } else { 0 };

@@ -1,5 +1,5 @@
-//! Clients: each makes one call after the other, and retries it as an SDK does until it has an answer, on whichever node
-//! it finds. Now and then one asks again for what it knows already, or asks twice at once.
+//! The clients of the chaos test. Each makes calls sequentially and, like an SDK, retries on any node until it gets a
+//! final reply. Occasionally a client repeats a completed call, or sends a call twice concurrently.
 
 mod shared;
 
@@ -31,16 +31,16 @@ use shared::state_of;
 /// Deadline of each attempt.
 const ATTEMPT_MS: u32 = 4_000;
 
-/// What a node says whose clock is far from the caller's: the call is too old, or from the future.
+/// The error reason when a node's clock is so far off that the call appears too old or from the future.
 const EXPIRED: &str = "REQUEST_EXPIRED";
 
-/// What it says of the end of a chain whose last call is too old by its clock.
+/// The error reason when the last call of a chain appears too old by the node's clock.
 const NOT_KEPT: &str = "OUTCOME_NOT_KEPT";
 
-/// First and longest pause before a retry. Shorter than an SDK's, to press harder.
+/// The initial and maximum retry delay. Both are shorter than an SDK's, to stress the cluster more.
 const BACKOFF_MS: (u64, u64) = (10, 500);
 
-/// How long the keys of a kind are used before new ones take their place, so that no actor's history grows too long.
+/// How long a set of keys is used before it is replaced, which bounds the length of each actor's history.
 const LEDGER_SECONDS: f64 = 60.0;
 const REGISTER_SECONDS: f64 = 20.0;
 
@@ -52,7 +52,7 @@ const COUNTERS: u32 = 16;
 /// The random draws that choose a call to a counter.
 const COUNTER_DRAWS: std::ops::Range<u32> = 64..82;
 
-/// The key of the ledger that gets most calls now.
+/// Returns the id of the ledger that receives the most calls at the given time.
 #[must_use]
 pub fn hot_ledger(seconds: f64) -> ActorId {
     actors::id(LEDGER, &ledger_key(seconds, 0))
@@ -102,7 +102,7 @@ impl Client {
         });
         let stored = !matches!(call.act, Act::Total | Act::Get | Act::Count);
         if stored && self.random.random_ratio(1, 50) {
-            // Nobody listens to this attempt; the cluster must see that both are one call.
+            // Send a duplicate and ignore its reply. The cluster must deduplicate the two attempts.
             if let Some((_, link)) = self.shared.pick(&mut self.random) {
                 let twin = call.request.clone();
                 tokio::spawn(async move { link.unary(twin).await });
@@ -177,11 +177,11 @@ impl Client {
         Call { number, actor, act, asynchronous, request }
     }
 
-    /// Sends a call until it is answered for good, and writes the answer down. `None` if no answer came in time.
+    /// Retries a call until it gets a final reply, and records that reply. Returns `None` on timeout.
     async fn settle(&mut self, call: &Call) -> Option<Reply> {
         let mut give_up = super::now() + GIVE_UP;
         let (mut backoff, mut attempts) = (BACKOFF_MS.0, 0);
-        let mut last = "no node could be used".to_owned();
+        let mut last = "no node was available".to_owned();
         let mut place = None;
         while super::now() < give_up {
             let way = place.take().or_else(|| self.shared.pick(&mut self.random));
@@ -203,7 +203,7 @@ impl Client {
                     Err(error) => {
                         advised = u64::from(error.retry_after_ms).min(BACKOFF_MS.1);
                         last = format!("node {node}: {}: {}", error.reason(), error.message);
-                        // Half of the time the same node is asked again, as a client with one connection does.
+                        // Retry on the same node half of the time, like a client with one connection.
                         place = self.random.random_bool(0.5).then_some((node, link));
                     }
                 }
@@ -211,8 +211,8 @@ impl Client {
             let pause = self.random.random_range(advised..=advised.max(backoff));
             tokio::time::sleep(Duration::from_millis(pause)).await;
             backoff = (backoff * 2).min(BACKOFF_MS.1);
-            // A node that is alone must answer every call, but on a slow machine it may be killed too often to follow a
-            // chain to its end: it is owed some time without faults.
+            // A single node must complete every call, but on a slow machine it may be killed too often to finish a
+            // chain. Extend the deadline, so that the node gets some time without faults.
             if self.shared.links.len() == 1 && !self.shared.stopping.load(Ordering::Relaxed) {
                 give_up = give_up.max(super::now() + GIVE_UP / 2);
             }
@@ -241,7 +241,7 @@ impl Client {
 }
 
 fn pick_ledger(random: &mut StdRng) -> u32 {
-    // A third of all calls goes to a few ledgers, so that some are always busy.
+    // Send a third of the calls to two ledgers, so that some ledgers are always busy.
     let bound = if random.random_ratio(1, 3) { 2 } else { LEDGERS };
     random.random_range(0..bound)
 }
@@ -264,7 +264,7 @@ fn understand(call: &Call, response: InvokeResponse) -> Reply {
     })
 }
 
-/// Reads a ledger's state without its host.
+/// Reads a ledger's state directly, without running a turn on a host.
 async fn past_host(call: &Call, link: &Link) -> Result<Reply, CallError> {
     Ok(actors::ledger(&state_of(link, call.actor.clone()).await?).map_or_else(
         || Reply::Refused { reason: "TORN_STATE".into() },

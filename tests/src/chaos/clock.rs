@@ -1,4 +1,4 @@
-//! Wall clocks that jump: a small library that is preloaded into a node and shifts what the node takes for the time.
+//! Simulates wall clock jumps with a small preloaded library that offsets a node's time.
 
 use std::{
     fs::{self, File},
@@ -14,7 +14,7 @@ const SOURCE: &str = include_str!("clock.c");
 /// Compiles the library with the C compiler that Rust links with.
 ///
 /// # Errors
-/// If there is no `cc`, or it fails.
+/// Fails if `cc` is missing or reports an error.
 pub fn build(folder: &Path) -> Result<PathBuf, Error> {
     let source = folder.join("clock.c");
     let library = folder.join("clock.so");
@@ -28,7 +28,7 @@ pub fn build(folder: &Path) -> Result<PathBuf, Error> {
         return Ok(library);
     }
     let words = String::from_utf8_lossy(&output.stderr);
-    Err(Error::failed(format!("cc cannot build the clock: {}", words.trim())))
+    Err(Error::failed(format!("cc failed to build the clock library: {}", words.trim())))
 }
 
 /// The clock of one node.
@@ -40,27 +40,27 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A clock that is right, kept in a file.
+    /// Creates a clock with no offset. The offset is stored in the file at `path`.
     ///
     /// # Errors
-    /// If the file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn create(library: &Path, path: &Path) -> Result<Self, Error> {
-        let file = File::create(path).map_err(Error::io("making a clock"))?;
+        let file = File::create(path).map_err(Error::io("creating a clock file"))?;
         let clock = Self { library: library.into(), path: path.into(), file };
         clock.set(0)?;
         Ok(clock)
     }
 
-    /// Makes the clock wrong by so many seconds, at once.
+    /// Sets the clock's offset in seconds, with immediate effect.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn set(&self, seconds: i64) -> Result<(), Error> {
         let nanos = seconds * 1_000_000_000;
         self.file.write_all_at(&nanos.to_ne_bytes(), 0).map_err(Error::io("setting a clock"))
     }
 
-    /// Lets a process go by this clock.
+    /// Configures a command to use this clock.
     pub fn give_to(&self, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library).env("CALLBOARD_CHAOS_CLOCK", &self.path);
     }

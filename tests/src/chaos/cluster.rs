@@ -1,4 +1,4 @@
-//! What the nemesis asks the cluster itself: who leads, who owns a shard, who belongs to it.
+//! Cluster queries and commands for the nemesis: the leader, shard owners and membership.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use tonic::transport::{Channel, Endpoint};
 use super::{Error, node};
 use crate::net::Port;
 
-/// How long an answer may take.
+/// The timeout of a query.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// How long a change of membership may take until it is answered.
+/// The timeout of a membership change.
 const CHANGE_MAX: Duration = Duration::from_secs(15);
 
-/// A connection to a node for one question.
+/// Opens a connection to a node for one request.
 ///
 /// # Errors
-/// If the node does not take it in time.
+/// Fails if the node does not accept the connection in time.
 pub async fn connect(port: Port, patience: Duration) -> Result<Channel, Error> {
     let address = node::gateway(port);
     Endpoint::from_shared(format!("http://{address}"))
@@ -35,13 +35,13 @@ pub async fn connect(port: Port, patience: Duration) -> Result<Channel, Error> {
         .timeout(patience)
         .connect()
         .await
-        .map_err(|error| Error::failed(format!("node {port} takes no connection: {error}")))
+        .map_err(|error| Error::failed(format!("failed to connect to node {port}: {error}")))
 }
 
-/// What a node knows of the cluster.
+/// Returns the cluster status as one node reports it.
 ///
 /// # Errors
-/// If it does not answer in time.
+/// Fails if the node does not respond in time.
 pub async fn status(port: Port) -> Result<GetClusterStatusResponse, Error> {
     let channel = connect(port, ANSWER_MAX).await?;
     let answer = ClusterServiceClient::new(channel)
@@ -51,7 +51,7 @@ pub async fn status(port: Port) -> Result<GetClusterStatusResponse, Error> {
     Ok(answer.into_inner())
 }
 
-/// The cluster's status as the first of these nodes says that answers.
+/// Returns the cluster status from the first of these nodes that responds.
 pub async fn any_status(ports: &[Port]) -> Option<GetClusterStatusResponse> {
     for port in ports {
         if let Ok(status) = status(*port).await {
@@ -61,7 +61,7 @@ pub async fn any_status(ports: &[Port]) -> Option<GetClusterStatusResponse> {
     None
 }
 
-/// The port of the node with a number in the cluster.
+/// Returns the port of the node with the given node id.
 #[must_use]
 pub fn port_of(status: &GetClusterStatusResponse, node: u64) -> Option<Port> {
     let found = status.nodes.iter().find(|one| one.node_id == node)?;
@@ -69,20 +69,20 @@ pub fn port_of(status: &GetClusterStatusResponse, node: u64) -> Option<Port> {
     host.rsplit_once('.')?.1.parse().ok()
 }
 
-/// The number in the cluster of the node at a port.
+/// Returns the node id of the node at a port.
 #[must_use]
 pub fn number_of(status: &GetClusterStatusResponse, port: Port) -> Option<u64> {
     let address = node::gateway(port);
     status.nodes.iter().find(|node| node.address == address).map(|node| node.node_id)
 }
 
-/// The port of the leader, as any of these nodes says.
+/// Returns the leader's port, as reported by any of these nodes.
 pub async fn leader(ports: &[Port]) -> Option<Port> {
     let status = any_status(ports).await?;
     port_of(&status, status.leader_id)
 }
 
-/// The port of the node that owns an actor's shard, as any of these nodes says.
+/// Returns the port of the node that owns an actor's shard, as reported by any of these nodes.
 pub async fn owner(ports: &[Port], actor: &ActorId) -> Option<Port> {
     let status = any_status(ports).await?;
     for port in ports {
@@ -104,7 +104,7 @@ async fn owner_by(port: Port, actor: &ActorId) -> Option<u64> {
     described.shards.iter().find(|owner| owner.shard == shard).map(|owner| owner.node_id)
 }
 
-/// True if the node at a port belongs to the cluster and serves.
+/// Returns true if the node at a port is a cluster member and is up.
 #[must_use]
 pub fn is_up(status: &GetClusterStatusResponse, port: Port) -> bool {
     let address = node::gateway(port);
@@ -112,22 +112,21 @@ pub fn is_up(status: &GetClusterStatusResponse, port: Port) -> bool {
     found.is_some_and(|node| node.state() == NodeState::Up)
 }
 
-/// What can be asked of a cluster about one of its nodes.
+/// A membership change for one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// Take its shards from it.
+    /// Moves all shards off the node.
     Drain,
-    /// Let it have shards again.
+    /// Allows the node to own shards again.
     Undrain,
-    /// Remove it for good.
+    /// Removes the node permanently.
     Remove,
 }
 
-/// Asks a node to change something about the one at another port. A node that is no member any longer need not be
-/// removed.
+/// Asks the node at `asked` to apply a change to the node at `port`. Removing a node that is not a member succeeds.
 ///
 /// # Errors
-/// If the node does not answer, or refuses.
+/// Fails if the node does not respond or rejects the change.
 pub async fn change(asked: Port, port: Port, change: Change) -> Result<(), Error> {
     let status = status(asked).await?;
     let Some(node_id) = number_of(&status, port) else {

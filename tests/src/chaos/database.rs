@@ -1,4 +1,5 @@
-//! The database: one server or three, each with an address of its own, started and killed like every other party.
+//! The database of a chaos run: one or three servers. Each has its own address and can be killed like any other
+//! process.
 
 mod postgres;
 mod replicas;
@@ -12,25 +13,25 @@ use self::server::Server;
 use super::{Error, Options, cast::DATABASE, disk::Disk};
 use crate::net::{self, Namespace, Port};
 
-/// Who the nodes are to the database.
+/// The database user of the nodes.
 const USER: &str = "callboard";
 
-/// The name of their database.
+/// The name of the nodes' database.
 const STORE: &str = "callboard_store";
 
-/// The places of a replicated database's members at the switch.
+/// The switch ports of a replicated database's members.
 const MEMBERS: [Port; 3] = [DATABASE, DATABASE + 1, DATABASE + 2];
 
-/// The place of Patroni's etcd.
+/// The switch port of Patroni's etcd.
 const ETCD: Port = DATABASE + 3;
 
-/// How long it may take to start: it first makes its data, repeats its log, or copies another member.
+/// The startup timeout, which covers initializing the data, replaying the log, or copying another member.
 const START_MAX: Duration = Duration::from_secs(240);
 
-/// Pause between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Which database it is.
+/// The kind of database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Engine {
     /// One PostgreSQL server.
@@ -42,13 +43,13 @@ pub enum Engine {
     /// Three PostgreSQL servers under Patroni, one of them a synchronous standby.
     #[value(skip)]
     Patroni,
-    /// Three MariaDB servers that all take writes.
+    /// Three MariaDB servers that all accept writes.
     #[value(skip)]
     Galera,
 }
 
 impl Engine {
-    /// The places at the switch that it needs.
+    /// Returns the switch ports that this engine needs.
     pub fn ports(self) -> impl Iterator<Item = Port> {
         self.members().iter().copied().chain((self == Self::Patroni).then_some(ETCD))
     }
@@ -77,15 +78,15 @@ pub struct Database {
     servers: Vec<Server>,
     etcd: Option<Server>,
     disk: Option<Disk>,
-    /// True once it has answered.
+    /// True once the database has responded for the first time.
     made: bool,
 }
 
 impl Database {
-    /// Makes a new database in the run's folder, and starts it in the namespaces of [`Engine::ports`].
+    /// Creates a database in the run's directory, and starts it in the namespaces of [`Engine::ports`].
     ///
     /// # Errors
-    /// If it is not installed or does not start.
+    /// Fails if the database is not installed or does not start.
     pub async fn create(
         options: &Options,
         place: impl Fn(Port) -> Result<Namespace, Error>,
@@ -114,7 +115,7 @@ impl Database {
         Ok(database)
     }
 
-    /// The address for a node. Each node names another member first.
+    /// Returns the store URL for a node. Each node lists a different member first.
     #[must_use]
     pub fn url(&self, node: Port) -> String {
         let host = |port: &Port| format!("{}:{}", net::address(*port), self.engine.tcp_port());
@@ -128,23 +129,24 @@ impl Database {
         format!("{scheme}://{USER}@{}/{STORE}{options}", hosts.join(","))
     }
 
-    /// Fills its disk, and returns that.
+    /// Fills the database's disk, and returns the disk.
     ///
     /// # Errors
-    /// If the options did not ask for a small one.
+    /// Fails unless [`Options::small_database_disk`] is set.
     pub async fn fill_disk(&self) -> Result<&Disk, Error> {
-        let disk = self.disk.as_ref().ok_or_else(|| Error::failed("the disk is too large"))?;
+        let disk = self.disk.as_ref().ok_or_else(|| Error::failed("the database's disk is too large to fill"))?;
         if self.engine.is_postgres() {
-            // It will end at its next checkpoint or segment of the log. Until then it is to have time to say why.
+            // On a full disk, PostgreSQL exits at its next checkpoint or WAL segment. Postpone both, so that it has
+            // time to report the error.
             self.servers[0].query("SELECT pg_switch_wal(); CHECKPOINT").await?;
         }
         disk.fill().map(|()| disk)
     }
 
-    /// Starts the servers that do not run. They do not yet answer on return.
+    /// Starts the servers that are not running, without waiting until they are ready.
     ///
     /// # Errors
-    /// If one cannot be started.
+    /// Fails if a server cannot be spawned.
     pub fn launch(&mut self) -> Result<(), Error> {
         if let Some(etcd) = &mut self.etcd {
             etcd.launch("etcd", &[])?;
@@ -159,14 +161,14 @@ impl Database {
         self.servers.iter_mut().try_for_each(|server| server.launch(kind, peers))
     }
 
-    /// Starts the servers that do not run, and waits until all of them answer and replicate.
+    /// Starts the servers that are not running, and waits until all of them respond and replicate.
     ///
     /// # Errors
-    /// If it does not come up.
+    /// Fails if the database is not ready in time.
     pub async fn start(&mut self) -> Result<(), Error> {
         let give_up = super::now() + START_MAX;
         loop {
-            // What SIGKILL left behind keeps a new server away for a moment; then it ends at once, and is tried again.
+            // Leftovers of a killed server can make a new server exit immediately, so launch again on every iteration.
             self.launch()?;
             let (ready, pause) = match self.engine.is_replicated() {
                 true => (self.replicates().await, LOOK * 5),
@@ -175,12 +177,12 @@ impl Database {
             match ready {
                 Ok(()) => return Ok(()),
                 Err(error) if super::now() > give_up => {
-                    return Err(self.failed(&format!("does not start: {error}")));
+                    return Err(self.failed(&format!("did not start: {error}")));
                 }
                 Err(_) => tokio::time::sleep(pause).await,
             }
             if !self.made && !self.servers[0].process.is_running()? {
-                return Err(self.failed("cannot be made; the scripts in tests/scripts install it"));
+                return Err(self.failed("could not be created; use the scripts in tests/scripts to install it"));
             }
         }
     }
@@ -193,20 +195,20 @@ impl Database {
     /// Kills the server at a port with SIGKILL.
     ///
     /// # Errors
-    /// If it is still there afterwards.
+    /// Fails if the process does not exit.
     pub async fn kill(&mut self, port: Port) -> Result<(), Error> {
         self.servers[usize::from(port - DATABASE)].process.kill().await
     }
 
-    /// Stops a database of one server without waiting for its sessions.
+    /// Stops a single-server database without waiting for its sessions.
     ///
     /// # Errors
-    /// If it cannot be signalled.
+    /// Fails if the signal cannot be sent.
     pub async fn stop(&mut self) -> Result<bool, Error> {
         self.servers[0].stop().await
     }
 
-    /// How many transactions a party has open at the servers that answer.
+    /// Returns the number of transactions that the process at `party` has open on the responding servers.
     pub async fn transactions_of(&self, party: Port) -> u64 {
         let address = net::address(party);
         let question = if self.engine.is_postgres() {
@@ -215,7 +217,7 @@ impl Database {
                  AND client_addr = '{address}'"
             )
         } else {
-            // InnoDB fills this table anew only if nobody has read it for a tenth of a second.
+            // InnoDB refreshes this table only if it has not been read for 0.1 s.
             format!(
                 "DO SLEEP(0.1); SELECT count(*) FROM information_schema.innodb_trx \
                  JOIN information_schema.processlist ON id = trx_mysql_thread_id \
@@ -225,7 +227,7 @@ impl Database {
         self.count_at_each(&question).await.into_iter().sum()
     }
 
-    /// What each server counts; 0 for one that does not answer.
+    /// Runs a counting query on each server. A server that does not respond yields 0.
     async fn count_at_each(&self, question: &str) -> Vec<u64> {
         let counts = join_all(self.servers.iter().map(|server| server.count(question))).await;
         counts.into_iter().map(Result::unwrap_or_default).collect()

@@ -1,8 +1,8 @@
-//! Nodes' disks: small enough to be filled, and some of them can lose their power.
+//! Small disks for the nodes, which simulate a full disk and, optionally, a power cut.
 //!
-//! Such a disk is an ext4 file system in a file, mounted through a loop device. Shutting it down without flushing its log
-//! loses everything that was not synced, as a loss of power does; SIGKILL alone never does, because the kernel keeps what a
-//! dead process wrote. All other disks are in memory. Mounts go with this process's mount namespace.
+//! A disk that supports power cuts is an ext4 image on a loop device. Shutting it down without flushing its journal
+//! loses all unsynced data, as a power cut does. SIGKILL alone does not, because the kernel keeps a dead process's
+//! writes. All other disks are in memory. The mounts disappear with this process's mount namespace.
 
 use std::{
     fs::{self, File},
@@ -15,37 +15,37 @@ use std::{
 
 use super::Error;
 
-/// Size of a disk in MiB. What is not written takes no room.
+/// The size of a disk in MiB. Unwritten blocks use no space.
 const SIZE_MIB: u64 = 256;
 
 /// `EXT4_IOC_SHUTDOWN` = `_IOR('X', 125, __u32)`.
 const EXT4_IOC_SHUTDOWN: libc::c_ulong = 0x8004_587D;
 
-/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: the journal is not written before the end.
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: shut down without flushing the journal.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Attempts to unmount: the kernel may need a moment to let go of a killed process' files.
+/// The number of unmount attempts. The kernel may need a moment to close a killed process's files.
 const UNMOUNT_ATTEMPTS: u32 = 50;
 
 /// A mounted disk.
 #[derive(Debug)]
 pub struct Disk {
     mount_point: PathBuf,
-    /// Where its bytes are, if it can lose its power.
+    /// The image file, if the disk supports power cuts.
     image: Option<PathBuf>,
 }
 
 impl Disk {
-    /// A new disk, mounted at a folder. To lose its power it needs root, `mkfs.ext4` and loop devices.
+    /// Creates a disk and mounts it. `can_lose_power` requires root, `mkfs.ext4` and loop devices.
     ///
     /// # Errors
-    /// What keeps it from being made or mounted.
+    /// Fails if the disk cannot be created or mounted.
     pub fn create(mount_point: &Path, can_lose_power: bool) -> Result<Self, Error> {
-        fs::create_dir_all(mount_point).map_err(Error::io("making a mount point"))?;
+        fs::create_dir_all(mount_point).map_err(Error::io("creating a mount point"))?;
         let image = can_lose_power.then(|| mount_point.with_extension("img"));
         if let Some(image) = &image {
-            let file = File::create(image).map_err(Error::io("making a disk image"))?;
-            file.set_len(SIZE_MIB << 20).map_err(Error::io("making a disk image"))?;
+            let file = File::create(image).map_err(Error::io("creating a disk image"))?;
+            file.set_len(SIZE_MIB << 20).map_err(Error::io("creating a disk image"))?;
             run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(image))?;
         }
         let disk = Self { mount_point: mount_point.into(), image };
@@ -53,20 +53,20 @@ impl Disk {
         Ok(disk)
     }
 
-    /// A disk in memory that may grow to half of it.
+    /// Creates an in-memory disk that can grow to half of the machine's memory.
     ///
     /// # Errors
-    /// What keeps it from being mounted.
+    /// Fails if the disk cannot be mounted.
     pub fn roomy(mount_point: &Path) -> Result<Self, Error> {
-        fs::create_dir_all(mount_point).map_err(Error::io("making a mount point"))?;
+        fs::create_dir_all(mount_point).map_err(Error::io("creating a mount point"))?;
         run(Command::new("mount").args(["-t", "tmpfs", "none"]).arg(mount_point))?;
         Ok(Self { mount_point: mount_point.into(), image: None })
     }
 
-    /// Finds out whether a disk here can lose its power, with a small one.
+    /// Checks that power cuts can be simulated on this machine, using a small test disk.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// Returns the reason if they cannot.
     pub async fn try_power(folder: &Path) -> Result<(), Error> {
         let disk = Self::create(&folder.join("disk"), true)?;
         let keep = |name: &str, synced: bool| {
@@ -89,7 +89,7 @@ impl Disk {
         if as_it_should {
             Ok(())
         } else {
-            Err(Error::failed("a cut keeps other things than what was synced"))
+            Err(Error::failed("a power cut did not keep exactly the synced data"))
         }
     }
 
@@ -102,16 +102,16 @@ impl Disk {
         run(mount.arg(&self.mount_point))
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount_point
     }
 
-    /// Cuts the power: what is not synced is gone, and everything fails until [`Disk::power_on`].
+    /// Simulates a power cut. Unsynced data is lost, and all I/O fails until [`Disk::power_on`].
     ///
     /// # Errors
-    /// If the disk cannot lose its power.
+    /// Fails if the disk does not support power cuts.
     pub fn cut_power(&self) -> Result<(), Error> {
         let root = File::open(&self.mount_point).map_err(Error::io("opening a disk"))?;
         let flags = NO_LOG_FLUSH;
@@ -125,19 +125,19 @@ impl Disk {
         Err(Error::io("cutting the power")(std::io::Error::last_os_error()))
     }
 
-    /// Brings the disk back as it is after a loss of power. Nobody may have files open on it.
+    /// Remounts the disk after a power cut.
     ///
     /// # Errors
-    /// If somebody has.
+    /// Fails if a process has files open on the disk.
     pub async fn power_on(&self) -> Result<(), Error> {
         self.unmount().await?;
         self.mount()
     }
 
-    /// Takes the disk away.
+    /// Unmounts the disk.
     ///
     /// # Errors
-    /// If somebody has files open on it.
+    /// Fails if a process has files open on the disk.
     pub async fn unmount(&self) -> Result<(), Error> {
         let mut tries = 0;
         while let Err(error) = run(Command::new("umount").arg(&self.mount_point)) {
@@ -150,15 +150,15 @@ impl Disk {
         Ok(())
     }
 
-    /// Fills it to the last byte.
+    /// Fills the disk completely with a filler file.
     ///
     /// # Errors
-    /// If the filling cannot be begun.
+    /// Fails if the file cannot be created.
     pub fn fill(&self) -> Result<(), Error> {
         let mut file = File::create(self.filling()).map_err(Error::io("filling a disk"))?;
         let block = [0; 65_536];
         let mut size = block.len();
-        // Smaller and smaller pieces, until not even a byte fits.
+        // Halve the write size after each failure, until not even one byte fits.
         while size > 0 {
             if file.write_all(&block[..size]).is_err() {
                 size /= 2;
@@ -167,14 +167,14 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes room again.
+    /// Frees the space that [`Disk::fill`] used.
     ///
     /// # Errors
-    /// If the filling cannot be removed.
+    /// Fails if the filler file cannot be removed.
     pub fn empty(&self) -> Result<(), Error> {
         match fs::remove_file(self.filling()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::io("making room on a disk")(error))
+                Err(Error::io("freeing disk space")(error))
             }
             _ => Ok(()),
         }
@@ -187,7 +187,8 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // A folder with a mount point in it cannot be removed. The disk may have been taken away before.
+        // A directory that contains a mount point cannot be removed. Ignore errors, because the disk may already be
+        // unmounted.
         let _ = run(Command::new("umount").arg("--lazy").arg(&self.mount_point));
     }
 }

@@ -1,7 +1,8 @@
-//! A replicated database loses the member in use, again and again, under the load of the chaos test. No call may fail.
+//! Repeatedly kills the active member of a replicated database under the chaos workload. No call may fail.
 //!
-//! Every second time the member's cable is pulled first, so that no reset tells the nodes of its death. While it comes back,
-//! shards change their owner: in good order, and away from a node that stands still inside a transaction.
+//! Before every second kill, the member is disconnected from the network, so that the nodes receive no TCP reset. While
+//! the member restarts, shards move twice: away from a drained node, and away from a node that is paused inside a
+//! transaction.
 
 use std::{fmt, time::Duration};
 
@@ -20,36 +21,36 @@ use crate::net::{Effect, Port, Ports, rules::between};
 /// The fault's name in the history.
 const KILL: &str = "kill-primary";
 
-/// Faults of each round: the kill, and two that move shards.
+/// The number of faults per round: the kill, and two faults that move shards.
 const FAULTS: u64 = 3;
 
-/// How long a node stands still or is drained: longer than a lease.
+/// How long a node is paused or drained. This is longer than a lease.
 const AWAY_MS: u64 = 3_500;
 
-/// What one kill showed.
+/// The measurements for one kill.
 #[derive(Debug)]
 struct Kill {
     member: Port,
     silent: bool,
-    /// From the kill until another member acknowledged a write.
+    /// The time from the kill until another member acknowledged a write.
     outage: Duration,
-    /// From then until every write was acknowledged that was sent to the nodes right after the kill.
+    /// The additional time until all writes that were sent to the nodes right after the kill were acknowledged.
     service: Duration,
-    /// How many of those writes did not wait in a node, and had to be sent again.
+    /// The number of those writes that a node rejected instead of queueing, so that they were resent.
     resent: usize,
-    /// Calls of clients that failed, up to the next kill.
+    /// The number of client calls that failed before the next kill.
     failed: usize,
 }
 
-/// What a run showed.
+/// The results of a failover run.
 #[derive(Debug, Default)]
 pub struct Summary {
     kills: Vec<Kill>,
-    /// Of Galera: commits by the member that took them.
+    /// Galera only: the number of commits on each member.
     commits: [u64; 3],
-    /// Of Galera: transactions that lost against one of another member.
+    /// Galera only: the number of transactions aborted by conflicts between members.
     conflicts: u64,
-    /// What the checkers say.
+    /// The checkers' results.
     pub run: run::Summary,
 }
 
@@ -69,7 +70,7 @@ impl fmt::Display for Summary {
                 kill.failed,
             )?;
         }
-        writeln!(f, "the target for service is 3 s after the database takes writes again")?;
+        writeln!(f, "target: service resumes within 3 s after the database accepts writes again")?;
         let Self { commits, conflicts, run, .. } = self;
         if *commits != [0; 3] {
             writeln!(f, "commits by member {commits:?}, {conflicts} certification conflicts")?;
@@ -78,10 +79,10 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Kills the member in use so many times.
+/// Kills the active member `kills` times.
 ///
 /// # Errors
-/// If the run could not be carried out. Broken promises are in the summary.
+/// Fails if the run could not be completed. Violations are reported in the summary instead.
 pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summary, Error> {
     let options = Options { database: engine, kinds: Vec::new(), ..options.clone() };
     let galera = engine == Engine::Galera;
@@ -109,10 +110,10 @@ pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summar
     summary.count_failed(&history::read(&options.folder.join(HISTORY))?);
     let run::Summary { verdict, findings, .. } = &mut summary.run;
     if verdict.answered < verdict.calls {
-        findings.push(format!("{} calls failed: none may", verdict.calls - verdict.answered));
+        findings.push(format!("{} calls failed; expected none", verdict.calls - verdict.answered));
     }
     if verdict.moves == 0 {
-        findings.push("no shard changed its owner: the run shows nothing of that".into());
+        findings.push("no shard changed its owner, so the run did not test shard moves".into());
     }
     Ok(summary)
 }
@@ -132,7 +133,7 @@ async fn kill(cast: &Cast, member: Port, number: u64) -> Result<Kill, Error> {
         async { Ok((writes::everywhere(cast.started).await?, killed.elapsed())) },
     )?;
     for refusal in &refusals {
-        cast.recorder.say(format!("a write was sent again after {refusal}"));
+        cast.recorder.say(format!("a write was resent after {refusal}"));
     }
     cast.switch.rules().end(fault);
     cast.recorder.note(Event::Healed { fault, what: "the nodes commit again".into() });
@@ -140,7 +141,7 @@ async fn kill(cast: &Cast, member: Port, number: u64) -> Result<Kill, Error> {
     Ok(Kill { member, silent, outage, service, resent: refusals.len(), failed: 0 })
 }
 
-/// The faults that move shards after a kill.
+/// Returns the faults that move shards after a kill.
 fn moves(seed: u64, kill: u64) -> Round {
     let lanes = [(1, Kind::StopInCommit), (2, Kind::DrainNode)].map(|(offset, kind)| {
         let number = kill * FAULTS + offset;
@@ -150,12 +151,12 @@ fn moves(seed: u64, kill: u64) -> Round {
     Round { lanes }
 }
 
-/// Restarts the node that names a member first. Else all nodes would soon write to the same one.
+/// Restarts the node whose URL lists `member` first. Otherwise all nodes would soon write to the same member.
 async fn return_to(member: Port, cast: &Cast, nemesis: &Nemesis<'_>) -> Result<(), Error> {
     let port = member - DATABASE + 1;
     let mut node = cast.node(port)?.lock().await;
     if !node.leave().await? {
-        return Err(Error::failed(format!("node {port} did not leave in good order")));
+        return Err(Error::failed(format!("node {port} did not shut down gracefully")));
     }
     node.start()?;
     drop(node);
@@ -163,7 +164,7 @@ async fn return_to(member: Port, cast: &Cast, nemesis: &Nemesis<'_>) -> Result<(
 }
 
 impl Summary {
-    /// Adds what a member of Galera has counted, which it forgets when it ends.
+    /// Adds a Galera member's counters to the summary. The counters reset when the member restarts.
     async fn count(&mut self, cast: &Cast, member: Port) -> Result<(), Error> {
         let (database, at) = (cast.database()?.lock().await, usize::from(member - DATABASE));
         self.commits[at] += database.commits().await[at];

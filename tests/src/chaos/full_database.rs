@@ -1,5 +1,5 @@
-//! The database's disk runs full under the load of the chaos test: calls wait or are refused with the cause, no node ends,
-//! nothing is lost, and service returns once there is room.
+//! Fills the database's disk under the chaos workload. Calls must wait or be rejected with the cause, no node may exit,
+//! no data may be lost, and service must resume once space is freed.
 
 use std::time::Duration;
 
@@ -12,22 +12,22 @@ use super::{
     writes,
 };
 
-/// How long a write may wait.
+/// The deadline of a write.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// How long the disk stays full after that: longer than a lease, and than an attempt of a client.
+/// How long the disk stays full after a write is rejected. This is longer than a lease and than a client's attempt.
 const STAYS_FULL: Duration = Duration::from_secs(5);
 
 /// Pause between two writes.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What a refusal must say.
+/// The text that the error must contain.
 const CAUSE: &str = "the database's disk is full";
 
-/// Fills the disk until a caller is told so, and makes room again.
+/// Fills the disk until a caller receives the disk-full error, then frees the space.
 ///
 /// # Errors
-/// If the run could not be carried out. Broken promises are in the summary.
+/// Fails if the run could not be completed. Violations are reported in the summary instead.
 pub async fn run(options: &Options) -> Result<Summary, Error> {
     let options = Options { small_database_disk: true, kinds: Vec::new(), ..options.clone() };
     run::under(&options, async |cast, shared, nemesis| {
@@ -39,17 +39,18 @@ pub async fn run(options: &Options) -> Result<Summary, Error> {
         tokio::time::sleep(STAYS_FULL).await;
         disk.empty()?;
         drop(database);
-        // A database may end when it cannot write its log, and is started again. A node that ended is a finding.
+        // Restart the database, which may exit if it cannot write its log. A node that exited is reported as a finding.
         nemesis.heal().await?;
         let begun = super::now();
         writes::everywhere(cast.started).await?;
-        cast.recorder.say(format!("the nodes commit {:?} after there is room", begun.elapsed()));
+        cast.recorder.say(format!("the nodes committed again {:?} after space was freed", begun.elapsed()));
         told
     })
     .await
 }
 
-/// Writes new actors, first into the room that the database's files still have, until one is refused with the cause.
+/// Writes to new actors until a write fails with [`CAUSE`]. The first writes still fit in the database's existing
+/// files.
 async fn until_told(shared: &Shared, nodes: u8) -> Result<(), Error> {
     let give_up = super::now() + GIVE_UP / 2;
     let mut last = "none failed".to_owned();
@@ -59,7 +60,7 @@ async fn until_told(shared: &Shared, nodes: u8) -> Result<(), Error> {
             last = error.to_string();
             shared.recorder().say(format!("a write failed: {last}"));
             if error.retry() == Retry::Never {
-                return Err(Error::failed(format!("a write was refused for good: {last}")));
+                return Err(Error::failed(format!("a write failed with a permanent error: {last}")));
             }
             if error.kind == ErrorKind::StoreUnavailable && last.contains(CAUSE) {
                 return Ok(());
@@ -67,5 +68,5 @@ async fn until_told(shared: &Shared, nodes: u8) -> Result<(), Error> {
         }
         tokio::time::sleep(LOOK).await;
     }
-    Err(Error::failed(format!("no caller was told that the database's disk is full: {last}")))
+    Err(Error::failed(format!("no caller received the disk-full error: {last}")))
 }

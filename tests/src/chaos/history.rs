@@ -1,5 +1,5 @@
-//! The history: every call, answer and fault of a run, one JSON object per line, by the clock of the process that made
-//! the calls. What is written can be read and checked again.
+//! The history of a run: every call, reply and fault, as one JSON object per line. All timestamps come from the
+//! clients' process. A saved history can be checked again later.
 
 use std::{
     fs::File,
@@ -13,131 +13,131 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 
-/// Something that happened, and when.
+/// An event with its timestamp.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// Nanoseconds since the run began.
     pub at_ns: u64,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// What can happen.
+/// An event in a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
     /// A call was made for the first time.
     Call {
-        /// Its number.
+        /// The call's number.
         call: u64,
-        /// Who made it.
+        /// The number of the client that made the call.
         client: u32,
         /// The actor, as type/key.
         actor: String,
-        /// What was asked for.
+        /// The requested operation.
         act: Act,
-        /// True if the caller does not wait for the end.
+        /// True if the caller does not wait for the result.
         asynchronous: bool,
-        /// Its request id.
+        /// The call's request id.
         request: String,
     },
-    /// It was answered for good.
+    /// A call received its final reply.
     Answer {
         /// The call's number.
         call: u64,
-        /// The node that answered.
+        /// The node that replied.
         node: u8,
-        /// How often it was sent until then.
+        /// The number of attempts.
         attempts: u32,
-        /// What the answer was.
+        /// The reply.
         reply: Reply,
     },
-    /// The client no longer waits.
+    /// The client stopped retrying a call.
     GaveUp {
         /// The call's number.
         call: u64,
-        /// The last thing that it was told.
+        /// The last error that the client received.
         last: String,
     },
     /// A fault began.
     Fault {
-        /// Its number.
+        /// The fault's number.
         fault: u64,
-        /// Its kind.
+        /// The kind of fault.
         kind: String,
-        /// What it does to whom.
+        /// A description of the fault and its target.
         what: String,
     },
     /// A fault ended.
     Healed {
-        /// Its number.
+        /// The fault's number.
         fault: u64,
-        /// What became of it.
+        /// A description of the result.
         what: String,
     },
-    /// Anything else worth knowing.
+    /// A free-form note.
     Note {
-        /// In words.
+        /// The text of the note.
         text: String,
     },
-    /// The state of a ledger at the end.
+    /// The final state of a ledger.
     Ledger {
-        /// Its key.
+        /// The ledger's key.
         key: String,
-        /// Its total.
+        /// The sum of all adds.
         total: u64,
-        /// Its adds.
+        /// The (number, amount) of each add.
         entries: Vec<(u64, u32)>,
     },
-    /// A schedule is asked for.
+    /// The creation of a schedule was requested.
     Alarm {
-        /// Its number, one of those of calls.
+        /// The schedule's number, from the same sequence as call numbers.
         alarm: u64,
-        /// When its first occurrence is due, in milliseconds since 1970.
+        /// The time of the first occurrence, in Unix milliseconds.
         starts_ms: i64,
-        /// How far apart they are, in milliseconds; 0 for a single one.
+        /// The interval in milliseconds, or 0 for a one-time schedule.
         interval_ms: u64,
-        /// How often it is to fire.
+        /// The expected number of firings.
         firings: u32,
-        /// What it is now, in milliseconds since 1970.
+        /// The wall clock time of this event, in Unix milliseconds.
         now_ms: i64,
     },
-    /// The schedule was made.
+    /// The schedule was created.
     AlarmMade {
-        /// Its number.
+        /// The schedule's number.
         alarm: u64,
     },
-    /// It is asked that the schedule be deleted.
+    /// The deletion of the schedule was requested.
     AlarmDeleting {
-        /// Its number.
+        /// The schedule's number.
         alarm: u64,
     },
     /// The schedule was deleted.
     AlarmDeleted {
-        /// Its number.
+        /// The schedule's number.
         alarm: u64,
-        /// What it is now, in milliseconds since 1970.
+        /// The wall clock time of this event, in Unix milliseconds.
         now_ms: i64,
     },
-    /// What an actor that talks had at the end.
+    /// The final state of an actor in the side effect workload.
     Marks {
         /// The actor, as type/key.
         actor: String,
-        /// The sum that it kept.
+        /// The total in the actor's state.
         total: u64,
-        /// Cause, amount, number of the occurrence and time of each turn.
+        /// The cause, amount, occurrence number and time of each turn.
         marks: Vec<(u64, u32, u64, i64)>,
     },
 }
 
-/// What a call asks for.
+/// The operation that a call performs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {
-    /// Add to a ledger; the call's number is the add's.
+    /// Add to a ledger. The call's number identifies the add.
     Add {
-        /// How much.
+        /// The amount to add.
         amount: u32,
     },
     /// Read a ledger.
@@ -146,59 +146,59 @@ pub enum Act {
     Get,
     /// Set a register.
     Write {
-        /// To what.
+        /// The new value.
         value: u64,
     },
-    /// Set a register if it has a value.
+    /// Set a register if it has the expected value.
     Swap {
-        /// That value.
+        /// The expected value.
         expected: u64,
-        /// The new one.
+        /// The new value.
         value: u64,
     },
-    /// Count a call.
+    /// Increment a counter.
     Count,
-    /// Tell others to add.
+    /// Send one-way `add` calls to other actors.
     Tell {
-        /// How much.
+        /// The amount that each target adds.
         amount: u32,
-        /// Whom.
+        /// The targets.
         to: Vec<Told>,
     },
-    /// Let others answer.
+    /// Pass the call along a route of actors. The last actor replies.
     Relay {
-        /// How much each adds.
+        /// The amount that each actor adds.
         amount: u32,
-        /// The keys of all stations, the called one first.
+        /// The keys of the actors on the route, starting with the called actor.
         route: Vec<String>,
-        /// True if each gets the reply of the one before, false if it gets the call's argument.
+        /// True if each actor receives the previous actor's reply, false if it receives the call's argument.
         pipe: bool,
     },
-    /// Say something on a channel.
+    /// Publish a message to a channel.
     Say {
-        /// How much everybody adds who hears it.
+        /// The amount that each subscriber adds.
         amount: u32,
     },
 }
 
-/// Somebody who is told to add.
+/// The target of a one-way `add` call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Told {
-    /// The key.
+    /// The target's key.
     pub key: String,
-    /// How long it waits, in milliseconds.
+    /// The delivery delay, in milliseconds.
     pub delay_ms: u64,
 }
 
-/// What an answer says.
+/// The reply to a call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
-    /// The ledger as it is then.
+    /// The ledger's state after the call.
     Receipt {
-        /// How many adds.
+        /// The number of adds.
         count: u64,
-        /// Their sum.
+        /// The sum of all adds.
         total: u64,
     },
     /// The register's value.
@@ -208,42 +208,42 @@ pub enum Reply {
     },
     /// The register was set.
     Written,
-    /// Whether the register was set.
+    /// The result of a swap.
     Swapped {
-        /// True if it was.
+        /// True if the register was set.
         swapped: bool,
     },
-    /// The call was counted.
+    /// The counter was incremented.
     Counted {
         /// The epoch of the turn.
         epoch: u64,
-        /// The life that counted.
+        /// The random id that the counter generated when it last started from an empty state.
         life: u64,
         /// The count.
         count: u64,
     },
-    /// The last station of a route answered.
+    /// The last actor on a route replied.
     Relayed {
-        /// Its key.
+        /// That actor's key.
         at: String,
-        /// How many marks it had.
+        /// The number of turns that the actor had recorded.
         count: u64,
     },
-    /// The call will be run.
+    /// The asynchronous call was accepted and will run.
     Accepted,
     /// The call was not run, and never will be.
     Refused {
-        /// Why.
+        /// The error reason.
         reason: String,
     },
-    /// The call may have been run, and nobody will say.
+    /// The call may have run, but its outcome is not available.
     Unknown {
-        /// Why.
+        /// The error reason.
         reason: String,
     },
 }
 
-/// Where a run writes its history.
+/// Records the history of a run in memory and in a file.
 #[derive(Debug)]
 pub struct Recorder {
     begun: Instant,
@@ -257,44 +257,44 @@ struct Sink {
 }
 
 impl Recorder {
-    /// Begins a history in a file. Its clock starts now.
+    /// Creates a history file. Timestamps are relative to this call.
     ///
     /// # Errors
-    /// If the file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn create(path: &Path) -> Result<Self, Error> {
-        let file = File::create(path).map_err(Error::io("making the history's file"))?;
+        let file = File::create(path).map_err(Error::io("creating the history file"))?;
         let sink = Sink { entries: Vec::new(), file: BufWriter::new(file) };
         Ok(Self { begun: super::now(), sink: Mutex::new(sink) })
     }
 
-    /// Writes down what happens now.
+    /// Records an event with the current time.
     pub fn note(&self, event: Event) {
         let mut sink = self.sink.lock().unwrap_or_else(PoisonError::into_inner);
-        // Stamped inside the lock, so that the file is in the order of time.
+        // Take the timestamp under the lock, so that the file is in chronological order.
         let at_ns = u64::try_from(self.begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let entry = Entry { at_ns, event };
         if let Ok(line) = serde_json::to_string(&entry) {
-            // A full disk shows when the history is closed.
+            // A full disk is reported by `finish`.
             let _ = writeln!(sink.file, "{line}");
         }
         sink.entries.push(entry);
     }
 
-    /// Writes down something in words.
+    /// Records a free-form note.
     pub fn say(&self, text: impl Into<String>) {
         self.note(Event::Note { text: text.into() });
     }
 
-    /// The time since the history began, in seconds. For people.
+    /// Returns the seconds since the history began.
     #[must_use]
     pub fn seconds(&self) -> f64 {
         self.begun.elapsed().as_secs_f64()
     }
 
-    /// Everything so far; the file is complete when this returns.
+    /// Flushes the file, and returns the entries that were recorded so far.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn finish(&self) -> Result<Vec<Entry>, Error> {
         let mut sink = self.sink.lock().unwrap_or_else(PoisonError::into_inner);
         sink.file.flush().map_err(Error::io("writing the history"))?;
@@ -302,10 +302,10 @@ impl Recorder {
     }
 }
 
-/// Reads a history.
+/// Reads a history file.
 ///
 /// # Errors
-/// If there is none, or a line is not of a history.
+/// Fails if the file cannot be read or a line is invalid.
 pub fn read(path: &Path) -> Result<Vec<Entry>, Error> {
     let file = File::open(path).map_err(Error::io(format!("opening {}", path.display())))?;
     let mut entries = Vec::new();

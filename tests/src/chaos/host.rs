@@ -1,4 +1,4 @@
-//! The host in Rust: runs the chaos actors for every node of the cluster.
+//! The Rust host, which runs the chaos actors for every node of the cluster.
 
 use callboard_host::{Context, Done, Host, definition};
 use callboard_proto::{
@@ -15,27 +15,27 @@ use super::{
     talk::{self, ALARM, HEARER, TELLER},
 };
 
-/// Turns that a session takes at a time.
+/// The maximum number of concurrent turns per session.
 const CREDITS: u32 = 256;
 
-/// So short that actors are put away and woken again all the time. The other hosts say the same.
+/// A short idle timeout, so that actors are constantly deactivated and reactivated. The other hosts use the same value.
 pub const IDLE_MS: u64 = 2_000;
 
-/// How often tallies are saved.
+/// The snapshot interval of the tallies.
 pub const SAVE_MS: u64 = 1_000;
 
-/// Lives are drawn below this number, which every language can hold.
+/// The upper bound of a counter's random `life` id. Every language can represent such numbers exactly.
 const LIVES: u64 = 1 << 52;
 
 /// One in this many attempts at a one-way call fails with an error that asks for a retry. Deliveries wait out the faults of
 /// a run, so without these errors their retries would not be tested.
 const DELIVERIES_PER_FAILURE: u32 = 32;
 
-/// Runs the chaos actors for the nodes at these addresses, until SIGTERM. Ledgers of the given durability: anything but
-/// durable is for showing that the chaos test notices.
+/// Hosts the chaos actors for the given nodes until SIGTERM. `ledgers` sets the durability of the ledgers. Values other
+/// than durable only serve to show that the chaos test detects data loss.
 ///
 /// # Errors
-/// If an address is none.
+/// Fails if an address is invalid.
 pub async fn run(servers: &str, ledgers: Durability) -> Result<(), Error> {
     let mut terminated =
         signal(SignalKind::terminate()).map_err(Error::io("waiting for SIGTERM"))?;
@@ -100,8 +100,8 @@ fn run_turn(turn: &Turn, context: Context<'_>) -> Done {
     Done { state: next.as_ref().map(payload), workflow, ..Done::reply(reply) }
 }
 
-/// The reply, and the state afterwards if it changed. Ledgers never look whether an add is there already: that it comes
-/// once is the server's promise.
+/// Runs an action, and returns the reply and the new state if it changed. Ledgers deliberately do not deduplicate adds,
+/// because the server must guarantee that each is applied once.
 fn act(
     kind: &str,
     action: &str,
@@ -159,31 +159,31 @@ mod tests {
     #[test]
     fn turns_build_on_each_other_and_a_doubled_add_shows() {
         let add = json!({"add": 3, "amount": 5});
-        let (reply, after) = act(LEDGER, "add", 1, &add, b"").expect("it is run");
+        let (reply, after) = act(LEDGER, "add", 1, &add, b"").expect("the action runs");
         assert_eq!(reply, json!({"count": 1, "total": 5}));
-        let after = after.expect("it changed").to_string();
-        let (reply, _) = act(LEDGER, "add", 1, &add, after.as_bytes()).expect("it is run");
+        let after = after.expect("the state changed").to_string();
+        let (reply, _) = act(LEDGER, "add", 1, &add, after.as_bytes()).expect("the action runs");
         assert_eq!(reply, json!({"count": 2, "total": 10}));
     }
 
     #[test]
     fn a_swap_needs_the_expected_value() {
         let swap = json!({"expected": 0, "value": 4});
-        let (reply, after) = act(REGISTER, "swap", 1, &swap, b"").expect("it is run");
+        let (reply, after) = act(REGISTER, "swap", 1, &swap, b"").expect("the action runs");
         assert_eq!((reply, &after), (json!({"swapped": true}), &Some(json!({"value": 4}))));
-        let after = after.expect("it changed").to_string();
-        let (reply, after) = act(REGISTER, "swap", 1, &swap, after.as_bytes()).expect("it is run");
+        let after = after.expect("the state changed").to_string();
+        let (reply, after) = act(REGISTER, "swap", 1, &swap, after.as_bytes()).expect("the action runs");
         assert_eq!((reply, after), (json!({"swapped": false}), None));
     }
 
     #[test]
     fn a_counter_says_which_life_counted() {
-        let (reply, after) = act(COUNTER, "count", 9, &Value::Null, b"").expect("it is run");
-        let after = after.expect("it changed");
+        let (reply, after) = act(COUNTER, "count", 9, &Value::Null, b"").expect("the action runs");
+        let after = after.expect("the state changed");
         assert_eq!(reply["epoch"], 9);
         assert_eq!(reply["life"], after["life"]);
         let (reply, _) = act(COUNTER, "count", 9, &Value::Null, after.to_string().as_bytes())
-            .expect("it is run");
+            .expect("the action runs");
         assert_eq!((&reply["life"], &reply["count"]), (&after["life"], &json!(2)));
     }
 }

@@ -1,5 +1,5 @@
-//! The test of the chaos test: nodes that have a bug on purpose, and faults that bring it to light. A bug that is not
-//! found in time means that the test would not find it in earnest either.
+//! Tests the chaos test itself, by running nodes with a planted bug under faults that expose it. If a planted bug is
+//! not found in time, a similar real bug would be missed too.
 
 use std::time::Duration;
 
@@ -11,23 +11,24 @@ use super::{
     run,
 };
 
-/// How long faults are made in one attempt, in milliseconds. The cluster's start does not count.
+/// How long one attempt injects faults, in milliseconds, excluding cluster startup.
 const ATTEMPT_MS: u64 = 25_000;
 
 /// A bug that was found.
 #[derive(Debug)]
 pub struct Found {
-    /// How many runs it took.
+    /// The number of runs that were needed.
     pub runs: u64,
-    /// How long that took.
+    /// The total duration of those runs.
     pub took: Duration,
-    /// The first promise that was broken.
+    /// The first violation.
     pub finding: String,
 }
 
-/// The faults and the load that expose a bug.
+/// Returns options with the faults and the load that expose a bug.
 fn exposing(bug: Bug, options: &Options) -> Options {
-    // Commits wait for an unreachable database, and then the node dies: whatever it released too early is lost.
+    // Commits stall on an unreachable database, and then the node dies. Any turn whose outputs were released too early
+    // is lost.
     let lost_commits = [Kind::IsolateDatabase, Kind::KillNode, Kind::KillDatabase];
     let with = |kinds: &[Kind]| Options { kinds: kinds.to_vec(), ..options.clone() };
     let with_workflows = |kinds: &[Kind]| Options { talk: 80, ..with(kinds) };
@@ -52,16 +53,16 @@ fn exposing(bug: Bug, options: &Options) -> Options {
     }
 }
 
-/// Runs a cluster with the bug again and again, each time with another seed, until a checker finds it.
+/// Runs a cluster with the bug repeatedly, with a new seed each time, until a checker finds it or the time is up.
 ///
 /// # Errors
-/// If a run could not be carried out.
+/// Fails if a run could not be completed.
 pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Found>, Error> {
     let begun = super::now();
     let patience = options.duration;
     for runs in 1.. {
         let folder = options.folder.join(format!("{}-{runs}", bug.name()));
-        std::fs::create_dir_all(&folder).map_err(Error::io("making a run's folder"))?;
+        std::fs::create_dir_all(&folder).map_err(Error::io("creating a run's directory"))?;
         let options = Options {
             folder,
             seed: options.seed + runs,

@@ -1,4 +1,4 @@
-//! The ledgers at the end of a run, read and written down.
+//! Reads the final state of the ledgers, and records it in the history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,11 +13,11 @@ use super::{
 };
 use crate::check::Ledger;
 
-/// Pause between two looks at a ledger that lacks something.
+/// The interval for polling a ledger that still lacks accepted adds.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Reads every ledger that was called, until all accepted adds are in it or the time is over. Returns what went wrong; a
-/// ledger that cannot be read is not written down.
+/// Polls every ledger that was called until it contains all accepted adds or the time is up, and records its state.
+/// Returns an error message for each ledger that could not be read.
 pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Vec<String> {
     let give_up = super::now() + RECOVERY_MAX;
     let mut findings = Vec::new();
@@ -34,7 +34,7 @@ pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Ve
     findings
 }
 
-/// The keys of all ledgers that were called, and the adds to each that were accepted.
+/// Returns the key of each ledger that was called, with the asynchronous adds that were accepted for it.
 fn expected(entries: &[Entry]) -> BTreeMap<&str, BTreeSet<u64>> {
     let mut keys: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
     let mut ledger_of = BTreeMap::new();
@@ -58,7 +58,7 @@ fn expected(entries: &[Entry]) -> BTreeMap<&str, BTreeSet<u64>> {
     keys
 }
 
-/// One ledger, once it has everything or the time is over.
+/// Polls one ledger until it contains all `accepted` adds or the deadline passes.
 async fn read_one(
     shared: &Shared,
     key: &str,
@@ -68,7 +68,7 @@ async fn read_one(
     loop {
         let data = shared.read(actors::id(LEDGER, key), super::now() + RECOVERY_MAX).await?;
         let ledger = actors::ledger(&data)
-            .ok_or_else(|| Error::failed(format!("the state of ledger {key} is torn")))?;
+            .ok_or_else(|| Error::failed(format!("the state of ledger {key} is corrupt")))?;
         let held: BTreeSet<u64> = ledger.entries.iter().map(|entry| entry.add).collect();
         if accepted.is_subset(&held) || super::now() > give_up {
             return Ok(ledger);

@@ -1,5 +1,5 @@
-//! Dead letters of a run. A turn all of whose hosts were lost is given up; what was accepted or set going must then be a
-//! letter, and must take effect, once, when an operator retries it.
+//! Retries the dead letters of a run. A turn is abandoned if its host is lost on every attempt. An accepted call or a
+//! side effect must then become a dead letter, and must take effect exactly once when it is retried.
 
 use std::time::Duration;
 
@@ -11,22 +11,22 @@ use super::{
     history::{Event, Recorder},
 };
 
-/// Pause between two looks.
+/// The interval for polling dead letters.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// The one reason for which something may be given up.
+/// The only acceptable reason for a dead letter.
 const CRASHED: &str = "TURN_CRASHED_HOST";
 
-/// What became of a run's letters.
+/// The results of retrying a run's dead letters.
 #[derive(Debug, Default)]
 pub struct Letters {
-    /// How many were retried.
+    /// The number of dead letters that were retried.
     pub retried: usize,
-    /// Letters that may not be.
+    /// Descriptions of dead letters that had an unexpected reason.
     pub findings: Vec<String>,
 }
 
-/// Retries whatever becomes a letter until something else has been done.
+/// Retries all dead letters until `done` completes.
 pub async fn retry_until(
     done: impl Future<Output = ()>,
     options: &Options,
@@ -42,7 +42,7 @@ pub async fn retry_until(
             () = tokio::time::sleep(LOOK) => {}
         }
         let Some(link) = ports.next().and_then(|port| shared.usable_link(port)) else { continue };
-        // A look that fails, and a retry that is not accepted, come again.
+        // Ignore errors, because the next poll repeats a failed listing or retry.
         for letter in link.dead_letters().await.unwrap_or_default() {
             let words = describe(&letter);
             if link.retry_dead_letter(letter.id).await.is_err() {
@@ -51,7 +51,7 @@ pub async fn retry_until(
             recorder.note(Event::Note { text: format!("retried: {words}") });
             letters.retried += 1;
             if letter.error.is_none_or(|error| error.reason != CRASHED) {
-                letters.findings.push(format!("given up without a reason to: {words}"));
+                letters.findings.push(format!("unexpected dead letter: {words}"));
             }
         }
     }
@@ -63,7 +63,7 @@ fn describe(letter: &DeadLetter) -> String {
     };
     let error = letter.error.as_ref();
     format!(
-        "the letter of {} from {} to {}, after {} attempts: {}",
+        "dead letter for request {} from {} to {}, after {} attempts: {}",
         letter.request_id,
         name(&letter.source),
         name(&letter.target),

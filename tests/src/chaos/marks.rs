@@ -1,5 +1,5 @@
-//! Before and after a run: makes the hearers known, and reads what the actors that talk have at the end, when everything
-//! that was set going has reached them.
+//! Setup and teardown of the side effect workload. Creates the subscribers before a run, and reads the actors' marks
+//! (their records of turns) after all side effects have been delivered.
 
 use std::{
     collections::BTreeSet,
@@ -18,16 +18,16 @@ use super::{
 };
 use crate::check::once::{self, Marks, Violation};
 
-/// How long everything that was set going may take until it has ended, once everything serves.
+/// The time within which all side effects must be delivered once the cluster serves again.
 const DRAIN_MAX: Duration = Duration::from_secs(60);
 
-/// Pause between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Lets every hearer have a state, so that it hears whatever is said from now on.
+/// Calls each subscriber once, so that it has a state and receives all later channel messages.
 ///
 /// # Errors
-/// If one cannot be called.
+/// Fails if a subscriber cannot be called in time.
 pub async fn join_hearers(options: &Options, shared: &Shared) -> Result<(), Error> {
     let give_up = super::now() + RECOVERY_MAX;
     for key in HEARERS {
@@ -49,7 +49,7 @@ pub async fn join_hearers(options: &Options, shared: &Shared) -> Result<(), Erro
             match link.unary(call.clone()).await {
                 Ok(_) => break,
                 Err(error) if super::now() > give_up => {
-                    return Err(Error::failed(format!("hearer {key} cannot join: {error}")));
+                    return Err(Error::failed(format!("failed to create subscriber {key}: {error}")));
                 }
                 Err(_) => tokio::time::sleep(LOOK).await,
             }
@@ -58,11 +58,10 @@ pub async fn join_hearers(options: &Options, shared: &Shared) -> Result<(), Erro
     Ok(())
 }
 
-/// Reads every actor that something was set going for, until nothing is missing or the time is over, and writes down what
-/// they had then.
+/// Polls the target of every side effect until no mark is missing or the time is up, then records the final marks.
 ///
 /// # Errors
-/// If an actor cannot be read.
+/// Fails if an actor cannot be read.
 pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Result<(), Error> {
     let give_up = super::now() + DRAIN_MAX;
     let mut story = told::story(entries);
@@ -87,7 +86,7 @@ pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Re
         }
         tokio::time::sleep(LOOK).await;
     }
-    // Once more, so that what came meanwhile, or came twice, is seen.
+    // Read all actors again, to catch late and duplicate deliveries.
     for actor in actors {
         let Marks { total, marks } = read_one(shared, &actor, super::now() + RECOVERY_MAX).await?;
         let marks = marks.into_iter();
@@ -100,5 +99,5 @@ pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Re
 async fn read_one(shared: &Shared, actor: &str, give_up: Instant) -> Result<Marks, Error> {
     let (kind, key) = actor.split_once('/').unwrap_or((actor, ""));
     let data = shared.read(actors::id(kind, key), give_up).await?;
-    talk::marks(&data).ok_or_else(|| Error::failed(format!("the state of {actor} is torn")))
+    talk::marks(&data).ok_or_else(|| Error::failed(format!("the state of {actor} is corrupt")))
 }

@@ -1,7 +1,7 @@
-//! The nemesis: carries out what the plan says, on whom it hurts.
+//! The nemesis, or fault injector: executes the planned faults and picks their targets.
 //!
-//! Faults of the network overlap freely. Of the nodes' processes one is in trouble at a time, and so is the database:
-//! with more, nothing would be served, and nothing shown.
+//! Network faults overlap freely. At most one node process is faulty at a time, and the same applies to the database.
+//! With more faults, the cluster would serve no calls and the run would test nothing.
 
 mod membership;
 mod network;
@@ -23,35 +23,35 @@ use super::{
 };
 use crate::net::Port;
 
-/// Calls that a node which is alone answers between two faults: from "just started" to "well warmed up".
+/// The number of calls that a single node must complete between two faults. The range covers cold and warm nodes.
 const BETWEEN_FAULTS: std::ops::Range<u64> = 5..120;
 
-/// Pause between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// How long a probe may go without an answer.
+/// The timeout of a probe call, in milliseconds.
 const PROBE_MS: u32 = 2_000;
 
-/// Makes faults.
+/// The fault injector.
 pub struct Nemesis<'a> {
     cast: &'a Cast,
     shared: &'a Shared,
     /// Ports of the cluster's nodes.
     members: RwLock<Vec<Port>>,
-    /// Held while a node's process is in trouble.
+    /// Held during a fault of a node's process.
     node_trouble: Mutex<()>,
-    /// Held while a node's clock is wrong: the time is what most clocks say.
+    /// Held while a node's clock is wrong. Cluster time follows the majority of clocks, so only one may be wrong.
     clock_trouble: Mutex<()>,
-    /// Ports of nodes that may have ended by themselves, because their disk was full.
+    /// The ports of nodes that are allowed to exit on their own because their disk was full.
     excused: Mutex<Vec<Port>>,
-    /// What must not be, in words.
+    /// Descriptions of the violations found so far.
     findings: Mutex<Vec<String>>,
-    /// How long it took after each round until everything served.
+    /// The time that the cluster needed to serve again after each round.
     recoveries: Mutex<Vec<Duration>>,
 }
 
 impl<'a> Nemesis<'a> {
-    /// A nemesis for a cast and its clients.
+    /// Creates a nemesis, and marks the started nodes as usable for clients.
     #[must_use]
     pub fn new(cast: &'a Cast, shared: &'a Shared) -> Self {
         let members: Vec<Port> = (1..=cast.started).collect();
@@ -70,10 +70,10 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Carries out a round: all its faults, then healing, then proof that everything serves again.
+    /// Runs a round: injects its faults, heals them, and checks that all nodes serve again.
     ///
     /// # Errors
-    /// If a fault cannot be made or healed, or the cluster does not serve in time afterwards.
+    /// Fails if a fault cannot be injected or healed, or if the cluster does not recover in time.
     pub async fn round(&self, round: &Round) -> Result<(), Error> {
         let [first, second] = &round.lanes;
         tokio::try_join!(self.lane(first), self.lane(second))?;
@@ -81,38 +81,38 @@ impl<'a> Nemesis<'a> {
         self.recovers("healing").await
     }
 
-    /// Waits until everything serves, and notes how long that took.
+    /// Waits until all nodes serve, and records the recovery time.
     async fn recovers(&self, after: &str) -> Result<(), Error> {
         let took = self.serves().await?;
         self.recoveries.lock().await.push(took);
-        self.cast.recorder.say(format!("everything serves {} ms after {after}", took.as_millis()));
+        self.cast.recorder.say(format!("all nodes served {} ms after {after}", took.as_millis()));
         Ok(())
     }
 
-    /// Starts a node after a fault. One that is alone must then answer calls before anything else is done to its process.
+    /// Restarts a node after a fault. In a single-node run, also waits until the node has completed some calls.
     async fn starts(&self, port: Port, fault: &Planned, random: &mut StdRng) -> Result<(), Error> {
         self.cast.node(port)?.lock().await.start()?;
-        self.ends(fault, "it starts again");
+        self.ends(fault, "restarted");
         if self.cast.started > 1 {
             return Ok(());
         }
-        self.recovers("its start").await?;
+        self.recovers("the restart").await?;
         let (begun, answered) = (super::now(), || self.shared.answered.load(Ordering::Relaxed));
         let enough = answered() + random.random_range(BETWEEN_FAULTS);
         while answered() < enough {
             if begun.elapsed() > RECOVERY_MAX {
                 let logs = self.logs().await;
-                return Err(Error::failed(format!("hardly any call is answered any more\n{logs}")));
+                return Err(Error::failed(format!("the node completed too few calls after its restart\n{logs}")));
             }
             tokio::time::sleep(LOOK).await;
         }
         Ok(())
     }
 
-    /// Kills a node that is alone once more, so that everything that is read from here on comes from its disk.
+    /// In a single-node run, kills and restarts the node, so that all later reads come from its disk.
     ///
     /// # Errors
-    /// If it does not serve in time afterwards.
+    /// Fails if the node does not recover in time.
     pub async fn forget(&self) -> Result<(), Error> {
         let [node] = self.cast.nodes.as_slice() else { return Ok(()) };
         let mut node = node.lock().await;
@@ -122,7 +122,7 @@ impl<'a> Nemesis<'a> {
         self.recovers("the last kill").await
     }
 
-    /// What must not be, and how long recoveries took.
+    /// Takes the findings and the recovery times.
     pub async fn report(&self) -> (Vec<String>, Vec<Duration>) {
         let findings = std::mem::take(&mut *self.findings.lock().await);
         (findings, std::mem::take(&mut *self.recoveries.lock().await))
@@ -197,10 +197,10 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Ends all faults, and starts whoever is down.
+    /// Ends all faults, and starts every process that is down.
     ///
     /// # Errors
-    /// If somebody cannot be started.
+    /// Fails if a process cannot be started.
     pub async fn heal(&self) -> Result<(), Error> {
         self.cast.switch.rules().heal();
         if let Some(database) = &self.cast.database {
@@ -220,24 +220,24 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Starts a node that is down, and says so if it ended without being told to.
+    /// Starts a node if it is down. Records a finding if the node exited unexpectedly.
     async fn revive(&self, port: Port, node: &mut Node) -> Result<(), Error> {
         if let Some(status) = node.process().ended()? {
             if self.excused.lock().await.contains(&port) {
-                let text = format!("node {port} ended ({status}); its disk was full");
+                let text = format!("node {port} exited ({status}) because its disk was full");
                 self.cast.recorder.say(text);
             } else {
                 let tail = node.process().log_tail();
-                self.finding(format!("node {port} ended by itself: {status}\n{tail}")).await;
+                self.finding(format!("node {port} exited unexpectedly: {status}\n{tail}")).await;
             }
         }
         node.start()
     }
 
-    /// Waits until every node answers a call, to an actor wherever it may be. Returns how long that took.
+    /// Waits until a call succeeds through every node, and returns how long that took.
     ///
     /// # Errors
-    /// If one does not in time, with the ends of all nodes' logs.
+    /// Fails on timeout. The error includes the end of each node's log.
     pub async fn serves(&self) -> Result<Duration, Error> {
         let begun = super::now();
         for port in self.members.read().await.iter().copied() {
@@ -250,7 +250,8 @@ impl<'a> Nemesis<'a> {
                 if begun.elapsed() > RECOVERY_MAX {
                     let logs = self.logs().await;
                     return Err(Error::failed(format!(
-                        "node {port} does not serve {RECOVERY_MAX:?} after everything was healed: {error}\n{logs}"
+                        "node {port} still does not serve {RECOVERY_MAX:?} after all faults were healed: \
+                             {error}\n{logs}"
                     )));
                 }
                 tokio::time::sleep(LOOK).await;
@@ -263,7 +264,7 @@ impl<'a> Nemesis<'a> {
         let link = self
             .shared
             .link(port)
-            .ok_or_else(|| Error::failed(format!("there is no way to node {port}")))?;
+            .ok_or_else(|| Error::failed(format!("no connection to node {port}")))?;
         let call = callboard_proto::gateway::v1::InvokeRequest {
             actor: Some(actors::id(REGISTER, &format!("probe-{port}-{}", number % 64))),
             action: "read".into(),

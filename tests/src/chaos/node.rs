@@ -1,4 +1,4 @@
-//! A node: its process, its disk, its clock and its place in the network.
+//! A node of a chaos run, with its process, disk, clock and network namespace.
 
 use std::{
     fs,
@@ -10,31 +10,31 @@ use std::{
 use super::{Error, clock::Clock, disk::Disk, process::Process};
 use crate::net::{self, Namespace, Port};
 
-/// How long a node may take to leave in good order.
+/// The timeout for a node's graceful shutdown.
 const LEAVE_MAX: Duration = Duration::from_secs(40);
 
-/// Nodes that a cluster can have over a run beyond those at its start.
+/// The number of spare nodes that can join during a run.
 pub const SPARE: u8 = 2;
 
-/// The port of gateways.
+/// The TCP port of a node's gateway.
 pub const GATEWAY: u16 = 7070;
 const ADMIN: u16 = 7071;
 const PEER: u16 = 7072;
 
-/// How all nodes of a run are started.
+/// The settings that all nodes of a run share.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    /// The binary.
+    /// The `callboard` binary.
     pub bin: PathBuf,
-    /// Where the run keeps its things.
+    /// The run's directory.
     pub folder: PathBuf,
-    /// The library for clocks.
+    /// The preloaded library that offsets the clock.
     pub clock: PathBuf,
-    /// The store; empty for SQLite in the node's folder.
+    /// The store URL. Empty for SQLite in the node's directory.
     pub store: String,
-    /// How many nodes make the cluster together; 0 for a node that is alone.
+    /// The number of nodes that bootstrap the cluster, or 0 for a single node.
     pub bootstrap: u8,
-    /// True for disks that can lose their power.
+    /// True to use disks that support power cuts.
     pub power_cuts: bool,
     /// The planted bug, if any.
     pub planted: Option<String>,
@@ -43,28 +43,28 @@ pub struct Setup {
 /// A node.
 #[derive(Debug)]
 pub struct Node {
-    /// Its place at the switch.
+    /// The node's switch port.
     pub port: Port,
     setup: Setup,
     namespace: Namespace,
     disk: Disk,
     clock: Clock,
     process: Process,
-    /// True if it joins a cluster that exists, rather than making one with others.
+    /// True if the node joins an existing cluster instead of bootstrapping one.
     joins: bool,
 }
 
-/// Where a node's gateway is.
+/// Returns the gateway address of the node at a port.
 #[must_use]
 pub fn gateway(port: Port) -> String {
     format!("{}:{GATEWAY}", net::address(port))
 }
 
 impl Node {
-    /// A node that is not yet started, with a new disk.
+    /// Creates a node with a new disk, without starting it.
     ///
     /// # Errors
-    /// If its disk cannot be mounted.
+    /// Fails if the disk cannot be mounted.
     pub fn create(port: Port, setup: &Setup, namespace: Namespace) -> Result<Self, Error> {
         let disk = setup.folder.join(format!("node-{port}"));
         let disk = Disk::create(&disk, setup.power_cuts)?;
@@ -74,16 +74,16 @@ impl Node {
         Ok(Self { port, setup: setup.clone(), namespace, disk, clock, process, joins: false })
     }
 
-    /// Where its gateway is.
+    /// Returns the node's gateway address.
     #[must_use]
     pub fn gateway(&self) -> String {
         gateway(self.port)
     }
 
-    /// Starts it, unless it runs. It does not yet serve on return.
+    /// Starts the node unless it is already running. Does not wait until it serves.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// Fails if the process cannot be spawned.
     pub fn start(&mut self) -> Result<(), Error> {
         let setup = &self.setup;
         let ip = net::address(self.port);
@@ -118,45 +118,45 @@ impl Node {
         self.process.start(command)
     }
 
-    /// Lets it join a cluster that exists when it is started, instead of making one with others.
+    /// Makes the node join an existing cluster when it starts, instead of bootstrapping one.
     pub fn joins(&mut self) {
         self.joins = true;
     }
 
-    /// Its process, to be killed, paused and looked at.
+    /// Returns the node's process.
     pub fn process(&mut self) -> &mut Process {
         &mut self.process
     }
 
-    /// Asks it to leave in good order. True if it did.
+    /// Sends SIGTERM to the node. Returns true if it shut down gracefully.
     ///
     /// # Errors
-    /// If it cannot be signalled.
+    /// Fails if the signal cannot be sent.
     pub async fn leave(&mut self) -> Result<bool, Error> {
         self.process.stop(libc::SIGTERM, LEAVE_MAX).await
     }
 
-    /// Its wall clock.
+    /// Returns the node's wall clock.
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.clock
     }
 
-    /// The binary that it is started with from now on.
+    /// Sets the binary for later starts.
     pub fn set_bin(&mut self, bin: &Path) {
         self.setup.bin = bin.into();
     }
 
-    /// Its disk.
+    /// Returns the node's disk.
     #[must_use]
     pub fn disk(&self) -> &Disk {
         &self.disk
     }
 
-    /// Throws away what is on its disk, as for a new machine.
+    /// Deletes the node's data, to simulate a new machine.
     ///
     /// # Errors
-    /// If it cannot be removed.
+    /// Fails if the data directory cannot be removed.
     pub fn wipe_disk(&self) -> Result<(), Error> {
         let data = self.disk.path().join("data");
         if data.exists() {

@@ -1,20 +1,20 @@
-//! Which faults a run makes, and when: drawn once from the seed, so that the same seed makes the same plan. Whom a fault
-//! meets is decided when its time comes, because that depends on who leads and who owns what.
+//! Plans which faults a run injects, and when. The plan depends only on the seed. The target of a fault is chosen when
+//! the fault starts, because it depends on the current leader and shard owners.
 
 use std::{fmt, str::FromStr};
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
-/// How many faults go on at a time.
+/// The number of concurrent faults. Each track is a sequence of faults that runs in parallel with the others.
 pub const LANES: usize = 2;
 
-/// A round lasts this long at most; then everything is healed, and must serve before the next one.
+/// The maximum length of a round. After a round, all faults are healed and the cluster must serve again.
 const ROUND_MS: u64 = 40_000;
 
-/// Undisturbed time in a lane before each fault, in milliseconds.
+/// The delay before each fault in a track, in milliseconds.
 const CALM_MS: std::ops::Range<u64> = 300..2_500;
 
-/// How many times faster faults come, and go, where there is only one node: nothing waits for leases.
+/// The factor by which delays and durations shrink in a single-node run, where recovery does not wait for leases.
 const HASTE_ALONE: u64 = 6;
 
 macro_rules! kinds {
@@ -29,18 +29,18 @@ macro_rules! kinds {
             /// Every kind.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// Its name, as it stands in histories and on the command line.
+            /// Returns the name used in histories and on the command line.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
-            /// How many nodes a cluster must have for it.
+            /// Returns the minimum number of nodes for this fault.
             const fn nodes_min(self) -> u8 {
                 match self { $(Self::$name => $needs,)* }
             }
 
-            /// How long it lasts, in milliseconds.
+            /// Returns the range of this fault's duration, in milliseconds.
             const fn lasts(self) -> std::ops::Range<u64> {
                 match self { $(Self::$name => $low..$high,)* }
             }
@@ -85,40 +85,40 @@ impl FromStr for Kind {
     fn from_str(text: &str) -> Result<Self, String> {
         Self::ALL.iter().copied().find(|kind| kind.name() == text).ok_or_else(|| {
             let names: Vec<_> = Self::ALL.iter().map(|kind| kind.name()).collect();
-            format!("there is no such fault; there are {}", names.join(", "))
+            format!("unknown fault; there are {}", names.join(", "))
         })
     }
 }
 
-/// A fault to come.
+/// A planned fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Planned {
-    /// Its number in the run.
+    /// The fault's number in the run.
     pub number: u64,
-    /// What kind.
+    /// The kind of fault.
     pub kind: Kind,
-    /// How long after the lane's last fault it begins, in milliseconds.
+    /// The delay after the previous fault in the track, in milliseconds.
     pub after_ms: u64,
-    /// How long it lasts, in milliseconds.
+    /// The duration, in milliseconds.
     pub lasts_ms: u64,
-    /// Seed of what is decided when its time comes.
+    /// The seed for the choices that are made when the fault starts.
     pub seed: u64,
 }
 
-/// Faults that overlap, until all are healed.
+/// A set of overlapping faults, after which everything is healed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Round {
-    /// In each lane one fault follows the other.
+    /// The parallel tracks. The faults in each track run sequentially.
     pub lanes: [Vec<Planned>; LANES],
 }
 
-/// The chosen kinds of faults that a cluster of so many nodes can meet.
+/// Returns the `chosen` kinds that apply to a cluster of `nodes` nodes.
 #[must_use]
 pub fn possible(nodes: u8, chosen: &[Kind]) -> Vec<Kind> {
     chosen.iter().filter(|kind| kind.nodes_min() <= nodes).copied().collect()
 }
 
-/// Draws rounds without end. Every kind comes once before any comes again.
+/// An endless generator of rounds. Every kind of fault occurs once before any kind repeats.
 pub struct Plan {
     random: StdRng,
     kinds: Vec<Kind>,
@@ -128,7 +128,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The plan of a seed for a cluster of so many nodes.
+    /// Creates the plan for a seed and a number of nodes.
     #[must_use]
     pub fn new(seed: u64, nodes: u8, chosen: &[Kind]) -> Self {
         let (random, kinds) = (StdRng::seed_from_u64(seed), possible(nodes, chosen));
@@ -136,7 +136,7 @@ impl Plan {
         Self { random, kinds, bag: Vec::new(), numbers: 0, haste }
     }
 
-    /// The next round, no longer than so many milliseconds.
+    /// Generates the next round, which lasts at most `longest_ms`.
     pub fn round(&mut self, longest_ms: u64) -> Round {
         let mut round = Round::default();
         let longest = longest_ms.min(ROUND_MS) / self.haste;
@@ -149,7 +149,7 @@ impl Plan {
             let after_ms = self.random.random_range(CALM_MS) / self.haste;
             let lasts_ms = self.random.random_range(kind.lasts()) / self.haste;
             if used[lane] > 0 && used[lane] + after_ms + lasts_ms > longest {
-                // It comes first in the next round.
+                // Put the fault back, so that it starts the next round.
                 self.bag.push(kind);
                 return round;
             }
@@ -160,7 +160,7 @@ impl Plan {
         }
     }
 
-    /// True once every kind has come.
+    /// Returns true once every kind has been planned.
     #[must_use]
     pub fn is_covered(&self) -> bool {
         usize::try_from(self.numbers).is_ok_and(|drawn| drawn >= self.kinds.len())

@@ -1,4 +1,4 @@
-//! A process in a namespace: started, stopped, paused and killed by its id. One that is dropped is killed.
+//! A child process that can be started, stopped, paused and killed. Dropping it kills the process.
 
 use std::{
     fs::File,
@@ -14,17 +14,17 @@ use crate::signal;
 
 /// How long to wait for a process that was killed.
 const REAP_MAX: Duration = Duration::from_secs(20);
-/// How long a stopped process' threads may take to stand still.
+/// The time within which all threads must stop after SIGSTOP.
 const STOP_MAX: Duration = Duration::from_secs(10);
-/// How often they are looked at.
+/// The interval for polling the threads' states.
 const STOP_LOOK: Duration = Duration::from_micros(100);
 
-/// What may be under way in a process that stands still.
+/// Whether a frozen process may have disk I/O in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Still {
-    /// Nothing: no thread waits for the disk.
+    /// No thread is waiting for the disk.
     Idle,
-    /// Threads may wait for the disk inside the kernel; they run no code of their own.
+    /// Threads may be waiting for the disk inside the kernel, but run no user code.
     InFlight,
 }
 
@@ -38,16 +38,16 @@ pub struct Process {
 }
 
 impl Process {
-    /// A process that is not yet started.
+    /// Creates a process without starting it.
     #[must_use]
     pub fn new(name: &str, log: &Path) -> Self {
         Self { name: name.into(), log: log.into(), child: None, paused: false }
     }
 
-    /// Starts it, unless it runs. The command says where and how.
+    /// Spawns `command`, unless the process is already running.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// Fails if the log cannot be opened or the process cannot be spawned.
     pub fn start(&mut self, mut command: Command) -> Result<(), Error> {
         if self.is_running()? {
             return Ok(());
@@ -69,45 +69,46 @@ impl Process {
         Ok(())
     }
 
-    /// True if it was started and did not end.
+    /// Returns true if the process was started and has not exited.
     ///
     /// # Errors
-    /// If the kernel does not say.
+    /// Fails if the exit status cannot be queried.
     pub fn is_running(&mut self) -> Result<bool, Error> {
         Ok(self.child.is_some() && self.ended()?.is_none())
     }
 
-    /// How it ended, if it did so without being told to.
+    /// Returns the exit status if the process exited on its own.
     ///
     /// # Errors
-    /// If the kernel does not say.
+    /// Fails if the exit status cannot be queried.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>, Error> {
         match &mut self.child {
             Some(child) => {
-                child.try_wait().map_err(Error::io(format!("looking for {}", self.name)))
+                child.try_wait().map_err(Error::io(format!("checking the status of {}", self.name)))
             }
             None => Ok(None),
         }
     }
 
-    /// Kills it with SIGKILL, and waits until it is gone.
+    /// Kills the process with SIGKILL, and waits for it to exit.
     ///
     /// # Errors
-    /// If it is still there after a while.
+    /// Fails if the process does not exit in time.
     pub async fn kill(&mut self) -> Result<(), Error> {
         let Some(mut child) = self.child.take() else {
             return Ok(());
         };
         match tokio::time::timeout(REAP_MAX, child.kill()).await {
             Ok(killed) => killed.map_err(Error::io(format!("killing {}", self.name))),
-            Err(_) => Err(Error::failed(format!("{} is still there after SIGKILL", self.name))),
+            Err(_) => Err(Error::failed(format!("{} is still running after SIGKILL", self.name))),
         }
     }
 
-    /// Asks it to end, and waits. True if it ended well and in time; else it is killed.
+    /// Sends a signal and waits for the process to exit, killing it on timeout. Returns true if it exited successfully
+    /// in time.
     ///
     /// # Errors
-    /// If it cannot be signalled or killed.
+    /// Fails if the process cannot be signalled or killed.
     pub async fn stop(&mut self, signal: i32, patience: Duration) -> Result<bool, Error> {
         self.signal(signal)?;
         let Some(child) = &mut self.child else {
@@ -119,26 +120,26 @@ impl Process {
         Ok(well)
     }
 
-    /// Stops its time.
+    /// Pauses the process with SIGSTOP.
     ///
     /// # Errors
-    /// If it cannot be signalled.
+    /// Fails if the signal cannot be sent.
     pub fn pause(&mut self) -> Result<(), Error> {
         self.paused = true;
         self.signal(libc::SIGSTOP).map(drop)
     }
 
-    /// Stops its time, and waits until none of its threads runs code of its own.
+    /// Pauses the process, and waits until none of its threads runs user code.
     ///
     /// # Errors
-    /// If they do not stand still.
+    /// Fails if the threads do not stop in time.
     pub async fn freeze(&mut self, still: Still) -> Result<(), Error> {
         self.paused = true;
         let Some(id) = self.signal(libc::SIGSTOP)? else { return Ok(()) };
         let begun = super::now();
         while !stands(id, still)? {
             if begun.elapsed() > STOP_MAX {
-                let text = format!("{} does not stand still after SIGSTOP", self.name);
+                let text = format!("{} did not stop after SIGSTOP", self.name);
                 return Err(Error::failed(text));
             }
             tokio::time::sleep(STOP_LOOK).await;
@@ -146,10 +147,10 @@ impl Process {
         Ok(())
     }
 
-    /// Lets its time go on.
+    /// Resumes a paused process with SIGCONT.
     ///
     /// # Errors
-    /// If it cannot be signalled.
+    /// Fails if the signal cannot be sent.
     pub fn resume(&mut self) -> Result<(), Error> {
         if std::mem::take(&mut self.paused) {
             self.signal(libc::SIGCONT)?;
@@ -162,7 +163,7 @@ impl Process {
         sent.map_err(Error::io(format!("signalling {}", self.name)))
     }
 
-    /// The last lines of its log.
+    /// Returns the last lines of the process's log.
     #[must_use]
     pub fn log_tail(&self) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
@@ -172,13 +173,13 @@ impl Process {
     }
 }
 
-/// True if all threads of a process stand still.
+/// Returns true if all threads of a process are stopped.
 fn stands(id: i32, still: Still) -> Result<bool, Error> {
     let threads = std::fs::read_dir(format!("/proc/{id}/task"));
-    for thread in threads.map_err(Error::io("looking at a process' threads"))?.flatten() {
-        // One that just ended runs nothing.
+    for thread in threads.map_err(Error::io("listing a process's threads"))?.flatten() {
+        // Skip a thread that has just exited.
         let Ok(stat) = std::fs::read_to_string(thread.path().join("stat")) else { continue };
-        // The name before it may hold anything, brackets too.
+        // Split at the last parenthesis, because the thread name before the state may contain parentheses.
         let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
         let stopped = match state {
             Some('T' | 't' | 'Z' | 'X') => true,

@@ -1,5 +1,5 @@
-//! Rolling restarts under load: every node and every host leaves in good order and comes back, and not one call may
-//! fail. With an older binary it is a rolling upgrade: the nodes begin with that, and come back with the new one.
+//! Rolling restarts under load. Every node and host shuts down gracefully and restarts, and no call may fail. Given an
+//! older binary, the nodes start with it and restart with the new one, which tests a rolling upgrade.
 
 use std::{
     path::Path,
@@ -18,21 +18,21 @@ use super::{
     verdict,
 };
 
-/// Undisturbed time before each restart.
+/// The delay before each restart.
 const CALM: Duration = Duration::from_secs(2);
 
-/// What a rolling restart showed.
+/// The results of a rolling restart.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// Calls made.
+    /// The number of calls.
     pub calls: usize,
-    /// Restarts of nodes and hosts.
+    /// The number of node and host restarts.
     pub restarts: usize,
-    /// The slowest call, from its first attempt to its answer.
+    /// The highest call latency, from the first attempt to the reply.
     pub slowest: Duration,
-    /// 99 of 100 calls were answered within this.
+    /// The 99th percentile of the call latency.
     pub p99: Duration,
-    /// What must not be, in words.
+    /// Descriptions of the violations.
     pub findings: Vec<String>,
 }
 
@@ -54,10 +54,10 @@ impl std::fmt::Display for Summary {
     }
 }
 
-/// Restarts everybody in turn. Nodes begin with `old_bin`, if there is one.
+/// Restarts every node and host in turn. The nodes start with `old_bin`, if it is given.
 ///
 /// # Errors
-/// If it could not be carried out.
+/// Fails if the run could not be completed.
 pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, Error> {
     let recorder = Arc::new(Recorder::create(&options.folder.join(HISTORY))?);
     let mut begin = options.clone();
@@ -72,10 +72,10 @@ pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, E
     let mut restarts = 0;
     for port in 1..=options.nodes {
         tokio::time::sleep(CALM).await;
-        recorder.say(format!("node {port} leaves"));
+        recorder.say(format!("stopping node {port}"));
         let mut node = cast.node(port)?.lock().await;
         if !node.leave().await? {
-            findings.push(format!("node {port} did not leave in good order"));
+            findings.push(format!("node {port} did not shut down gracefully"));
         }
         node.set_bin(&options.node_bin);
         node.start()?;
@@ -87,9 +87,9 @@ pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, E
     for host in &cast.hosts {
         tokio::time::sleep(CALM).await;
         let mut host = host.lock().await;
-        recorder.say(format!("host {} leaves", host.name()));
+        recorder.say(format!("stopping host {}", host.name()));
         if !host.leave().await? {
-            findings.push(format!("host {} did not leave in good order", host.name()));
+            findings.push(format!("host {} did not shut down gracefully", host.name()));
         }
         host.start()?;
         restarts += 1;
@@ -106,7 +106,7 @@ pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, E
     if refused + verdict.unknown > 0 {
         let reasons = verdict.refused.keys().cloned().collect::<Vec<_>>().join(", ");
         findings.push(format!(
-            "{refused} calls were refused ({reasons}) and {} had no answer: none may fail",
+            "{refused} calls were rejected ({reasons}) and {} had no reply; expected no failures",
             verdict.unknown
         ));
     }
@@ -120,7 +120,7 @@ pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, E
     })
 }
 
-/// How long each call took until its first answer, sorted.
+/// Returns the sorted latencies of all calls, measured to each call's first reply.
 fn answer_times(entries: &[super::history::Entry]) -> Vec<Duration> {
     let mut made = std::collections::HashMap::new();
     let mut times = Vec::new();

@@ -1,4 +1,5 @@
-//! One run: everybody up, clients on, rounds of faults, clients off, ledgers read, history judged.
+//! One chaos run: starts the cluster and the clients, injects rounds of faults, stops the clients, reads the final
+//! states, and checks the history.
 
 use std::{
     fmt,
@@ -23,22 +24,22 @@ use super::{
     verdict::{self, Verdict},
 };
 
-/// Of a hundred calls, how many must be answered: a run in which hardly anything worked shows nothing.
+/// The minimum percentage of calls that must succeed. A run in which few calls succeed tests little.
 const ANSWERED_PERCENT_MIN: usize = 50;
 
-/// Findings that are printed.
+/// The maximum number of findings to print.
 const FINDINGS_SHOWN: usize = 20;
 
-/// The name of the history in the run's folder.
+/// The file name of the history in the run's directory.
 pub const HISTORY: &str = "history.jsonl";
 
-/// Calm before the first fault, so that every actor has been called once.
+/// The delay before the first fault, so that every actor has been called once.
 const WARM_UP: Duration = Duration::from_secs(2);
 
-/// How long a finding with logs may be when it is printed, in lines.
+/// The maximum number of lines to print per finding.
 const FINDING_LINES: usize = 40;
 
-/// What a run showed.
+/// The results of a run.
 #[derive(Debug, Default)]
 pub struct Summary {
     pub(super) verdict: Verdict,
@@ -46,11 +47,11 @@ pub struct Summary {
     frames: Frames,
     retried: usize,
     took: Duration,
-    /// What must not be, in words. Empty if every promise was kept.
+    /// Descriptions of all failures. Empty if the run passed.
     pub findings: Vec<String>,
 }
 
-/// What the switch did.
+/// The switch's frame counters.
 #[derive(Debug, Default)]
 struct Frames {
     passed: u64,
@@ -66,7 +67,7 @@ impl fmt::Display for Summary {
         let refused: usize = verdict.refused.values().sum();
         writeln!(
             f,
-            "{} calls in {:.0} s: {} answered, {refused} refused, {} without an answer; ownership moved {} times",
+            "{} calls in {:.0} s: {} succeeded, {refused} rejected, {} without a reply; ownership moved {} times",
             verdict.calls,
             self.took.as_secs_f64(),
             verdict.answered,
@@ -97,13 +98,13 @@ impl fmt::Display for Summary {
         {
             writeln!(
                 f,
-                "everything served again after healing: median {} ms, worst {} ms",
+                "recovery time after healing: median {} ms, worst {} ms",
                 median.as_millis(),
                 worst.as_millis()
             )?;
         }
         if self.findings.is_empty() {
-            return write!(f, "every promise was kept");
+            return write!(f, "no guarantee was violated");
         }
         write!(f, "{} findings:", self.findings.len())?;
         for finding in self.findings.iter().take(FINDINGS_SHOWN) {
@@ -115,23 +116,24 @@ impl fmt::Display for Summary {
 }
 
 impl Summary {
-    /// What the checkers found, without what else was wrong with the run.
+    /// Returns the violations that the checkers found, without the run's other failures.
     #[must_use]
     pub fn broken_promises(&self) -> &[String] {
         &self.verdict.findings
     }
 }
 
-/// Makes a run in the options' folder, which must be empty. Namespaces must have been entered.
+/// Runs the chaos test in the options' directory, which must be empty. The process must already have entered its
+/// namespaces.
 ///
 /// # Errors
-/// If the run could not be carried out. Broken promises are in the summary.
+/// Fails if the run could not be completed. Violations are reported in the summary instead.
 pub async fn run(options: &Options) -> Result<Summary, Error> {
     let begun = super::now();
     under(options, async |_, _, nemesis| make_rounds(options, nemesis, begun).await).await
 }
 
-/// A run with faults of the caller's own. What they fail with is a finding.
+/// Runs the chaos test with custom faults. An error from `faults` becomes a finding.
 pub(super) async fn under(
     options: &Options,
     faults: impl AsyncFnOnce(&Cast, &Shared, &Nemesis<'_>) -> Result<(), Error>,
@@ -143,7 +145,7 @@ pub(super) async fn under(
         Arc::new(Shared::new(options, &cast::node_ports(options.nodes), Arc::clone(&recorder))?);
     let nemesis = Nemesis::new(&cast, &shared);
     let first = nemesis.serves().await?;
-    recorder.say(format!("everything serves {} ms after the start", first.as_millis()));
+    recorder.say(format!("all nodes served {} ms after the start", first.as_millis()));
     marks::join_hearers(options, &shared).await?;
     let mut clients = Clients::start(options, &shared);
     let alarms = tokio::spawn(alarms::run(Arc::clone(&shared), options.seed));
@@ -153,16 +155,16 @@ pub(super) async fn under(
     let mut findings = Vec::new();
     if let Err(error) = made {
         findings.push(error.to_string());
-        // Where nothing serves, each read of the checkers would wait out its own limit.
+        // If the cluster does not serve, skip the final reads, because each would wait for its full timeout.
         if let Err(still) = nemesis.serves().await {
             alarms.abort();
             findings.extend(nemesis.report().await.0);
-            findings.push(format!("nothing was read back: {still}"));
+            findings.push(format!("the final states were not read: {still}"));
             return Ok(Summary { took: begun.elapsed(), findings, ..Summary::default() });
         }
     }
     clients.join().await?;
-    alarms.await.map_err(|error| Error::failed(format!("the alarms: {error}")))??;
+    alarms.await.map_err(|error| Error::failed(format!("the schedule workload failed: {error}")))??;
     nemesis.forget().await?;
     let mut entries = recorder.finish()?;
     let reading = async {
@@ -176,7 +178,8 @@ pub(super) async fn under(
     let (found, recoveries) = nemesis.report().await;
     findings.extend(found);
     let mut verdict = verdict::judge(&entries);
-    // The run retries dead letters, so the history hides a delivery that was given up too early. Add those here.
+    // The run retries dead letters, so the history hides a delivery that was abandoned too early. Add those findings
+    // here.
     verdict.findings.extend(letters.findings);
     judge_coverage(options, &verdict, &mut findings);
     findings.extend(verdict.failures());
@@ -193,10 +196,10 @@ pub(super) async fn under(
     Ok(Summary { verdict, recoveries, frames, retried, took: begun.elapsed(), findings })
 }
 
-/// Judges a history that was written by an earlier run.
+/// Checks a history that an earlier run recorded.
 ///
 /// # Errors
-/// If it cannot be read.
+/// Fails if the file cannot be read.
 pub fn judge_again(path: &Path) -> Result<Summary, Error> {
     let entries = history::read(path)?;
     let verdict = verdict::judge(&entries);
@@ -215,7 +218,7 @@ async fn make_rounds(
         let left = options.duration.saturating_sub(begun.elapsed());
         let longest = match u64::try_from(left.as_millis()).unwrap_or(u64::MAX) {
             0 if plan.is_covered() => return Ok(()),
-            // A slow machine gets to all kinds later, and not to fewer.
+            // On a slow machine, extend the run until every kind of fault has occurred.
             0 => u64::MAX,
             longest => longest,
         };
@@ -227,7 +230,7 @@ async fn make_rounds(
 pub struct Clients(JoinSet<()>);
 
 impl Clients {
-    /// Lets them begin.
+    /// Starts the clients.
     #[must_use]
     pub fn start(options: &Options, shared: &Arc<Shared>) -> Self {
         let mut clients = JoinSet::new();
@@ -238,34 +241,35 @@ impl Clients {
         Self(clients)
     }
 
-    /// Waits for their last calls, once they were told to stop.
+    /// Waits for the clients to finish their last calls after `stopping` is set.
     ///
     /// # Errors
-    /// If one panicked.
+    /// Fails if a client panicked.
     pub async fn join(&mut self) -> Result<(), Error> {
         while let Some(client) = self.0.join_next().await {
-            client.map_err(|error| Error::failed(format!("a client: {error}")))?;
+            client.map_err(|error| Error::failed(format!("a client failed: {error}")))?;
         }
         Ok(())
     }
 }
 
-/// A run that was not disturbed, or answered hardly anything, shows nothing.
+/// Adds findings for unexpected call failures, and for a run that tested too little: few successful calls, or a missing
+/// kind of fault or side effect.
 fn judge_coverage(options: &Options, verdict: &Verdict, findings: &mut Vec<String>) {
     if verdict.answered * 100 < verdict.calls * ANSWERED_PERCENT_MIN || verdict.answered == 0 {
         findings.push(format!(
-            "only {} of {} calls were answered: the run shows nothing",
+            "only {} of {} calls succeeded, so the run is inconclusive",
             verdict.answered, verdict.calls
         ));
     }
-    // Parts of a cluster may be away for long; a node that is alone comes back at once.
+    // Parts of a cluster may be unreachable for a long time, but a single node restarts immediately.
     if options.nodes == 1 && verdict.unknown > 0 {
-        findings.push(format!("{} calls had no answer after {GIVE_UP:?}", verdict.unknown));
+        findings.push(format!("{} calls had no reply after {GIVE_UP:?}", verdict.unknown));
     }
     for (reason, count) in &verdict.refused {
-        // A turn whose host died three times is given up for good. Nothing else may end a call.
+        // A turn fails permanently after its host has died three times. No other permanent error is acceptable.
         if !reason.starts_with("TURN_CRASHED_HOST") {
-            findings.push(format!("{count} calls were refused for good: {reason}"));
+            findings.push(format!("{count} calls failed permanently: {reason}"));
         }
     }
     let talk = &verdict.talk;
@@ -277,7 +281,7 @@ fn judge_coverage(options: &Options, verdict: &Verdict, findings: &mut Vec<Strin
         ("deleted schedule", talk.deleted),
     ] {
         if count == 0 {
-            findings.push(format!("there was no {what}: the run shows nothing of that"));
+            findings.push(format!("the run had no {what}, so that feature was not tested"));
         }
     }
     let missed: Vec<&str> = plan::possible(options.nodes, &options.kinds)
@@ -287,7 +291,7 @@ fn judge_coverage(options: &Options, verdict: &Verdict, findings: &mut Vec<Strin
         .collect();
     if !missed.is_empty() {
         findings.push(format!(
-            "the run was too short, or its luck too bad, for these faults: {}",
+            "these faults never occurred, because the run was too short or unlucky: {}",
             missed.join(", ")
         ));
     }

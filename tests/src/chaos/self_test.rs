@@ -1,4 +1,4 @@
-//! The tools of the chaos test, tested: that the switch, the clocks and the disks do what they say.
+//! Tests the fault injection tools: the switch and the clock.
 
 use std::{io::ErrorKind, net::SocketAddr, path::Path, process::Command, time::Duration};
 
@@ -10,19 +10,19 @@ use tokio::{
 use super::{Error, clock, clock::Clock};
 use crate::net::{self, Effect, Namespace, Port, Ports, Rule, Switch, rules::between};
 
-/// The party that echoes what it is sent.
+/// The switch port of the echo server.
 const ECHO: Port = 1;
 
-/// This process.
+/// The switch port of this process.
 const HERE: Port = 2;
 
-/// How long silence must last to be silence.
+/// How long to wait before concluding that no data arrives.
 const SILENCE: Duration = Duration::from_millis(400);
 
-/// Tests every tool in turn; returns the names of those that work. Namespaces must have been entered.
+/// Tests each tool in turn, and returns their names. The process must already have entered its namespaces.
 ///
 /// # Errors
-/// The first tool that does not do what it says.
+/// Fails at the first tool that does not work.
 pub async fn run(folder: &Path) -> Result<Vec<&'static str>, Error> {
     let echo = Namespace::create()?;
     let switch = Switch::start(&[(ECHO, echo.clone()), (HERE, Namespace::own()?)], 1)?;
@@ -31,27 +31,27 @@ pub async fn run(folder: &Path) -> Result<Vec<&'static str>, Error> {
 
     let mut stream = connect(address).await?;
     let plain = round_trip(&mut stream, 300_000).await?;
-    expect(plain.is_some(), "a switch without rules hands everything on")?;
+    expect(plain.is_some(), "a switch without rules forwards all frames")?;
 
     switch.rules().set(1, vec![Rule { from: one, to: other, effect: Effect::Delay(60, 20) }]);
     let delayed = round_trip(&mut stream, 1).await?;
     let least = Duration::from_millis(60);
-    expect(delayed.is_some_and(|took| took >= least), "a delay takes its time")?;
+    expect(delayed.is_some_and(|took| took >= least), "a delay rule delays frames")?;
 
     switch.rules().set(1, between(one, other, Effect::Loss(200)));
     let lossy = tokio::time::timeout(Duration::from_secs(60), round_trip(&mut stream, 100_000));
     let lossy = lossy.await.ok().transpose()?.flatten();
-    expect(lossy.is_some(), "what is lost is sent again")?;
+    expect(lossy.is_some(), "lost data is retransmitted")?;
     let lost = switch.counters().lost.load(std::sync::atomic::Ordering::Relaxed);
     expect(lost > 0, "frames are lost")?;
 
     switch.rules().set(1, vec![Rule { from: one, to: other, effect: Effect::Cut }]);
     let cut = tokio::time::timeout(SILENCE, round_trip(&mut stream, 1)).await;
-    expect(cut.is_err(), "nothing comes over a cable that is cut one way")?;
+    expect(cut.is_err(), "a one-way cut blocks a round trip")?;
     switch.rules().heal();
     let mut late = [0; 1];
     let healed = tokio::time::timeout(Duration::from_secs(10), stream.read_exact(&mut late)).await;
-    expect(matches!(healed, Ok(Ok(_))), "what was sent meanwhile comes when it is healed")?;
+    expect(matches!(healed, Ok(Ok(_))), "data sent during a cut arrives after healing")?;
 
     switch.rules().set(1, between(one, other, Effect::Reset));
     let sent = stream.write_all(b"x").await;
@@ -71,23 +71,23 @@ pub async fn run(folder: &Path) -> Result<Vec<&'static str>, Error> {
 }
 
 fn expect(holds: bool, what: &str) -> Result<(), Error> {
-    if holds { Ok(()) } else { Err(Error::failed(format!("does not hold: {what}"))) }
+    if holds { Ok(()) } else { Err(Error::failed(format!("check failed: {what}"))) }
 }
 
-/// Echoes whatever comes, in another namespace.
+/// Starts a TCP echo server in another namespace.
 fn serve_echo(namespace: &Namespace) -> Result<SocketAddr, Error> {
     let address = SocketAddr::from((net::address(ECHO), 4_000));
     let namespace = namespace.clone();
     let (ready, bound) = std::sync::mpsc::channel();
-    // A thread of its own, because it moves to another namespace for good. It ends with the process.
+    // Use a dedicated thread, because it joins another namespace permanently.
     std::thread::spawn(move || {
         let listener = namespace
             .join_thread()
             .and_then(|()| std::net::TcpListener::bind(address).map_err(Error::io("listening")));
-        // The starter waits for it.
+        // The send cannot fail, because the caller waits for it.
         let _ = ready.send(listener);
     });
-    let gone = |_| Error::failed("the thread that listens ended");
+    let gone = |_| Error::failed("the listener thread exited");
     let listener = bound.recv().map_err(gone)??;
     listener.set_nonblocking(true).map_err(Error::io("listening"))?;
     let listener = TcpListener::from_std(listener).map_err(Error::io("listening"))?;
@@ -105,13 +105,13 @@ fn serve_echo(namespace: &Namespace) -> Result<SocketAddr, Error> {
 async fn connect(address: SocketAddr) -> Result<TcpStream, Error> {
     let stream = tokio::time::timeout(Duration::from_secs(10), TcpStream::connect(address))
         .await
-        .map_err(|_| Error::failed("no connection comes up"))?
+        .map_err(|_| Error::failed("timed out connecting"))?
         .map_err(Error::io("connecting"))?;
     stream.set_nodelay(true).map_err(Error::io("connecting"))?;
     Ok(stream)
 }
 
-/// Sends bytes, reads them back, and says how long that took. `None` if other bytes came back.
+/// Sends bytes, reads them back, and returns the elapsed time. Returns `None` if the echo differs.
 async fn round_trip(stream: &mut TcpStream, bytes: usize) -> Result<Option<Duration>, Error> {
     let begun = super::now();
     let sent: Vec<u8> = (0..bytes).map(|index| index as u8).collect();
@@ -122,7 +122,7 @@ async fn round_trip(stream: &mut TcpStream, bytes: usize) -> Result<Option<Durat
     Ok((back == sent).then(|| begun.elapsed()))
 }
 
-/// The wall clock of a process jumps, and jumps back.
+/// Checks that a process's wall clock can be moved forward and reset.
 fn test_clock(folder: &Path) -> Result<(), Error> {
     let library = clock::build(folder)?;
     let clock = Clock::create(&library, &folder.join("clock"))?;
@@ -132,7 +132,7 @@ fn test_clock(folder: &Path) -> Result<(), Error> {
         clock.give_to(&mut command);
         let output = command.output().map_err(Error::io("running date"))?;
         let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        text.parse::<i32>().map_err(|_| Error::failed(format!("date says {text:?}")))
+        text.parse::<i32>().map_err(|_| Error::failed(format!("unexpected output from date: {text:?}")))
     };
     let now = year()?;
     clock.set(2 * 366 * 24 * 3_600)?;

@@ -1,9 +1,10 @@
-//! Actors that talk: what they set going leaves marks, which must all be there once at the end. The host in Rust runs them.
+//! The side effect workload. Each turn of these actors appends a record, called a mark, to the actor's state. At the
+//! end of a run, every expected mark must exist exactly once. The Rust host runs these actors.
 //!
-//! | type | durability | what it does |
+//! | type | durability | behaviour |
 //! |---|---|---|
-//! | ChaosTeller | durable | tells others to add, passes calls on, says things on a channel |
-//! | ChaosHearer | durable | hears every message of the channel, once it has joined |
+//! | ChaosTeller | durable | sends one-way calls, forwards calls, and publishes to a channel |
+//! | ChaosHearer | durable | receives every message of the channel after its first call |
 //! | ChaosAlarm | durable | is called by schedules |
 
 use callboard_proto::{
@@ -21,25 +22,25 @@ use super::{
 };
 use crate::check::once;
 
-/// Actors that tell, relay and say.
+/// The type of the actors that send one-way calls, forward calls and publish.
 pub const TELLER: &str = "ChaosTeller";
-/// Actors that hear.
+/// The type of the actors that subscribe to the channel.
 pub const HEARER: &str = "ChaosHearer";
-/// Actors that schedules call.
+/// The type of the actors that schedules call.
 pub const ALARM: &str = "ChaosAlarm";
-/// What hearers listen to.
+/// The name of the channel.
 pub const CHANNEL: &str = "chaos";
-/// The keys of all hearers.
+/// The keys of all subscribers.
 pub const HEARERS: [&str; 4] = ["one", "two", "three", "four"];
 
-/// How long the keys of tellers are used before new ones take their place.
+/// How long a set of teller keys is used before it is replaced.
 const TELLER_SECONDS: f64 = 60.0;
 /// How many tellers are in use at a time.
 const TELLERS: usize = 16;
 /// The longest delay of an effect, in milliseconds.
 const DELAY_MAX_MS: u64 = 1_500;
 
-/// Draws an act of a teller, and the teller.
+/// Returns a random teller key and a random operation for it.
 pub fn draw(random: &mut StdRng, seconds: f64) -> (String, Act) {
     let generation = (seconds / TELLER_SECONDS) as u64;
     let key = |index: usize| format!("t{generation}-{index}");
@@ -68,7 +69,7 @@ pub fn draw(random: &mut StdRng, seconds: f64) -> (String, Act) {
     (first, act)
 }
 
-/// The action and argument of an act of a teller; `None` if it is none.
+/// Returns the action and argument for a teller operation, or `None` for any other operation.
 #[must_use]
 pub fn request(number: u64, act: &Act) -> Option<(&'static str, Option<Payload>)> {
     let (action, argument) = match act {
@@ -85,15 +86,15 @@ pub fn request(number: u64, act: &Act) -> Option<(&'static str, Option<Payload>)
     Some((action, Some(actors::payload(&argument))))
 }
 
-/// What one of these actors keeps.
+/// The state of an actor in this workload.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct State {
     total: u64,
-    /// Cause, amount, number of the occurrence and time of each turn.
+    /// The cause, amount, occurrence number and time of each turn.
     marks: Vec<(u64, u32, u64, i64)>,
 }
 
-/// Reads an actor's state; `None` if it is torn. No bytes are an actor that was never called.
+/// Parses an actor's state. Returns `None` if it is corrupt. Empty data means that the actor was never called.
 #[must_use]
 pub fn marks(data: &[u8]) -> Option<once::Marks> {
     let State { total, marks } = read(data)?;
@@ -109,7 +110,7 @@ fn read(data: &[u8]) -> Option<State> {
     serde_json::from_slice(data).ok()
 }
 
-/// What hearers listen to, as their type says it.
+/// Returns the channel subscriptions for the subscriber type's definition.
 #[must_use]
 pub fn subscriptions() -> Vec<ChannelSubscription> {
     vec![ChannelSubscription {
@@ -119,19 +120,19 @@ pub fn subscriptions() -> Vec<ChannelSubscription> {
     }]
 }
 
-/// What came of a turn.
+/// The result of a turn.
 #[derive(Debug)]
 pub struct Done {
     /// The reply.
     pub reply: Value,
-    /// The state afterwards.
+    /// The new state.
     pub state: Value,
-    /// What it sets going.
+    /// The turn's side effects.
     pub workflow: Option<Workflow>,
 }
 
-/// Runs a turn of one of these actors; `None` if it cannot be run. Nobody looks whether a mark is there already: that it
-/// comes once is the server's promise.
+/// Runs a turn, or returns `None` if its input is invalid. The actors deliberately do not deduplicate marks, because
+/// the server must guarantee exactly-once effects.
 #[must_use]
 pub fn run(key: &str, turn: &Turn, argument: &Value, state: &[u8]) -> Option<Done> {
     let mut state = read(state)?;
@@ -199,7 +200,7 @@ mod tests {
     fn turn(key: &str, action: &str, argument: &Value, state: &[u8]) -> Done {
         let request_id = "schedule-3-1-7".into();
         let turn = Turn { action: action.into(), request_id, ..Turn::default() };
-        run(key, &turn, argument, state).expect("it is run")
+        run(key, &turn, argument, state).expect("the turn runs")
     }
 
     #[test]
@@ -207,7 +208,7 @@ mod tests {
         let argument = json!({"add": 4, "amount": 9});
         let once = turn("a", "ring", &argument, b"").state.to_string();
         let twice = turn("a", "ring", &argument, once.as_bytes()).state.to_string();
-        let marks = marks(twice.as_bytes()).expect("it is whole");
+        let marks = marks(twice.as_bytes()).expect("the state is valid");
         assert_eq!((marks.total, marks.marks.len(), marks.marks[1].number), (18, 2, 7));
     }
 
@@ -215,8 +216,8 @@ mod tests {
     fn the_last_station_of_a_route_answers() {
         let argument = json!({"add": 1, "amount": 2, "route": ["a", "b"], "pipe": false});
         let first = turn("a", "relay", &argument, b"");
-        let next = first.workflow.and_then(|flow| flow.next).expect("it goes on");
-        let Next::Forward(call) = next else { panic!("it is forwarded") };
+        let next = first.workflow.and_then(|flow| flow.next).expect("the turn has a next call");
+        let Next::Forward(call) = next else { panic!("expected a forward") };
         assert_eq!(call.target.map(|target| target.key), Some("b".into()));
         let last = turn("b", "relay", &argument, b"");
         assert_eq!((last.reply, last.workflow), (json!({"at": "b", "count": 1}), None));

@@ -1,4 +1,4 @@
-//! From a history to a verdict: splits it by actor, and lets each checker judge its part.
+//! Checks a history: splits it by actor, runs the matching checker on each part, and collects the results.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,48 +16,48 @@ pub mod talk;
 #[cfg(test)]
 mod tests;
 
-/// What a history shows.
+/// The result of checking a history.
 #[derive(Debug, Default)]
 pub struct Verdict {
-    /// Calls made.
+    /// The number of calls.
     pub calls: usize,
-    /// Calls that were answered with what they asked for.
+    /// The number of calls that succeeded.
     pub answered: usize,
-    /// Calls that were refused for good, by reason.
+    /// The number of calls that failed permanently, by reason.
     pub refused: BTreeMap<String, usize>,
-    /// Calls of which nobody knows what became.
+    /// The number of calls whose outcome is unknown.
     pub unknown: usize,
-    /// Faults, by kind.
+    /// The number of faults, by kind.
     pub faults: BTreeMap<String, usize>,
-    /// Epochs above the first that counters were seen under: how often ownership moved under the clients' eyes.
+    /// The number of ownership changes that clients observed, counted as additional epochs per counter.
     pub moves: usize,
-    /// What actors set going.
+    /// Counts of side effects.
     pub talk: Talk,
-    /// Adds, and what actors set going, that were acknowledged and are not there.
+    /// The number of acknowledged adds and side effects that were lost.
     pub lost: usize,
-    /// Those that are there more than once.
+    /// The number of adds and side effects that were applied more than once.
     pub doubled: usize,
-    /// Broken promises, in words.
+    /// Descriptions of the violated guarantees.
     pub findings: Vec<String>,
     /// Checks that gave up. They fail a run, but are no evidence of a bug.
     pub undecided: Vec<String>,
 }
 
 impl Verdict {
-    /// Everything in the history that fails a run.
+    /// Returns all messages that fail a run: violations and undecided checks.
     pub fn failures(&self) -> impl Iterator<Item = String> {
         self.findings.iter().chain(&self.undecided).cloned()
     }
 }
 
-/// What actors and schedules were seen to set going.
+/// Counts of the side effects that actors and schedules triggered.
 #[derive(Debug, Default)]
 pub struct Talk {
-    /// Effects of turns that were answered.
+    /// One-way calls sent by successful turns.
     pub effects: usize,
-    /// Chains whose last station answered.
+    /// Call chains whose last actor replied.
     pub chains: usize,
-    /// Messages that were said.
+    /// Published channel messages.
     pub broadcasts: usize,
     /// Firings of schedules.
     pub firings: usize,
@@ -72,7 +72,7 @@ struct Call<'a> {
     answers: Vec<(u64, &'a Reply)>,
 }
 
-/// Judges a history.
+/// Checks a history.
 #[must_use]
 pub fn judge(entries: &[Entry]) -> Verdict {
     let mut verdict = Verdict::default();
@@ -97,7 +97,7 @@ pub fn judge(entries: &[Entry]) -> Verdict {
                 let name = format!("{LEDGER}/{key}");
                 ledgers.insert(name, Ledger { entries: entries.collect(), total: *total });
             }
-            // The rest is for others.
+            // The side effect checker handles the other events.
             _ => {}
         }
     }
@@ -114,11 +114,12 @@ fn count_calls(calls: &BTreeMap<u64, Call<'_>>, verdict: &mut Verdict) {
     for (number, call) in calls {
         match call.answers.first().map(|(_, reply)| *reply) {
             None => verdict.unknown += 1,
-            // No client's clock is wrong, and one node's moves nothing.
+            // This is a violation, because the clients' clock is correct and one wrong node clock must not shift
+            // cluster time.
             Some(Reply::Unknown { reason }) => {
                 verdict.unknown += 1;
                 verdict.findings.push(format!(
-                    "call {number} to {} was taken for too old or too new: {reason}",
+                    "call {number} to {} was rejected as too old or too new: {reason}",
                     call.actor
                 ));
             }
@@ -127,12 +128,12 @@ fn count_calls(calls: &BTreeMap<u64, Call<'_>>, verdict: &mut Verdict) {
             }
             Some(_) => verdict.answered += 1,
         }
-        // What is asked again is answered as before. A refusal for its age may follow anything.
+        // A repeated call must get the same reply. An "outcome unknown" reply may follow any reply.
         let mut said = call.answers.iter().filter(|(_, reply)| known(reply));
         let first = said.next();
         if let Some((_, other)) = first.and_then(|first| said.find(|one| one.1 != first.1)) {
             verdict.findings.push(format!(
-                "call {number} to {} was answered twice, and differently: {:?} and {other:?}",
+                "call {number} to {} got two different replies: {:?} and {other:?}",
                 call.actor,
                 first.map(|first| first.1),
             ));
@@ -144,7 +145,7 @@ fn known(reply: &Reply) -> bool {
     !matches!(reply, Reply::Unknown { .. })
 }
 
-/// What was read at the end decides; with a ledger that was not, there is nothing to compare.
+/// Checks ledger calls against the final states. Skips ledgers whose final state was not read.
 fn check_ledgers(
     calls: &BTreeMap<u64, Call<'_>>,
     ledgers: BTreeMap<String, Ledger>,
@@ -213,7 +214,7 @@ fn check_registers(calls: &BTreeMap<u64, Call<'_>>, verdict: &mut Verdict) {
                     _ => None,
                 },
             },
-            // A read without an answer shows nothing.
+            // A read without a reply constrains nothing.
             _ => continue,
         };
         let returned_ns = answer.map(|(at, _)| *at);

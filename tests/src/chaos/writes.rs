@@ -1,4 +1,4 @@
-//! Writes beside those of the clients, to see at a given moment whether the whole cluster commits.
+//! Probe writes, separate from the clients' calls, that check whether the whole cluster can commit.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ use super::{
 };
 use crate::net::Port;
 
-/// So many actors that every node owns some.
+/// The number of probe actors, which is enough for every node to own some.
 pub const ACTORS: u8 = 24;
 
-/// Pause before a write is sent again.
+/// The delay before a write is retried.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// A write to a register that no client uses.
+/// Builds a write to a register that no client uses.
 #[must_use]
 pub fn request(register: u64, deadline: Duration) -> InvokeRequest {
     let now = Millis::now().0;
@@ -39,11 +39,11 @@ pub fn request(register: u64, deadline: Duration) -> InvokeRequest {
     }
 }
 
-/// Writes to [`ACTORS`] actors at once through all nodes, with a long deadline, until each write is acknowledged. Returns
-/// the first refusal of each write that had to be sent again.
+/// Writes to [`ACTORS`] actors concurrently through all nodes, retrying until each write is acknowledged. Returns the
+/// first error of each write that was retried.
 ///
 /// # Errors
-/// If one is refused for good, or not acknowledged in time.
+/// Fails if a write fails permanently or times out.
 pub async fn everywhere(nodes: u8) -> Result<Vec<CallError>, Error> {
     let writes = (0..ACTORS).map(|actor| write(actor % nodes + 1, actor.into()));
     Ok(try_join_all(writes).await?.into_iter().flatten().collect())
@@ -57,7 +57,7 @@ async fn write(node: Port, register: u64) -> Result<Option<CallError>, Error> {
     while let Err(status) = client.invoke(request.clone()).await {
         let error = status::from_status(&status);
         if error.retry() == Retry::Never || super::now() > give_up {
-            return Err(Error::failed(format!("node {node} does not commit: {error}")));
+            return Err(Error::failed(format!("a write through node {node} failed: {error}")));
         }
         first.get_or_insert(error);
         tokio::time::sleep(AGAIN).await;

@@ -1,8 +1,8 @@
-//! Single activation: at no time do two owners answer for one actor.
+//! Checks single activation: two owners must never serve the same actor at the same time.
 //!
-//! The actors of this test count their calls, and answer each with the epoch of their shard, the number that their life
-//! drew at its first turn, and the count. Everything follows from what callers saw: a reply took effect between its call
-//! and its answer, by the clock of the one process that made all calls.
+//! The test's actors count their calls. Each reply contains the shard's epoch, the count, and an incarnation id, which
+//! the actor generates randomly when it starts from an empty state. The checks use only what callers observed: a turn
+//! took effect between its call and its reply, by the clock of the process that made all calls.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -12,66 +12,66 @@ use std::{
 #[cfg(test)]
 mod tests;
 
-/// One answered call to an actor that counts.
+/// One successful call to a counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Count {
     /// The call's number.
     pub number: u64,
-    /// When it was first sent, in nanoseconds.
+    /// The time of the first attempt, in nanoseconds.
     pub invoked_ns: u64,
-    /// When its answer came.
+    /// The arrival time of the reply, in nanoseconds.
     pub returned_ns: u64,
     /// The epoch under which the turn ran.
     pub epoch: u64,
-    /// The life that ran it.
+    /// The id of the incarnation that ran the turn.
     pub life: u64,
-    /// How many calls that life had counted, this one included.
+    /// The incarnation's count, including this call.
     pub count: u64,
 }
 
-/// What a life outlives.
+/// Whether a counter's incarnation survives deactivation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lives {
-    /// An activation is a life: the state is gone with it.
+    /// The state is volatile, so each activation is a new incarnation.
     End,
-    /// A life goes on in the next activation, from the last count that was saved.
+    /// The next activation continues the incarnation from the last saved count.
     GoOn,
 }
 
-/// A broken promise. Calls are named by their numbers.
+/// A violated guarantee. Calls are identified by their numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Violation {
-    /// A call was sent after another had been answered under a later epoch, and was answered under an earlier one.
+    /// A call ran under an older epoch than a call that had completed before it was sent.
     EpochFell {
-        /// The call that was answered late.
+        /// The call that ran under the older epoch.
         late: u64,
-        /// The call that had been answered before under a later epoch.
+        /// The call that had already completed under a newer epoch.
         before: u64,
     },
-    /// Two calls were counted as the same one: there were two copies of one life.
+    /// Two calls got the same count, so two copies of one incarnation existed.
     CountedTwice {
-        /// One call.
+        /// The first call.
         one: u64,
-        /// The other.
+        /// The second call.
         other: u64,
     },
-    /// A call was answered before another was sent, and yet counted later, under the same epoch.
+    /// Within one epoch, a call completed before another was sent, but got the higher count.
     CountFell {
-        /// The call that was sent later.
+        /// The call that got the higher count.
         later: u64,
     },
-    /// Two lives of one actor took turns in answering.
+    /// Two incarnations of one actor served calls alternately.
     LivesOverlap {
-        /// A call that one of them answered.
+        /// A call that the first incarnation served.
         one: u64,
-        /// A call that the other answered.
+        /// A call that the second incarnation served.
         other: u64,
     },
-    /// One life, which ends with its activation, was seen under two epochs.
+    /// A volatile incarnation served calls under two epochs.
     LifeCrossedEpochs {
-        /// A call under one of them.
+        /// A call under the first epoch.
         one: u64,
-        /// A call under the other.
+        /// A call under the second epoch.
         other: u64,
     },
 }
@@ -82,30 +82,30 @@ impl fmt::Display for Violation {
             Self::EpochFell { late, before } => {
                 write!(
                     f,
-                    "call {late} was answered by an epoch that was over when call {before} was answered"
+                    "call {late} ran under an older epoch than call {before}, which had already completed"
                 )
             }
             Self::CountedTwice { one, other } => {
-                write!(f, "calls {one} and {other} were counted as the same call")
+                write!(f, "calls {one} and {other} got the same count")
             }
             Self::CountFell { later } => {
                 write!(
                     f,
-                    "call {later} was counted before a call that was answered before it was sent"
+                    "call {later} was counted after a call that was sent after it had completed"
                 )
             }
             Self::LivesOverlap { one, other } => {
-                write!(f, "the lives that answered calls {one} and {other} overlap")
+                write!(f, "the incarnations that served calls {one} and {other} overlap")
             }
             Self::LifeCrossedEpochs { one, other } => {
-                write!(f, "calls {one} and {other} were answered by one life under two epochs")
+                write!(f, "one incarnation served calls {one} and {other} under two epochs")
             }
         }
     }
 }
 
-/// Every broken promise to one actor. Takes time in proportion to its calls and their sort, and to the square of its
-/// lives.
+/// Returns all violations for one actor. Runs in O(n log n) for n calls, plus quadratic time in the number of
+/// incarnations.
 #[must_use]
 pub fn check(counts: &[Count], lives: Lives) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -123,7 +123,7 @@ pub fn check(counts: &[Count], lives: Lives) -> Vec<Violation> {
     violations
 }
 
-/// No call that was sent after an answer of a later epoch is answered by an earlier one.
+/// Checks that no call runs under an older epoch than a call that completed before it was sent.
 fn check_epochs(counts: &[Count], violations: &mut Vec<Violation>) {
     let mut by_answer: Vec<&Count> = counts.iter().collect();
     by_answer.sort_unstable_by_key(|count| count.returned_ns);
@@ -143,7 +143,7 @@ fn check_epochs(counts: &[Count], violations: &mut Vec<Violation>) {
     }
 }
 
-/// One life under one epoch counts each call once, and in the order of real time.
+/// Checks that the counts of one incarnation and epoch are unique and follow real-time order.
 fn check_counts(group: &mut [Count], violations: &mut Vec<Violation>) {
     let mut seen = HashMap::new();
     for count in group.iter() {
@@ -161,16 +161,16 @@ fn check_counts(group: &mut [Count], violations: &mut Vec<Violation>) {
     }
 }
 
-/// What is known of when a life was.
+/// The interval during which an incarnation is known to have existed.
 struct Span {
     life: u64,
-    /// It had begun when this was answered.
+    /// The time and call number of the first reply. The incarnation had begun by then.
     first_answer: (u64, u64),
-    /// It had not ended when this was sent.
+    /// The send time and number of the last call. The incarnation still existed then.
     last_call: (u64, u64),
 }
 
-/// Of any two lives one can have been over before the other began, and none is seen under two epochs.
+/// Checks that no two incarnations overlap, and that none spans two epochs.
 fn check_lives(groups: &BTreeMap<(u64, u64), Vec<Count>>, violations: &mut Vec<Violation>) {
     let spans: Vec<Span> = groups
         .iter()
@@ -191,7 +191,7 @@ fn check_lives(groups: &BTreeMap<(u64, u64), Vec<Count>>, violations: &mut Vec<V
                 violations.push(Violation::LifeCrossedEpochs { one: a, other: b });
                 continue;
             }
-            // Each was called again after the other had answered, so neither was over when the other began.
+            // The incarnations overlap if each served a call that was sent after the other's first reply.
             let both =
                 one.last_call.0 > other.first_answer.0 && other.last_call.0 > one.first_answer.0;
             if both {

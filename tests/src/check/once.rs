@@ -1,5 +1,5 @@
-//! What actors set going happens once: each effect, station of a chain, heard message and firing leaves one mark at its
-//! actor, and none without a cause.
+//! Checks that side effects happen exactly once. Each one-way call, hop of a call chain, channel message and schedule
+//! firing must leave one mark (a record of the turn) in its target's state. Every mark must have a cause.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -9,20 +9,20 @@ use std::{
 #[cfg(test)]
 mod tests;
 
-/// What an actor wrote down of one turn.
+/// An actor's record of one turn.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mark {
-    /// The cause that it names.
+    /// The number of the call or schedule that caused the turn.
     pub cause: u64,
-    /// How much it added.
+    /// The amount that the turn added.
     pub amount: u32,
-    /// Tells the firings of a schedule apart: the number of the occurrence, from 1. 0 elsewhere.
+    /// For a schedule firing, the occurrence number, starting at 1. Otherwise 0.
     pub number: u64,
-    /// When the turn ran, in milliseconds since 1970, by a clock that never jumps.
+    /// The time of the turn in Unix milliseconds, from a clock that the test does not shift.
     pub at_ms: i64,
 }
 
-/// An actor's marks in the order of its turns, and the sum that it kept of them.
+/// An actor's marks in turn order, and its running total.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Marks {
     /// The sum of all amounts.
@@ -31,107 +31,107 @@ pub struct Marks {
     pub marks: Vec<Mark>,
 }
 
-/// What is known of a cause.
+/// Whether a cause is known to have happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Known {
-    /// It happened: all its marks must be there.
+    /// The cause happened, so all its marks must exist.
     Happened,
-    /// It did not, and never will.
+    /// The cause did not happen and never will.
     Never,
-    /// It happened if its first mark is there; then all others must be there too.
+    /// The cause happened if its first mark exists. In that case, all its other marks must exist too.
     AsTheFirst,
-    /// Nothing: each mark may be there or not.
+    /// Nothing is known, so each mark is optional.
     Nothing,
 }
 
-/// A mark that a cause leaves.
+/// A mark that a cause is expected to leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// Where.
+    /// The actor that should have the mark.
     pub actor: String,
-    /// How much it adds.
+    /// The expected amount.
     pub amount: u32,
-    /// The number of the occurrence; 0 if it is none.
+    /// The occurrence number, or 0 if the cause is not a schedule.
     pub number: u64,
-    /// No earlier than this, in milliseconds since 1970.
+    /// The earliest allowed time, in Unix milliseconds.
     pub not_before_ms: i64,
-    /// True if it need not be there even if the others are.
+    /// True if this mark may be missing even though the cause happened.
     pub may_miss: bool,
 }
 
-/// Something that leaves marks.
+/// A call or schedule that leaves marks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cause {
-    /// What is known of it.
+    /// Whether the cause is known to have happened.
     pub known: Known,
-    /// Its marks; the first one is that of the turn that set the others going.
+    /// The expected marks. The first belongs to the turn that triggered the others.
     pub places: Vec<Place>,
 }
 
-/// Everything to be judged.
+/// The input of the check: the expected and the actual marks.
 #[derive(Debug, Clone, Default)]
 pub struct Story {
     /// Causes by their numbers.
     pub causes: BTreeMap<u64, Cause>,
-    /// What each actor had at the end.
+    /// The final marks of each actor.
     pub actors: BTreeMap<String, Marks>,
 }
 
-/// A broken promise.
+/// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Violation {
-    /// A mark is not there.
+    /// An expected mark is missing.
     Missing {
         /// The cause.
         cause: u64,
-        /// Where it should be.
+        /// The actor that lacks the mark.
         actor: String,
         /// The number of the occurrence.
         number: u64,
     },
-    /// A mark is there more than once.
+    /// A mark exists more than once.
     Doubled {
         /// The cause.
         cause: u64,
-        /// Where.
+        /// The actor that has the marks.
         actor: String,
         /// The number of the occurrence.
         number: u64,
-        /// How often.
+        /// The number of copies.
         times: usize,
     },
-    /// A mark is there that nothing explains.
+    /// A mark exists that was not expected.
     Unasked {
-        /// The cause that it names.
+        /// The cause that the mark refers to.
         cause: u64,
-        /// Where.
+        /// The actor that has the mark.
         actor: String,
         /// The number of the occurrence.
         number: u64,
     },
-    /// A turn ran before its time.
+    /// A turn ran too early.
     Early {
         /// The cause.
         cause: u64,
-        /// Where.
+        /// The actor that ran the turn.
         actor: String,
         /// How much too early, in milliseconds.
         by_ms: i64,
     },
-    /// A mark adds another amount than it was told to.
+    /// A mark has the wrong amount.
     Amount {
         /// The cause.
         cause: u64,
-        /// Where.
+        /// The actor that has the mark.
         actor: String,
     },
-    /// An actor's sum is not that of its marks.
+    /// An actor's total is not the sum of its marks.
     Total {
         /// The actor.
         actor: String,
-        /// What it kept.
+        /// The stored total.
         total: u64,
-        /// What its marks add up to.
+        /// The sum of the marks.
         sum: u64,
     },
 }
@@ -144,18 +144,18 @@ impl fmt::Display for Violation {
         };
         match self {
             Self::Missing { cause, actor, number } => {
-                write!(f, "what {cause} set going{} is lost at {actor}", which(number))
+                write!(f, "the effect of {cause}{} is lost at {actor}", which(number))
             }
             Self::Doubled { cause, actor, number, times } => {
-                write!(f, "what {cause} set going{} ran {times} times at {actor}", which(number))
+                write!(f, "the effect of {cause}{} ran {times} times at {actor}", which(number))
             }
             Self::Unasked { cause, actor, number } => {
-                write!(f, "{actor} ran {cause}{}, which nothing set going", which(number))
+                write!(f, "{actor} ran {cause}{}, which was not expected", which(number))
             }
             Self::Early { cause, actor, by_ms } => {
-                write!(f, "what {cause} set going ran {by_ms} ms before its time at {actor}")
+                write!(f, "the effect of {cause} ran {by_ms} ms too early at {actor}")
             }
-            Self::Amount { cause, actor } => write!(f, "{actor} added another amount for {cause}"),
+            Self::Amount { cause, actor } => write!(f, "{actor} added the wrong amount for {cause}"),
             Self::Total { actor, total, sum } => {
                 write!(f, "the total of {actor} is {total}, but its marks add up to {sum}")
             }
@@ -163,7 +163,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Judges a story.
+/// Compares the actual marks with the expected marks, and returns all violations.
 #[must_use]
 pub fn check(story: &Story) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -187,7 +187,8 @@ pub fn check(story: &Story) -> Vec<Violation> {
     found
 }
 
-/// Takes the marks of a cause out of what was seen. Those of one that never happened stay: nothing explains them.
+/// Checks the marks of one cause, and removes them from `seen`. The marks of a cause that never happened remain, and
+/// are reported as unexpected.
 fn check_cause(
     number: u64,
     cause: &Cause,

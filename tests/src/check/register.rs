@@ -1,56 +1,57 @@
-//! Linearizability of a register that is read, written and swapped: is there one order of all operations, each between
-//! its call and its answer, in which a plain variable would have answered the same?
+//! Checks the linearizability of a register with read, write and compare-and-swap. It searches for a total order in
+//! which each operation takes effect between its call and its reply, and returns what a plain variable would.
 //!
-//! The search is Wing and Gong's with Lowe's memory: an operation is tried as the next one of the order, taken back if
-//! that leads nowhere, and no set of done operations with the same value is looked at twice.
+//! The algorithm is Wing and Gong's backtracking search with Lowe's memoization. Each combination of linearized
+//! operations and register value is visited at most once.
 
 use std::collections::HashSet;
 
 #[cfg(test)]
 mod tests;
 
-/// Steps of the search after which it is given up. A history of a few calls at a time needs a few steps for each.
+/// The step budget of the search. A history with little concurrency needs only a few steps per operation.
 pub const STEPS_MAX: u64 = 20_000_000;
 
 /// One operation as its caller saw it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Operation {
-    /// Its number, for people.
+    /// The operation's number, for messages.
     pub number: u64,
-    /// When it was first sent, in nanoseconds.
+    /// The time of the first attempt, in nanoseconds.
     pub invoked_ns: u64,
-    /// When its answer came; `None` if none did, so that it may have happened at any later time, or never.
+    /// The arrival time of the reply. `None` if there was no reply, so the operation may take effect at any later time
+    /// or never.
     pub returned_ns: Option<u64>,
-    /// What it did.
+    /// The operation and its result.
     pub act: Act,
 }
 
-/// What an operation did. 0 is the value of a register that was never written.
+/// An operation and its result. A register that was never written has the value 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Act {
-    /// It read the value.
+    /// A read.
     Read {
-        /// What it saw; `None` if no answer came.
+        /// The value that was read, or `None` if there was no reply.
         seen: Option<u64>,
     },
-    /// It set the value.
+    /// A write.
     Write {
         /// The value.
         value: u64,
     },
-    /// It set the value if the register had the expected one.
+    /// A compare-and-swap.
     Swap {
         /// The expected value.
         expected: u64,
         /// The new value.
         value: u64,
-        /// Whether it did; `None` if no answer came.
+        /// Whether the swap succeeded, or `None` if there was no reply.
         swapped: Option<bool>,
     },
 }
 
 impl Act {
-    /// The value after it, if it can come next.
+    /// Returns the register's value after this operation, or `None` if the observed result is impossible for `value`.
     fn apply(self, value: u64) -> Option<u64> {
         match self {
             Self::Read { seen } => seen.is_none_or(|seen| seen == value).then_some(value),
@@ -64,53 +65,52 @@ impl Act {
     }
 }
 
-/// Why a history is no good.
+/// The reason why a history failed the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finding {
-    /// There is no such order. The search got furthest before this operation, which fits nowhere.
+    /// No valid order exists.
     NotLinearizable {
-        /// The operation.
+        /// The operation at which the deepest search path got stuck.
         operation: u64,
     },
-    /// The search was given up: nobody knows.
+    /// The search ran out of steps without a result.
     Undecided,
 }
 
-/// Looks for an order. Time grows with the number of operations that overlap, to the power of it at worst.
+/// Searches for a linearization. In the worst case, the time is exponential in the number of overlapping operations.
 ///
 /// # Errors
-/// Why there is none, or that the search took more than `steps`.
+/// Fails if no valid order exists, or if the search takes more than `steps`.
 pub fn check(operations: &[Operation], steps: u64) -> Result<(), Finding> {
     Search::new(operations).run(steps)
 }
 
-/// The calls and answers of a history in the order of their times, as a list from which operations can be taken out and
-/// put back in.
+/// The search state. Calls and replies form a time-ordered linked list, from which operations are removed and restored.
 struct Search<'a> {
     operations: &'a [Operation],
-    /// (operation, true for its call).
+    /// The events in time order, as (operation index, true for a call and false for a reply).
     marks: Vec<(usize, bool)>,
-    /// Per mark, and one more for the head: the next one in the list.
+    /// The next event in the list, for each event. The extra last entry is the list's head.
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// Per operation, where its call and its answer stand.
+    /// The positions of each operation's call and reply in `marks`.
     places: Vec<(usize, usize)>,
     done: Vec<u64>,
     value: u64,
-    /// Answered operations that are not yet in the order.
+    /// The number of operations with a reply that are not yet linearized.
     answered_left: usize,
     seen: HashSet<(Box<[u64]>, u64)>,
-    /// Values that some operation is known to have met.
+    /// Values that an operation observed, or may have observed.
     met: HashSet<u64>,
-    /// Values that some operation is known not to have met.
+    /// Values that a failed swap expected, and therefore did not observe.
     missed: HashSet<u64>,
 }
 
-/// One step of the order: what can come next, and what was tried.
+/// One level of the backtracking stack.
 struct Step {
-    /// Operations that can come next, last one first.
+    /// The operations that can be linearized next, in reverse order of preference.
     candidates: Vec<usize>,
-    /// The one that is tried now, and the value before it.
+    /// The operation that is currently being tried, and the register's value before it.
     tried: Option<(usize, u64)>,
 }
 
@@ -124,12 +124,12 @@ impl<'a> Search<'a> {
             match operation.act {
                 Act::Read { seen: Some(seen) } => drop(met.insert(seen)),
                 Act::Swap { expected, swapped: Some(false), .. } => drop(missed.insert(expected)),
-                // A swap without an answer may have met it.
+                // A swap without a reply may have observed its expected value.
                 Act::Swap { expected, .. } => drop(met.insert(expected)),
                 _ => {}
             }
         }
-        // At the same time calls come first: what may overlap is taken to do so.
+        // On equal timestamps, sort calls before replies, so that the operations count as overlapping.
         times.sort_unstable_by_key(|(time, call, index)| (*time, !call, *index));
         let marks: Vec<(usize, bool)> =
             times.into_iter().map(|(_, call, index)| (index, call)).collect();
@@ -189,8 +189,8 @@ impl<'a> Search<'a> {
         Err(Finding::Undecided)
     }
 
-    /// What can come next: everything that was called before the first answer. What was answered is tried before what
-    /// was not, because the latter need not have happened at all.
+    /// Collects the candidates for the next position: all operations called before the first remaining reply.
+    /// Operations with a reply are tried first, because the others may never have happened.
     fn step(&self) -> Step {
         let (mut answered, mut open) = (Vec::new(), Vec::new());
         let mut at = self.next[self.marks.len()];
@@ -207,15 +207,15 @@ impl<'a> Search<'a> {
         Step { candidates: open, tried: None }
     }
 
-    /// False if an operation without an answer makes no difference here: nobody met its value, and nobody missed the one
-    /// that it takes away.
+    /// Returns false if an operation without a reply is irrelevant here: no operation observed the value that it
+    /// writes, and no swap failed on the value that it replaces.
     fn can_matter(&self, index: usize) -> bool {
         let after = self.operations[index].act.apply(self.value);
         let changes = after.filter(|after| *after != self.value);
         changes.is_some_and(|after| self.met.contains(&after) || self.missed.contains(&self.value))
     }
 
-    /// The operation whose answer comes first among those that are left.
+    /// Returns the remaining operation with the earliest reply.
     fn first_answer(&self) -> u64 {
         let mut at = self.next[self.marks.len()];
         while let Some((index, call)) = self.marks.get(at) {
@@ -227,7 +227,7 @@ impl<'a> Search<'a> {
         0
     }
 
-    /// Makes the operation the next one of the order, unless that cannot be or was tried.
+    /// Linearizes an operation next. Returns false if that is impossible or the resulting state was already visited.
     fn try_next(&mut self, index: usize) -> bool {
         let Some(value) = self.operations[index].act.apply(self.value) else {
             return false;
@@ -248,7 +248,7 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Takes the last operation out of the order again.
+    /// Undoes the last linearized operation.
     fn put_back(&mut self, index: usize, value: u64) {
         self.value = value;
         self.done[index / 64] ^= 1 << (index % 64);

@@ -1,5 +1,4 @@
-//! The checker is only worth something if it rejects what it should: each test breaks a good history in one way, at
-//! many random places.
+//! Tests that the checker detects violations. Each test corrupts a valid history in one way, at many random positions.
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
@@ -9,7 +8,7 @@ const LEDGERS: u64 = 4;
 const ADDS: u64 = 400;
 const SEEDS: u64 = 50;
 
-/// A history as a correct node produces it: calls overlap, some answers are lost, some calls are asked again.
+/// Generates a valid history, with overlapping calls, lost replies and repeated calls.
 fn good(seed: u64) -> (History, StdRng) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut history = History::default();
@@ -33,7 +32,7 @@ fn good(seed: u64) -> (History, StdRng) {
         answers.sort_by_key(|answer| answer.returned_ns);
         history.adds.insert(number, Add { ledger: name.clone(), amount, invoked_ns, answers });
         if random.random_ratio(1, 4) {
-            // The read takes effect now, between being sent and being answered.
+            // The read takes effect now, between its call and its reply.
             history.reads.push(Read {
                 ledger: name,
                 invoked_ns: now,
@@ -45,7 +44,7 @@ fn good(seed: u64) -> (History, StdRng) {
     (history, random)
 }
 
-/// Breaks good histories of many seeds in one way, and demands the violation each time.
+/// Corrupts valid histories of many seeds with `break_it`, and asserts that the expected violation is found each time.
 fn always_found(break_it: impl Fn(&mut History, &mut StdRng), is_it: impl Fn(&Violation) -> bool) {
     for seed in 0..SEEDS {
         let (mut history, mut random) = good(seed);
@@ -55,7 +54,7 @@ fn always_found(break_it: impl Fn(&mut History, &mut StdRng), is_it: impl Fn(&Vi
     }
 }
 
-/// A random add that was acknowledged, and where it stands.
+/// Returns the number, ledger and position of a random acknowledged add.
 fn acknowledged(history: &History, random: &mut StdRng) -> (u64, String, usize) {
     loop {
         let number = random.random_range(0..ADDS);
@@ -63,7 +62,7 @@ fn acknowledged(history: &History, random: &mut StdRng) -> (u64, String, usize) 
         if !add.answers.is_empty() {
             let entries = &history.ledgers[&add.ledger].entries;
             let place = entries.iter().position(|entry| entry.add == number);
-            return (number, add.ledger.clone(), place.expect("a good history applies all"));
+            return (number, add.ledger.clone(), place.expect("a valid history contains every add"));
         }
     }
 }

@@ -20,33 +20,33 @@ use crate::{
     net::Port,
 };
 
-/// Pause before another node is asked for a state.
+/// The delay before a state read is retried on another node.
 const READ_AGAIN: Duration = Duration::from_millis(20);
 
-/// What the clients of one run share.
+/// The state that all clients of a run share.
 pub struct Shared {
     pub(super) links: Vec<(Port, Link)>,
-    /// Ports of nodes that clients may use now.
+    /// A bit set of the node ports that clients may currently use.
     usable: AtomicU64,
     pub(super) recorder: Arc<Recorder>,
     next_call: AtomicU64,
-    /// What registers were last seen to hold, so that swaps have a chance.
+    /// The last observed value of each register, so that swaps often succeed.
     registers: Mutex<HashMap<String, u64>>,
-    /// Calls answered so far.
+    /// The number of calls that have received a final reply.
     pub answered: AtomicU64,
-    /// Set when no new calls are to be made.
+    /// Set to stop the clients from making new calls.
     pub stopping: AtomicBool,
     pub(super) pause: Duration,
-    /// Of a hundred calls, how many set something going.
+    /// The percentage of calls that trigger side effects.
     pub talk: u32,
     pub(super) counters_only: bool,
 }
 
 impl Shared {
-    /// What the clients of a run share, with ways to the nodes at these ports.
+    /// Creates the shared state, with a connection to the node at each port.
     ///
     /// # Errors
-    /// If an address is none.
+    /// Fails if an address is invalid.
     pub fn new(options: &Options, ports: &[Port], recorder: Arc<Recorder>) -> Result<Self, Error> {
         let link = |port: &Port| Ok::<_, Error>((*port, Link::new(&node::gateway(*port))?));
         Ok(Self {
@@ -63,23 +63,23 @@ impl Shared {
         })
     }
 
-    /// The history.
+    /// Returns the history recorder.
     #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
     }
 
-    /// The port of a node that clients may use now.
+    /// Returns the port of a random usable node.
     pub fn pick_port(&self, random: &mut StdRng) -> Option<Port> {
         self.pick(random).map(|(port, _)| port)
     }
 
-    /// A number that no other call has.
+    /// Returns a unique call number.
     pub fn next_call(&self) -> u64 {
         self.next_call.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Lets clients use a node, or tells them not to.
+    /// Marks a node as usable or unusable for clients.
     pub fn use_node(&self, port: Port, usable: bool) {
         if usable {
             self.usable.fetch_or(1 << port, Ordering::Relaxed);
@@ -88,25 +88,25 @@ impl Shared {
         }
     }
 
-    /// The way to a node.
+    /// Returns the connection to a node.
     #[must_use]
     pub fn link(&self, port: Port) -> Option<&Link> {
         self.links.iter().find(|(at, _)| *at == port).map(|(_, link)| link)
     }
 
-    /// The way to a node that clients may use now.
+    /// Returns the connection to a node, if clients may currently use that node.
     #[must_use]
     pub fn usable_link(&self, port: Port) -> Option<&Link> {
         let usable = self.usable.load(Ordering::Relaxed) >> port & 1 == 1;
         self.link(port).filter(|_| usable)
     }
 
-    /// The committed state of an actor, from whichever node answers first.
+    /// Reads an actor's committed state, trying each usable node in turn.
     ///
     /// # Errors
-    /// If none does in time.
+    /// Fails if no node responds before the deadline.
     pub async fn read(&self, actor: ActorId, give_up: Instant) -> Result<Bytes, Error> {
-        let mut last = "no node could be used".to_owned();
+        let mut last = "no node was available".to_owned();
         for (port, _) in self.links.iter().cycle() {
             if crate::now() > give_up {
                 break;
@@ -120,7 +120,7 @@ impl Shared {
             tokio::time::sleep(READ_AGAIN).await;
         }
         let (kind, key) = (&actor.r#type, &actor.key);
-        Err(Error::failed(format!("{kind}/{key} cannot be read at the end: {last}")))
+        Err(Error::failed(format!("failed to read the final state of {kind}/{key}: {last}")))
     }
 
     pub(super) fn pick(&self, random: &mut StdRng) -> Option<(Port, Link)> {
@@ -142,7 +142,7 @@ impl Shared {
     }
 }
 
-/// The committed state of an actor as a node has it; nothing if nobody ever called it.
+/// Reads an actor's committed state from a node. Returns empty bytes if the actor does not exist.
 pub(super) async fn state_of(link: &Link, actor: ActorId) -> Result<Bytes, CallError> {
     match link
         .get_state(GetStateRequest { actor: Some(actor), as_json: false, as_json_text: false })

@@ -1,4 +1,4 @@
-//! Questions to PostgreSQL without a process for each: they are asked many times a second.
+//! A minimal PostgreSQL client. Queries run many times per second, so spawning `psql` for each would be too slow.
 
 use std::{
     io::{Read, Write},
@@ -7,7 +7,7 @@ use std::{
 
 use super::USER;
 
-/// The simple part of the protocol: one statement, the first column of its rows as text.
+/// Runs a statement with the simple query protocol, and returns the first column of each row as text.
 pub(super) fn query(mut stream: TcpStream, statement: &str) -> std::io::Result<Vec<String>> {
     let mut body = vec![0, 3, 0, 0];
     for word in ["user", USER, "database", "postgres"] {

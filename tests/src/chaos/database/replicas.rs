@@ -1,18 +1,18 @@
-//! What is asked of a database with several members: who is in use, who takes writes, whether one may be lost.
+//! Queries for a replicated database: which member is active, which accepts writes, and whether replication is healthy.
 
 use futures::future::{join_all, select_all};
 
 use super::{Database, Engine, LOOK, START_MAX, server::Server};
 use crate::{chaos::Error, net::Port};
 
-/// A table beside the store's, to find out who takes writes.
+/// Creates a table outside the store, which is used to probe whether a member accepts writes.
 pub(super) const CREATE_PROBES: &str =
     "CREATE SCHEMA probes; CREATE TABLE probes.writes (id SERIAL PRIMARY KEY, port INT)";
 
 /// The `wsrep_local_state` of a member of Galera that has caught up.
 const SYNCED: u64 = 4;
 
-/// The question for the sum of some of MariaDB's status variables.
+/// Returns a query for the sum of the named MariaDB status variables.
 fn status(names: &str) -> String {
     format!(
         "SELECT sum(variable_value) FROM information_schema.global_status \
@@ -21,20 +21,20 @@ fn status(names: &str) -> String {
 }
 
 impl Database {
-    /// Fails unless every member is there and any of them may be lost.
+    /// Fails unless all members are replicating, so that the database can survive the loss of any one.
     pub(super) async fn replicates(&self) -> Result<(), Error> {
         let whole = if self.engine == Engine::Galera {
             self.count_at_each(&status("'wsrep_local_state'")).await == [SYNCED; 3]
         } else {
             let standbys = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
-            // Patroni promotes only a standby that etcd names as synchronous, which it does later than PostgreSQL.
+            // Patroni promotes only a standby that etcd lists as synchronous, and etcd lags behind PostgreSQL.
             let named = join_all(self.servers.iter().map(Server::is_synchronous));
             self.count_at_each(standbys).await.contains(&2) && named.await.contains(&true)
         };
-        whole.then_some(()).ok_or_else(|| Error::failed("not every member replicates"))
+        whole.then_some(()).ok_or_else(|| Error::failed("not all members are replicating"))
     }
 
-    /// Patroni's primary; else the server that has committed most for its own clients since its start.
+    /// Returns the primary. For Galera, this is the member with the most local commits since it started.
     pub(super) async fn primary(&self) -> Result<&Server, Error> {
         let at = match self.engine {
             Engine::Patroni => {
@@ -51,34 +51,34 @@ impl Database {
         Ok(&self.servers[at])
     }
 
-    /// The member whose loss the nodes feel most.
+    /// Returns the port of the primary, whose loss affects the nodes most.
     ///
     /// # Errors
-    /// If there is no primary.
+    /// Fails if there is no primary.
     pub async fn in_use(&self) -> Result<Port, Error> {
         Ok(self.primary().await?.port)
     }
 
-    /// Waits until another member than the dead one has acknowledged a write.
+    /// Waits until a member other than `dead` acknowledges a write.
     ///
     /// # Errors
-    /// If none does in time.
+    /// Fails on timeout.
     pub async fn takes_writes(&self, dead: Port) -> Result<(), Error> {
         let write = format!("INSERT INTO probes.writes (port) VALUES ({dead})");
         self.first(Some(dead), async |server| server.query(&write).await.is_ok()).await.map(drop)
     }
 
-    /// What each member of Galera has committed for its own clients since its start.
+    /// Returns each Galera member's number of local commits since it started.
     pub async fn commits(&self) -> Vec<u64> {
         self.count_at_each(&status("'wsrep_local_commits'")).await
     }
 
-    /// How many transactions each member of Galera has given up for one of another member since its start.
+    /// Returns each Galera member's number of transactions aborted by conflicts with other members since it started.
     pub async fn conflicts(&self) -> Vec<u64> {
         self.count_at_each(&status("'wsrep_local_cert_failures', 'wsrep_local_bf_aborts'")).await
     }
 
-    /// Waits for the first server that is as a primary is.
+    /// Waits for the first server, other than `except`, that satisfies `wanted`.
     async fn first(
         &self,
         except: Option<Port>,

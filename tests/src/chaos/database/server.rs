@@ -1,4 +1,4 @@
-//! One server of a database. How it is made and started is in `server.sh`. It is asked past the switch.
+//! One database server, which `server.sh` initializes and starts. Queries from this module bypass the switch.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -14,13 +14,14 @@ use crate::{
     net::{self, Namespace, Port},
 };
 
-/// How long an answer may take.
+/// The timeout of a query.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Where Patroni says what a member is.
+/// The port of Patroni's REST API.
 const PATRONI_PORT: u16 = 8008;
 
-/// Makes a member a machine of its own, which ends as a whole: PostgreSQL would outlive Patroni, and rsync MariaDB.
+/// The `unshare` arguments that make all of a member's processes die together. Otherwise PostgreSQL would outlive
+/// Patroni, and rsync would outlive MariaDB.
 const MACHINE: [&str; 6] =
     ["--map-user=65534", "--map-group=65534", "--pid", "--ipc", "--mount-proc", "--kill-child"];
 
@@ -31,25 +32,26 @@ pub(super) struct Server {
     engine: Engine,
     namespace: Namespace,
     folder: PathBuf,
-    /// A member that comes back syncs thousands of files, which is slow on a real disk and means nothing to SIGKILL.
+    /// An in-memory disk. A restarting member syncs thousands of files, which is slow on a real disk and irrelevant to
+    /// SIGKILL.
     _disk: Option<Disk>,
 }
 
 impl Server {
-    /// A server that is not yet started, with its data in a folder and its log beside that.
+    /// Creates a server without starting it. Its data goes in `folder`, and its log next to that directory.
     pub(super) fn new(
         engine: Engine,
         port: Port,
         namespace: Namespace,
         folder: &Path,
     ) -> Result<Self, Error> {
-        std::fs::create_dir_all(folder).map_err(Error::io("making a database's folder"))?;
+        std::fs::create_dir_all(folder).map_err(Error::io("creating a database directory"))?;
         let process = Process::new("the database", &folder.with_extension("log"));
         let disk = engine.is_replicated().then(|| Disk::roomy(folder)).transpose()?;
         Ok(Self { port, process, engine, namespace, folder: folder.into(), _disk: disk })
     }
 
-    /// Starts it as one of the kinds of `server.sh`, unless it runs.
+    /// Starts the server unless it is already running. `kind` is passed to `server.sh`.
     pub(super) fn launch(&mut self, kind: &str, peers: &[Port]) -> Result<(), Error> {
         let mut command;
         if self.engine.is_replicated() {
@@ -67,7 +69,7 @@ impl Server {
         self.process.start(command)
     }
 
-    /// Stops it without waiting for its sessions.
+    /// Stops the server without waiting for its sessions.
     pub(super) async fn stop(&mut self) -> Result<bool, Error> {
         let signal = if self.engine.is_postgres() { libc::SIGINT } else { libc::SIGTERM };
         self.process.stop(signal, START_MAX).await
@@ -89,7 +91,7 @@ impl Server {
             .kill_on_drop(true);
         let output = tokio::time::timeout(ANSWER_MAX, command.output())
             .await
-            .map_err(|_| Error::failed("the database does not answer"))?
+            .map_err(|_| Error::failed("the database query timed out"))?
             .map_err(Error::io(format!("running {client}")))?;
         if !output.status.success() {
             return Err(Error::failed(String::from_utf8_lossy(&output.stderr).trim()));
@@ -97,14 +99,14 @@ impl Server {
         Ok(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect())
     }
 
-    /// Runs statements whose answer is one number.
+    /// Runs statements that return a single number.
     pub(super) async fn count(&self, statements: &str) -> Result<u64, Error> {
         let rows = self.query(statements).await?;
         let count = rows.first().and_then(|count| count.parse().ok());
-        count.ok_or_else(|| Error::failed(format!("{statements} was answered with {rows:?}")))
+        count.ok_or_else(|| Error::failed(format!("{statements} returned {rows:?}")))
     }
 
-    /// True if Patroni says that this member is the synchronous standby.
+    /// Returns true if Patroni reports this member as the synchronous standby.
     pub(super) async fn is_synchronous(&self) -> bool {
         let ask = |mut stream: TcpStream| {
             write!(stream, "GET /sync HTTP/1.0\r\n\r\n")?;
@@ -114,7 +116,7 @@ impl Server {
         answer.first().is_some_and(|status| status.contains(" 200 "))
     }
 
-    /// Uses a connection that is made from the server's own namespace.
+    /// Connects to a TCP port from inside the server's namespace, and passes the connection to `ask`.
     async fn talk(
         &self,
         tcp_port: u16,
@@ -128,13 +130,13 @@ impl Server {
             ask(stream)
         };
         let (done, answer) = tokio::sync::oneshot::channel();
-        // A thread of its own, because it moves to another namespace for good.
+        // Use a dedicated thread, because it joins another namespace permanently.
         std::thread::spawn(move || {
             let joined = namespace.join_thread();
-            let lines = joined.and_then(|()| asking().map_err(Error::io("asking the database")));
-            // The asker may have been dropped meanwhile.
+            let lines = joined.and_then(|()| asking().map_err(Error::io("querying the database")));
+            // The receiver may have been dropped.
             let _ = done.send(lines);
         });
-        answer.await.map_err(|_| Error::failed("the thread that asks the database panicked"))?
+        answer.await.map_err(|_| Error::failed("the database query thread panicked"))?
     }
 }

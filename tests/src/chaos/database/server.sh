@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Becomes one server of a database of the chaos test, after making its data if there is none.
+# Runs one database server for the chaos test, and initializes its data directory if needed.
 #
 #   server.sh postgres|mariadb|mysql|etcd|patroni|galera ADDRESS [PEER...]
 #
-# Runs in the server's own folder and network namespace, and not as root. Patroni's peer is etcd; Galera's are all its members,
-# the founder first.
+# Runs in the server's own directory and network namespace, and not as root. Patroni's peer is etcd. Galera's peers are
+# all its members, and the first one bootstraps the cluster.
 set -euo pipefail
 
 kind=$1
@@ -19,7 +19,7 @@ serve_postgres() {
     initdb --auth=trust --no-sync --encoding=UTF8 --no-locale --username callboard --pgdata "$data"
     echo 'host all all samenet trust' >>"$data/pg_hba.conf"
   fi
-  # With frequent checkpoints a server that is killed need not repeat minutes of work.
+  # Frequent checkpoints keep crash recovery short.
   exec postgres -D "$data" -c "listen_addresses=$address" -c port=5432 -c unix_socket_directories= -c max_connections=150 \
     -c shared_buffers=64MB -c checkpoint_timeout=30s -c 'log_line_prefix=%m %p %h ' -c log_lock_waits=on
 }
@@ -61,15 +61,16 @@ postgresql:
     # Goes with the IPC namespace.
     dynamic_shared_memory_type: sysv
 YAML
-  # In a new PID namespace the old number is somebody else's.
+  # In a new PID namespace, the old PID may belong to another process.
   rm -f "$data/postmaster.pid"
-  # Not by exec: as process 1 Patroni logs in its handler of SIGCHLD, and hangs for good if that interrupts a line of its log.
+  # Do not use exec. As PID 1, Patroni logs in its SIGCHLD handler, and deadlocks if the signal interrupts another log
+  # call.
   patroni patroni.yml
   exit
 }
 
-# The socket is named from the data folder, because its path may have 107 bytes only. A host whose connections break often would
-# be locked out.
+# The socket path is relative to the data directory, because it is limited to 107 bytes. The high error limit keeps
+# clients whose connections often break from being blocked.
 mysql_family=(
   --no-defaults "--datadir=$data" "--bind-address=$address" --socket=./socket --pid-file=pid --skip-name-resolve
   --max-connect-errors=1000000 --innodb-buffer-pool-size=64M --innodb-flush-log-at-trx-commit=1 --sync-binlog=1
@@ -100,7 +101,7 @@ serve_galera() {
     "--wsrep-cluster-address=gcomm://$(IFS=,; echo "${peers[*]}")"
   )
   if [ -d "$data/mysql" ]; then
-    # A member that knows how far it came is sent only what it missed.
+    # Recover the member's position, so that it receives only the transactions that it missed.
     rm -f "$data"/*.pid
     position=$(mariadbd "${options[@]}" --wsrep-recover 2>&1 | sed -n 's/.*Recovered position: *//p') || true
     [ -z "$position" ] || options+=("--wsrep-start-position=$position")

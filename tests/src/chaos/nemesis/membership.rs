@@ -1,4 +1,4 @@
-//! Changes of membership: a node gives its shards away for a while, or another takes its place for good.
+//! Membership faults: draining a node temporarily, and replacing a node permanently.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use crate::{
     net::Port,
 };
 
-/// How long a change may take, with other faults going on.
+/// The timeout of a membership change while other faults are active.
 const CHANGE_MAX: Duration = Duration::from_secs(40);
 
 /// Pause between attempts.
 const AGAIN: Duration = Duration::from_millis(300);
 
 impl Nemesis<'_> {
-    /// Takes the shards from a node, and lets it have some again after a while.
+    /// Drains a node, and undrains it after `lasts`.
     pub(super) async fn drain_node(
         &self,
         fault: &Planned,
@@ -28,13 +28,13 @@ impl Nemesis<'_> {
         self.begins(fault, format!("node {port} is drained"));
         let drained = self.ask(port, cluster::Change::Drain).await;
         tokio::time::sleep(lasts).await;
-        // Healing would not do it, and a cluster of drained nodes shows little.
+        // Healing does not undrain nodes, and a cluster of drained nodes would test little.
         let undrained = self.ask(port, cluster::Change::Undrain).await;
         self.ends(fault, format!("drained: {}; undrained: {}", word(&drained), word(&undrained)));
         Ok(())
     }
 
-    /// Lets a new node join, and removes an old one.
+    /// Adds a new node, and removes an old one.
     pub(super) async fn replace_node(
         &self,
         fault: &Planned,
@@ -48,7 +48,7 @@ impl Nemesis<'_> {
         let (Some(old), Some(new)) =
             (members.choose(random).copied(), spare.choose(random).copied())
         else {
-            return Err(Error::failed("nobody can take a node's place"));
+            return Err(Error::failed("no spare node is available"));
         };
         self.begins(fault, format!("node {new} joins, and node {old} is removed"));
         {
@@ -58,10 +58,10 @@ impl Nemesis<'_> {
             node.start()?;
         }
         if !self.joined(new).await {
-            // With a majority cut off nobody can join. The newcomer goes, and leaves nothing behind.
+            // A node cannot join while the majority is unreachable. Kill the new node and remove it from the cluster.
             self.cast.node(new)?.lock().await.process().kill().await?;
             let removed = self.ask(new, cluster::Change::Remove).await;
-            self.ends(fault, format!("it did not join in time; removed: {}", word(&removed)));
+            self.ends(fault, format!("the new node did not join in time; removed: {}", word(&removed)));
             return Ok(());
         }
         self.members.write().await.push(new);
@@ -76,12 +76,12 @@ impl Nemesis<'_> {
                 node.wipe_disk()?;
                 self.ends(fault, "done");
             }
-            Err(error) => self.ends(fault, format!("the old one stays: {error}")),
+            Err(error) => self.ends(fault, format!("failed to remove the old node: {error}")),
         }
         Ok(())
     }
 
-    /// Waits until the cluster counts a node as its own.
+    /// Waits until the cluster reports a node as up. Returns false on timeout.
     async fn joined(&self, new: Port) -> bool {
         let give_up = crate::chaos::now() + CHANGE_MAX;
         while crate::chaos::now() < give_up {
@@ -95,10 +95,10 @@ impl Nemesis<'_> {
         false
     }
 
-    /// Asks the cluster for a change until it agrees. Any member can be asked.
+    /// Requests a membership change from the other members in turn, until one succeeds or the time is up.
     async fn ask(&self, port: Port, change: cluster::Change) -> Result<(), Error> {
         let give_up = crate::chaos::now() + CHANGE_MAX;
-        let mut last = Error::failed("nobody was asked");
+        let mut last = Error::failed("no other member was available");
         while crate::chaos::now() < give_up {
             let members = self.members.read().await.clone();
             for asked in members.iter().filter(|asked| **asked != port) {

@@ -1,4 +1,4 @@
-//! Faults of the network.
+//! Network faults.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Nemesis<'_> {
-    /// Puts a fault of the network in force for its time.
+    /// Applies a network fault for its planned duration.
     pub(super) async fn disturb(&self, fault: &Planned, random: &mut StdRng) -> Result<(), Error> {
         let (what, rules) = self.network_fault(fault.kind, random).await?;
         self.begins(fault, what);
@@ -35,13 +35,13 @@ impl Nemesis<'_> {
             Kind::PairPartition => {
                 let (one, other) = self.two_members(random).await?;
                 let rules = between(Ports::of([one]), Ports::of([other]), Effect::Cut);
-                (format!("nodes {one} and {other} do not hear each other"), rules)
+                (format!("nodes {one} and {other} cannot reach each other"), rules)
             }
             Kind::OneWayPartition => {
                 let (from, to) = self.two_members(random).await?;
                 let rule =
                     Rule { from: Ports::of([from]), to: Ports::of([to]), effect: Effect::Cut };
-                (format!("node {to} does not hear node {from}"), vec![rule])
+                (format!("node {to} receives nothing from node {from}"), vec![rule])
             }
             Kind::Minority => {
                 let alone = self.any_member(random).await?;
@@ -98,22 +98,23 @@ impl Nemesis<'_> {
                 let (least, jitter) = (random.random_range(5..80), random.random_range(0..120));
                 let among = self.some(random).await?;
                 let what =
-                    format!("frames of {} take {least} ms and up to {jitter} ms more", name(among));
+                    format!("frames of {} are delayed by {least} ms plus up to {jitter} ms", name(among));
                 let rule =
                     Rule { from: among, to: Ports::ALL, effect: Effect::Delay(least, jitter) };
                 (what, vec![rule])
             }
-            _ => return Err(Error::failed(format!("{kind} is no fault of the network"))),
+            _ => return Err(Error::failed(format!("{kind} is not a network fault"))),
         })
     }
 
-    /// One node or everybody.
+    /// Returns either one random node or all ports.
     async fn some(&self, random: &mut StdRng) -> Result<Ports, Error> {
         let all = random.random_bool(0.4);
         Ok(if all { Ports::ALL } else { Ports::of([self.any_member(random).await?]) })
     }
 
-    /// Cuts a node off: from the other nodes only, so that it can still do harm, or from everybody.
+    /// Returns rules that isolate a node, either completely or only from the other nodes. In the second case the node
+    /// still reaches clients and the database, so it could cause damage.
     fn apart(&self, alone: Port, random: &mut StdRng, who: &str) -> (String, Vec<Rule>) {
         let node = Ports::of([alone]);
         if random.random_bool(0.6) {
@@ -122,7 +123,7 @@ impl Nemesis<'_> {
             return (format!("{who} {alone}, is cut off from the other nodes only"), rules);
         }
         let rules = between(node, node.others(), Effect::Cut);
-        (format!("{who} {alone}, is cut off from everybody"), rules)
+        (format!("{who} {alone}, is cut off completely"), rules)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Faults of processes, and of what belongs to them: their time, their clock, their disk.
+//! Process faults: kills, pauses, restarts, clock jumps and disk failures.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::{
     net::Port,
 };
 
-/// How often a node is stopped in the hope that it has a transaction open.
+/// The number of attempts to pause a node while it has an open transaction.
 const COMMIT_TRIES: u32 = 60;
 
 /// How far a clock jumps, in seconds.
@@ -33,14 +33,16 @@ impl Nemesis<'_> {
         self.starts(port, fault, random).await
     }
 
-    /// Cuts the power of a node's disk, kills the node, and starts it on what is left.
+    /// Cuts the power of a node's disk, kills the node, and restarts it on the surviving data.
     ///
-    /// The node stands still at the moment of the cut, because this machine outlives it and a real one would not: an
-    /// fdatasync that is under way when ext4 is shut down can report success for data that is then gone (33 times in 346
-    /// cuts under a program of ten lines that only writes and syncs, always within 0.6 ms after the shutdown returned). No
-    /// real node could still tell anybody. So there are two kinds of cuts. Either something may be under way to the disk,
-    /// and the node never runs again. Or nothing is, and the node runs on without a disk: then every sync fails, and it
-    /// must acknowledge nothing more.
+    /// The node is frozen during the cut, because this machine survives the cut and a real one would not. An fdatasync
+    /// that is in progress when ext4 shuts down can report success for data that is then lost. (A minimal
+    /// write-and-sync program saw this in 33 of 346 cuts, always within 0.6 ms of the shutdown.) A real node could
+    /// never acknowledge such a write.
+    ///
+    /// There are therefore two kinds of cuts. In the first, disk I/O may be in flight, and the process never resumes.
+    /// In the second, no I/O is in flight and the node continues without a disk. Every sync then fails, and the node
+    /// must not acknowledge any more writes.
     pub(super) async fn cut_power(
         &self,
         fault: &Planned,
@@ -76,16 +78,16 @@ impl Nemesis<'_> {
     ) -> Result<(), Error> {
         let _trouble = self.node_trouble.lock().await;
         let port = self.any_member(random).await?;
-        self.begins(fault, format!("node {port} stands still"));
+        self.begins(fault, format!("node {port} is paused"));
         let node = self.cast.node(port)?;
         node.lock().await.process().pause()?;
         tokio::time::sleep(lasts).await;
         node.lock().await.process().resume()?;
-        self.ends(fault, "it goes on");
+        self.ends(fault, "resumed");
         Ok(())
     }
 
-    /// Stops a node at a moment at which it has a transaction open, and lets it lie there longer than its lease.
+    /// Pauses a node while it has an open transaction, for longer than its lease.
     pub(super) async fn stop_in_commit(
         &self,
         fault: &Planned,
@@ -100,14 +102,14 @@ impl Nemesis<'_> {
             let port = self.any_member(random).await?;
             let node = self.cast.node(port)?;
             node.lock().await.process().pause()?;
-            // The database may be down meanwhile; then nobody commits.
+            // If the database is down, this finds no open transactions.
             let open = database.lock().await.transactions_of(port).await;
             if open > 0 {
-                let what = format!("node {port} stands still with {open} transactions open");
+                let what = format!("node {port} is paused with {open} open transactions");
                 self.begins(fault, what);
                 tokio::time::sleep(lasts).await;
                 node.lock().await.process().resume()?;
-                self.ends(fault, "it goes on");
+                self.ends(fault, "resumed");
                 return Ok(());
             }
             node.lock().await.process().resume()?;
@@ -130,7 +132,7 @@ impl Nemesis<'_> {
         self.cast.node(port)?.lock().await.clock().set(seconds)?;
         tokio::time::sleep(lasts).await;
         self.cast.node(port)?.lock().await.clock().set(0)?;
-        self.ends(fault, "it jumps back");
+        self.ends(fault, "the clock is reset");
         Ok(())
     }
 
@@ -150,32 +152,32 @@ impl Nemesis<'_> {
         let mut node = self.cast.node(port)?.lock().await;
         node.disk().empty()?;
         let ended = node.process().ended()?;
-        // A node whose disk is full may end, and is started again as a supervisor would.
+        // A node may exit when its disk is full. Restart it, as a supervisor would.
         node.start()?;
-        let became = ended.map_or("it kept running".into(), |status| format!("it ended: {status}"));
+        let became = ended.map_or("the node kept running".into(), |status| format!("the node exited: {status}"));
         self.ends(fault, became);
         Ok(())
     }
 
     pub(super) async fn roll_nodes(&self, fault: &Planned, pause: Duration) -> Result<(), Error> {
         let _trouble = self.node_trouble.lock().await;
-        self.begins(fault, "all nodes leave and come back, one after the other");
+        self.begins(fault, "rolling restart of all nodes");
         let members = self.members.read().await.clone();
         for port in members {
             self.note_end(port).await?;
             let well = self.cast.node(port)?.lock().await.leave().await?;
             if !well {
-                self.cast.recorder.say(format!("node {port} did not leave in good order"));
+                self.cast.recorder.say(format!("node {port} did not shut down gracefully"));
             }
             tokio::time::sleep(pause).await;
             self.cast.node(port)?.lock().await.start()?;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        self.ends(fault, "all are back");
+        self.ends(fault, "all nodes restarted");
         Ok(())
     }
 
-    /// Looks whether a node ended by itself before it is made to end.
+    /// Checks for an unexpected exit of a node, which the next kill would otherwise hide.
     async fn note_end(&self, port: Port) -> Result<(), Error> {
         let mut node = self.cast.node(port)?.lock().await;
         self.revive(port, &mut node).await
@@ -204,26 +206,26 @@ impl Nemesis<'_> {
         for host in hosts {
             host.lock().await.start()?;
         }
-        self.ends(fault, "they start again");
+        self.ends(fault, "restarted");
         Ok(())
     }
 
     pub(super) async fn roll_hosts(&self, fault: &Planned, pause: Duration) -> Result<(), Error> {
-        self.begins(fault, "all hosts leave and come back, one after the other");
+        self.begins(fault, "rolling restart of all hosts");
         for host in &self.cast.hosts {
             let mut host = host.lock().await;
             if !host.leave().await? {
-                let text = format!("host {} did not leave in good order", host.name());
+                let text = format!("host {} did not shut down gracefully", host.name());
                 self.cast.recorder.say(text);
             }
             tokio::time::sleep(pause).await;
             host.start()?;
         }
-        self.ends(fault, "all are back");
+        self.ends(fault, "all hosts restarted");
         Ok(())
     }
 
-    /// Ends the database, in good order or not, and starts it again.
+    /// Stops the database gracefully or kills it, and then restarts it.
     pub(super) async fn end_database(
         &self,
         fault: &Planned,
@@ -243,7 +245,7 @@ impl Nemesis<'_> {
         }
         tokio::time::sleep(lasts).await;
         database.start().await?;
-        self.ends(fault, "it is back");
+        self.ends(fault, "restarted");
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
-//! From a history to what its calls and schedules set going.
+//! Derives the expected side effects of a history's calls and schedules, and checks them.
 //!
-//! Delays and schedules go by the cluster's time, which no single clock moves: nothing comes early, whatever jumped.
+//! Delays and schedules use cluster time, which one wrong clock cannot shift. So no side effect may run early, even
+//! after a clock jump.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,7 +15,7 @@ use crate::{
     check::once::{self, Cause, Known, Mark, Marks, Place, Story},
 };
 
-/// A schedule as the history tells of it.
+/// A schedule, reconstructed from the history.
 #[derive(Debug)]
 struct Alarm {
     starts_ms: i64,
@@ -25,7 +26,7 @@ struct Alarm {
     deleted_ms: Option<i64>,
 }
 
-/// A call as the history tells of it.
+/// A call, reconstructed from the history.
 #[derive(Debug)]
 struct Call<'a> {
     at_ns: u64,
@@ -33,18 +34,18 @@ struct Call<'a> {
     act: &'a Act,
 }
 
-/// What a history tells of calls and schedules that set something going.
+/// The calls, schedules and final actor states of a history.
 #[derive(Debug, Default)]
 struct Told<'a> {
     calls: BTreeMap<u64, Call<'a>>,
     answers: HashMap<u64, &'a Reply>,
     alarms: BTreeMap<u64, Alarm>,
-    /// Milliseconds since 1970 when the history began.
+    /// The start of the history, in Unix milliseconds.
     begun_ms: Option<i64>,
     actors: BTreeMap<String, Marks>,
 }
 
-/// What should have happened, and what did.
+/// Returns the expected side effects and the observed marks.
 #[must_use]
 pub fn story(entries: &[Entry]) -> Story {
     let told = Told::read(entries);
@@ -59,7 +60,7 @@ pub fn story(entries: &[Entry]) -> Story {
     Story { causes, actors: told.actors }
 }
 
-/// Judges what was set going, and counts it.
+/// Counts and checks the side effects, and adds the results to the report.
 pub fn check(entries: &[Entry], verdict: &mut Verdict) {
     let story = story(entries);
     let told = Told::read(entries);
@@ -73,7 +74,7 @@ pub fn check(entries: &[Entry], verdict: &mut Verdict) {
                 counts.chains += 1;
                 if route.last() != Some(at) {
                     verdict.findings.push(format!(
-                        "relay {number} was answered by {at}, which is not the end of its route"
+                        "relay {number} got its reply from {at}, which is not the end of its route"
                     ));
                 }
             }
@@ -81,7 +82,7 @@ pub fn check(entries: &[Entry], verdict: &mut Verdict) {
         }
     }
     if story.actors.is_empty() {
-        // A run that ended before it could read them has nothing to compare with.
+        // The run ended before the final states were read, so there is nothing to compare.
         return;
     }
     let rung = story.actors.iter().filter(|(actor, _)| actor.starts_with(ALARM));
@@ -92,7 +93,7 @@ pub fn check(entries: &[Entry], verdict: &mut Verdict) {
         verdict.lost += usize::from(matches!(violation, once::Violation::Missing { .. }));
         verdict.doubled += usize::from(matches!(violation, once::Violation::Doubled { .. }));
     }
-    verdict.findings.extend(violations.iter().map(|violation| format!("talk: {violation}")));
+    verdict.findings.extend(violations.iter().map(|violation| format!("side effects: {violation}")));
 }
 
 impl<'a> Told<'a> {
@@ -147,7 +148,7 @@ impl<'a> Told<'a> {
     fn cause(&self, call: &Call<'_>, reply: Option<&Reply>) -> Option<Cause> {
         let act = call.act;
         let known = match reply {
-            // A later station may have been refused, and earlier ones not.
+            // A later actor on the route may have failed after earlier ones succeeded.
             Some(Reply::Refused { .. }) if matches!(act, Act::Relay { .. }) => Known::Nothing,
             Some(Reply::Refused { .. }) => Known::Never,
             None | Some(Reply::Unknown { .. }) => Known::AsTheFirst,
@@ -178,12 +179,12 @@ impl<'a> Told<'a> {
         Some(Cause { known, places })
     }
 
-    /// What a schedule must have done.
+    /// Returns the expected firings of a schedule.
     fn alarm(number: u64, alarm: &Alarm) -> Cause {
         let known = if alarm.made { Known::Happened } else { Known::Nothing };
         let firings = (1..=alarm.firings).map(|firing| {
             let due_ms = alarm.starts_ms + alarm.interval_ms * i64::from(firing - 1);
-            // What was not yet due when it was gone must never come.
+            // An occurrence that was due after the deletion must never fire.
             let gone = alarm.deleted_ms.is_some_and(|deleted_ms| due_ms > deleted_ms);
             (!gone).then(|| Place {
                 actor: format!("{ALARM}/{}", alarms::name(number)),

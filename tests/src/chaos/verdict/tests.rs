@@ -1,4 +1,4 @@
-//! A history that is good passes, and what each checker looks for reaches the verdict.
+//! Tests that a valid history passes, and that each checker's violations appear in the report.
 
 use super::*;
 use crate::chaos::history::Told;
@@ -54,7 +54,7 @@ fn a_good_history_passes_and_is_counted() {
 fn lost_and_doubled_adds_are_counted() {
     for (adds, counts) in [(0, (1, 0)), (1, (0, 0)), (2, (0, 1))] {
         let mut entries = good();
-        *entries.last_mut().expect("there are some") = ledger(&vec![(1, 5); adds]);
+        *entries.last_mut().expect("the history is not empty") = ledger(&vec![(1, 5); adds]);
         let verdict = judge(&entries);
         assert_eq!((verdict.lost, verdict.doubled), counts);
     }
@@ -68,8 +68,8 @@ fn finds(change: impl Fn(&mut Vec<Entry>), words: &str) {
     assert!(found, "{words:?} is not in {:?}", verdict.findings);
 }
 
-/// Call 20 told b, 21 was relayed from a to b, 22 was heard by all; schedule 23 fired twice, and was deleted before its
-/// third time.
+/// Returns a valid history. Call 20 sends a one-way call to b, call 21 is relayed from a to b, and call 22 publishes to
+/// all subscribers. Schedule 23 fires twice and is deleted before its third occurrence.
 fn talk() -> Vec<Entry> {
     let entry = |at_ns, event| Entry { at_ns, event };
     let to = vec![Told { key: "b".into(), delay_ms: 2 }];
@@ -125,16 +125,16 @@ fn what_goes_wrong_between_actors_reaches_the_verdict() {
         assert!(found, "{words:?} is not in {:?}", verdict.findings);
     };
     let b = "ChaosTeller/b";
-    finds(marks(b, &[(21, 0, 52)]), "20 set going is lost at ChaosTeller/b");
-    finds(marks(b, &[(20, 0, 53)]), "21 set going is lost at ChaosTeller/b");
-    finds(marks(b, &[(20, 0, 53), (20, 0, 54), (21, 0, 52)]), "20 set going ran 2 times");
-    finds(marks(b, &[(20, 0, 51), (21, 0, 52)]), "20 set going ran 1 ms before its time");
-    finds(heard("two", &[]), "22 set going is lost at ChaosHearer/two");
+    finds(marks(b, &[(21, 0, 52)]), "effect of 20 is lost at ChaosTeller/b");
+    finds(marks(b, &[(20, 0, 53)]), "effect of 21 is lost at ChaosTeller/b");
+    finds(marks(b, &[(20, 0, 53), (20, 0, 54), (21, 0, 52)]), "effect of 20 ran 2 times");
+    finds(marks(b, &[(20, 0, 51), (21, 0, 52)]), "effect of 20 ran 1 ms too early");
+    finds(heard("two", &[]), "effect of 22 is lost at ChaosHearer/two");
     let alarm = "ChaosAlarm/a23";
-    finds(marks(alarm, &[(23, 1, 100), (23, 2, 110), (23, 3, 120)]), "which nothing set going");
-    finds(marks(alarm, &[(23, 1, 90)]), "23 set going ran 10 ms before its time");
+    finds(marks(alarm, &[(23, 1, 100), (23, 2, 110), (23, 3, 120)]), "which was not expected");
+    finds(marks(alarm, &[(23, 1, 90)]), "effect of 23 ran 10 ms too early");
     let elsewhere = Reply::Relayed { at: "a".into(), count: 1 };
-    finds(answer(30, 21, elsewhere), "twice, and differently");
+    finds(answer(30, 21, elsewhere), "two different replies");
     let mut entries = talk();
     entries[6] = answer(21, 21, Reply::Unknown { reason: "OUTCOME_NOT_KEPT".into() });
     assert!(judge(&entries).findings[0].contains("too old or too new: OUTCOME_NOT_KEPT"));
@@ -147,24 +147,24 @@ fn an_interval_that_nobody_deleted_must_fire_to_its_end() {
         !matches!(entry.event, Event::AlarmDeleting { .. } | Event::AlarmDeleted { .. })
     });
     let verdict = judge(&entries);
-    assert_eq!(verdict.findings, ["talk: what 23 set going (firing 3) is lost at ChaosAlarm/a23"]);
+    assert_eq!(verdict.findings, ["side effects: the effect of 23 (firing 3) is lost at ChaosAlarm/a23"]);
 }
 
 #[test]
 fn what_each_checker_finds_reaches_the_verdict() {
-    finds(|entries| *entries.last_mut().expect("there are some") = ledger(&[]), "is lost");
+    finds(|entries| *entries.last_mut().expect("the history is not empty") = ledger(&[]), "is lost");
     let expired = Reply::Unknown { reason: "REQUEST_EXPIRED".into() };
     finds(|entries| entries[14] = answer(61, 6, expired.clone()), "too old or too new");
     finds(
         |entries| {
-            *entries.last_mut().expect("there are some") = ledger(&[(1, 5), (7, 1)]);
+            *entries.last_mut().expect("the history is not empty") = ledger(&[(1, 5), (7, 1)]);
         },
         "refused",
     );
     finds(|entries| entries[8] = answer(41, 4, Reply::Value { value: 0 }), "not linearizable");
     finds(
         |entries| entries[10] = answer(43, 1, Reply::Receipt { count: 2, total: 6 }),
-        "twice, and differently",
+        "two different replies",
     );
     finds(
         |entries| {

@@ -1,4 +1,4 @@
-//! Histories of one owner at a time pass, and each way to break one is noticed.
+//! Tests that histories with one owner at a time pass, and that each kind of violation is detected.
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
@@ -6,7 +6,7 @@ use super::*;
 
 const SEEDS: u64 = 50;
 
-/// Calls that overlap, to an actor that is woken and moved now and then.
+/// Generates overlapping calls to an actor that is occasionally reactivated or moved.
 fn good(seed: u64) -> (Vec<Count>, StdRng) {
     let mut random = StdRng::seed_from_u64(seed);
     let (mut now, mut epoch, mut life, mut count) = (10_000, 1, 100, 0);

@@ -1,4 +1,4 @@
-//! A good story passes, and each way to break one is found.
+//! Tests that valid observations pass, and that each kind of violation is detected.
 
 use super::*;
 
@@ -15,7 +15,8 @@ fn marks(marks: &[Mark]) -> Marks {
     Marks { total, marks: marks.to_vec() }
 }
 
-/// 1 told another actor; nobody knows of 2, which happened, and of 3, which did not; 4 fired twice.
+/// Returns valid observations. Cause 1 sent a one-way call. Causes 2 and 3 got no reply, and only 2 happened. Cause 4
+/// fired twice, and cause 5 was rejected.
 fn good() -> Story {
     let cause = |known, places: &[Place]| Cause { known, places: places.to_vec() };
     let told = [place("a", 0, 0), place("b", 0, 100)];
@@ -75,13 +76,13 @@ fn what_ran_without_a_cause_is_found() {
     let unasked =
         |cause, actor: &str| vec![Violation::Unasked { cause, actor: actor.into(), number: 0 }];
     let b = [mark(2, 0, 100), mark(1, 0, 120)];
-    // Its turn did not commit.
+    // The turn of cause 3 did not commit.
     let found = found_after(|story| set(story, "b", &[&b[..], &[mark(3, 0, 110)]].concat()));
     assert_eq!(found, unasked(3, "b"));
-    // It was refused.
+    // Cause 5 was rejected.
     let found = found_after(|story| set(story, "b", &[&b[..], &[mark(5, 0, 110)]].concat()));
     assert_eq!(found, unasked(5, "b"));
-    // Nobody ever asked for it.
+    // Cause 9 does not exist.
     let found = found_after(|story| set(story, "d", &[mark(9, 0, 110)]));
     assert_eq!(found, unasked(9, "d"));
 }
@@ -94,7 +95,7 @@ fn what_ran_before_its_time_is_found() {
 
 #[test]
 fn a_total_or_an_amount_that_is_wrong_is_found() {
-    let found = found_after(|story| story.actors.get_mut("a").expect("it is there").total = 11);
+    let found = found_after(|story| story.actors.get_mut("a").expect("the actor exists").total = 11);
     assert_eq!(found, [Violation::Total { actor: "a".into(), total: 11, sum: 10 }]);
     let other = Mark { amount: 4, ..mark(1, 0, 90) };
     let found = found_after(|story| set(story, "a", &[other, mark(2, 0, 91)]));
@@ -104,7 +105,7 @@ fn a_total_or_an_amount_that_is_wrong_is_found() {
 #[test]
 fn of_what_nobody_knows_each_mark_may_be_there_or_not_but_once() {
     let unknown = |story: &mut Story| {
-        story.causes.get_mut(&1).expect("it is there").known = Known::Nothing;
+        story.causes.get_mut(&1).expect("the cause exists").known = Known::Nothing;
     };
     let found = found_after(|story| {
         unknown(story);

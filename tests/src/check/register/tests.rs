@@ -1,4 +1,4 @@
-//! Histories of a real register pass, and each way to break one is noticed.
+//! Tests that histories of a correct register pass, and that each kind of violation is detected.
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
@@ -6,7 +6,7 @@ use super::*;
 
 const SEEDS: u64 = 50;
 
-/// A history of a correct register with a few clients, some answers of which are lost.
+/// Generates a history of a correct register, with overlapping calls and some lost replies.
 fn good(seed: u64, count: u64) -> (Vec<Operation>, StdRng) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut operations = Vec::new();
@@ -54,7 +54,7 @@ fn histories_of_a_register_pass() {
     assert_eq!(check(&[], STEPS_MAX), Ok(()));
 }
 
-/// Breaks good histories of many seeds in one way, and demands that it be noticed.
+/// Corrupts valid histories of many seeds with `break_it`, and asserts that the check fails.
 fn always_found(break_it: impl Fn(&mut Vec<Operation>, &mut StdRng) -> bool) {
     let mut broken = 0;
     for seed in 0..SEEDS {
@@ -96,7 +96,7 @@ fn a_stale_read_is_found() {
         }) else {
             return false;
         };
-        // Between the old write and now lie many writes that were answered, and none wrote this value again.
+        // Many acknowledged writes lie between the old write and now, and none of them wrote this value again.
         let now = operations[at].invoked_ns + 400;
         let read = Operation {
             number: 7_777,

@@ -1,6 +1,6 @@
-"""The chaos test's actors in Python: they do exactly what the host in Rust does, which is
-tests/src/chaos/host.rs. Ledgers never look whether an add is there already: that it comes once is
-the server's promise.
+"""The chaos test's actors in Python. They behave like those in tests/src/chaos/host.rs.
+
+Ledgers deliberately do not deduplicate adds, because the server must apply each add once.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from datetime import timedelta
 
 from callboard import Context, Durability, JsonActor, ReadContext, Settings, action, run, serve
 
-#: So short that actors are put away and woken again all the time. The other hosts say the same.
+#: Short, so that actors are constantly deactivated and reactivated. All hosts use this value.
 IDLE = timedelta(seconds=2)
 
-#: How often tallies are saved.
+#: The snapshot interval of the tallies.
 SAVE = timedelta(seconds=1)
 
-#: Lives are drawn below this number, which every language can hold.
+#: The upper bound of a counter's random `life` id, which every language represents exactly.
 LIVES = 1 << 52
 
 
@@ -40,28 +40,28 @@ class Add:
 
 @dataclass
 class Receipt:
-    """The ledger as it is."""
+    """The number and sum of a ledger's adds."""
 
     count: int
     total: int
 
 
 class ChaosLedger(JsonActor[Ledger]):
-    """Keeps every add."""
+    """Records every add."""
 
     state_type = Ledger
     settings = Settings(idle_timeout=IDLE)
 
     @action()
     async def add(self, ctx: Context[Ledger], entry: Add) -> Receipt:
-        """Adds, and answers the ledger as it is then."""
+        """Records an add, and returns the updated count and total."""
         ctx.state.total += entry.amount
         ctx.state.entries.append((entry.add, entry.amount))
         return Receipt(len(ctx.state.entries), ctx.state.total)
 
     @action(read_only=True)
     async def read(self, ctx: ReadContext[Ledger]) -> Receipt:
-        """Answers the ledger as it is."""
+        """Returns the current count and total."""
         return Receipt(len(ctx.state.entries), ctx.state.total)
 
 
@@ -74,7 +74,7 @@ class Value:
 
 @dataclass
 class Swap:
-    """A write that depends on the value."""
+    """The argument of a compare-and-swap."""
 
     expected: int
     value: int
@@ -82,7 +82,7 @@ class Swap:
 
 @dataclass
 class Swapped:
-    """Whether it was written."""
+    """The result of a compare-and-swap."""
 
     swapped: bool
 
@@ -108,13 +108,13 @@ class ChaosRegister(JsonActor[Value]):
 
     @action(read_only=True)
     async def read(self, ctx: ReadContext[Value]) -> Value:
-        """Answers the value."""
+        """Returns the value."""
         return Value(ctx.state.value)
 
 
 @dataclass
 class Life:
-    """A life, drawn at its first turn, and what it counted."""
+    """A counter's state: a random id that its first turn generates, and the count."""
 
     life: int = 0
     count: int = 0
@@ -122,7 +122,7 @@ class Life:
 
 @dataclass
 class Counted:
-    """Which call it was, and under which epoch."""
+    """A counter's reply: the turn's epoch, the counter's random id, and the new count."""
 
     epoch: int
     life: int
@@ -142,7 +142,7 @@ class ChaosCounter(JsonActor[Life]):
 
 
 class ChaosTally(JsonActor[Life]):
-    """Counts calls, and is saved now and then."""
+    """Counts calls, and is saved periodically."""
 
     state_type = Life
     settings = Settings(

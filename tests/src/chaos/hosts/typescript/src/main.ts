@@ -1,17 +1,17 @@
 /**
- * The chaos test's actors in TypeScript: they do exactly what the host in Rust (tests/src/chaos/host.rs) does. Ledgers
- * never look whether an add is there already: that it comes once is the server's promise.
+ * The chaos test's actors in TypeScript. They behave like those in tests/src/chaos/host.rs. Ledgers deliberately do not
+ * deduplicate adds, because the server must guarantee that each is applied once.
  */
 import { defineActor, serve } from "@callboard/sdk";
 import type { Ctx } from "@callboard/sdk";
 
-/** So short that actors are put away and woken again all the time. The other hosts say the same. */
+/** A short idle timeout, so that actors are constantly deactivated and reactivated. All hosts use this value. */
 const IDLE = "2s";
 
-/** How often tallies are saved. */
+/** The snapshot interval of the tallies. */
 const SAVE = "1s";
 
-/** Lives are drawn below this number, which every language can hold. */
+/** The upper bound of a counter's random `life` id. Every language can represent such numbers exactly. */
 const LIVES = 2 ** 52;
 
 interface LedgerState {
