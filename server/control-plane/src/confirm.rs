@@ -120,7 +120,7 @@ impl Confirmer {
     }
 }
 
-// === impl Roll ===
+// === impl RenewalRegistry ===
 
 impl Roll {
     /// Records that this node has become the leader.
@@ -220,7 +220,7 @@ impl Roll {
     }
 }
 
-// === impl Book ===
+// === impl RegistryState ===
 
 impl Book {
     /// Logs when the nodes' time zone databases start or stop differing.

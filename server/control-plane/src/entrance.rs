@@ -149,13 +149,13 @@ mod tests {
     fn a_node_follows_one_founder_at_a_time_and_none_once_it_has_a_cluster() {
         let secret = PeerIdentity::new("a secret of the cluster");
         let entrance = Entrance::new("me".into(), Peers::new(secret));
-        assert!(!ask(&entrance, "a", false, Tick(0)).promised, "nobody asked for it");
+        assert!(!ask(&entrance, "a", false, Tick(0)).promised, "no promise was requested");
         assert!(ask(&entrance, "a", true, Tick(0)).promised);
         assert!(!ask(&entrance, "b", true, Tick(0).plus_millis(PROMISE_MILLIS - 1)).promised);
         let later = Tick(0).plus_millis(PROMISE_MILLIS);
-        assert!(ask(&entrance, "b", true, later).promised, "a did not come to anything");
+        assert!(ask(&entrance, "b", true, later).promised, "the promise to a has expired");
         assert!(ask(&entrance, "b", true, later).promised, "a promise may be asked for again");
-        assert!(!entrance.promise("me", later), "nor does it begin one itself");
+        assert!(!entrance.promise("me", later), "the node does not found a cluster itself either");
 
         let identity = Identity::member("c".into(), "control".into(), 3);
         entrance.peers().settle(&identity);

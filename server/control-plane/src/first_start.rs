@@ -99,7 +99,7 @@ impl Newcomer<'_> {
                 match self.entrance.peers().greet(&address, request, GREET_TIMEOUT).await {
                     Ok(answer) => Some(Seen { address, answer }),
                     Err(error) => {
-                        tracing::debug!(%error, address, "no answer from a seed");
+                        tracing::debug!(%error, address, "no reply from a seed");
                         None
                     }
                 }

@@ -107,8 +107,9 @@ impl Handle {
         self.propose_unless_so(command).await
     }
 
-    /// Drops JSON schemas while a member cannot store them, because they only describe the actions. Internal actions stay,
-    /// so that such a cluster refuses the registration. True if any annotations are left.
+    /// Removes the JSON schemas if any member is too old to store them, which is safe because they only describe the
+    /// actions. Internal actions are kept, so that such a cluster rejects the registration. Returns true if any
+    /// annotations remain.
     fn keep_annotations(&self, types: &mut [TypeDefinition]) -> bool {
         if !self.proposer.replicated.read().machine.admits_version(ANNOTATIONS_VERSION) {
             for TypeDefinition { annotations, .. } in &mut *types {

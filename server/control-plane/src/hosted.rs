@@ -1,8 +1,10 @@
-//! Keeps the eligibility bits of this node true: one task compares what is so with what the machine says.
+//! Keeps this node's committed eligibility for each type in sync with its connected hosts. One task compares the two
+//! and proposes the differences.
 //!
-//! A type that gains its first host becomes eligible at once. One that lost its last host stays eligible for the grace
-//! period, because hosts restart, unless that host said that it leaves for good; bits that an earlier life of this node
-//! left behind are treated the same way. Changes that come together go in one command.
+//! The node becomes eligible for a type as soon as the type's first host connects. After the last host disconnects, the
+//! node stays eligible for a grace period, because hosts restart. There is no grace period if the host announced that
+//! it was leaving permanently. Eligibility left over from an earlier incarnation of this node also expires after the
+//! grace period. Simultaneous changes are proposed in one command.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,13 +22,13 @@ use crate::{
     propose::Proposer,
 };
 
-/// (system, type)
+/// Identifies an actor type as (system, type).
 pub(crate) type Key = (Arc<str>, Arc<str>);
 
-/// Pause after a proposal that found no leader.
+/// The delay before retrying a failed proposal.
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
-/// What the sessions of this node offer now. Cheap to clone.
+/// The types that this node's host sessions currently offer. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosted(Arc<Shared>);
 
@@ -38,13 +40,13 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Types {
-    /// Types that have a host.
+    /// The types that have a host on this node.
     here: BTreeSet<Key>,
-    /// Types whose last host said that no successor is to be expected.
+    /// The types whose last host announced that it will not be replaced.
     left: BTreeSet<Key>,
 }
 
-/// Makes the machine agree with what is so.
+/// The task that proposes changes until the committed eligibility matches the connected hosts.
 pub(crate) struct Reconciler {
     pub(crate) node: NodeId,
     pub(crate) grace: Duration,
@@ -95,7 +97,7 @@ impl Reconciler {
             let mut pause = next;
             for command in commands {
                 if let Err(error) = self.proposer.propose(&command).await {
-                    tracing::warn!(%error, command = command.name(), "not agreed on yet");
+                    tracing::warn!(%error, command = command.name(), "failed to commit hosted types; retrying");
                     pause = Some(ERROR_PAUSE);
                 }
             }
@@ -107,14 +109,15 @@ impl Reconciler {
             };
             tokio::select! {
                 () = self.hosted.0.changed.notified() => {}
-                // Fails only if the publisher is gone, and it lives in `self`.
+                // This fails only if the publisher is dropped, and `self` owns the publisher.
                 _ = view.changed() => {}
                 () = sleep => {}
             }
         }
     }
 
-    /// The commands that would make the machine agree, and when to look again.
+    /// Returns the commands that would bring the state machine up to date, and the time until the next grace period
+    /// ends.
     fn compare(
         &self,
         missing_since: &mut BTreeMap<Key, Tick>,
@@ -123,8 +126,8 @@ impl Reconciler {
         let state = self.proposer.replicated.read();
         if !state.machine.member(self.node).is_some_and(|member| member.state() != NodeState::Down)
         {
-            // Not a member yet, or taken to be gone, with everything that was known of its hosts; the view says when it
-            // is a member again.
+            // This node is not a member yet, or is marked as down, which cleared its eligibility. A view change wakes
+            // the task when the node is up again.
             missing_since.clear();
             return (Vec::new(), None);
         }

@@ -1,7 +1,7 @@
-//! Who this node is, written in its data folder at the first start and never changed.
+//! The node's identity, which is written to its data directory at the first start and never changes.
 //!
-//! Two names: the folder's, drawn when the folder is made, so that a join that is repeated gets the same number; and the
-//! node's, which the cluster gave it. A node that has one is a member for good.
+//! There are two ids. The directory id is generated when the directory is created, so that a retried join gets the same
+//! node id. The node id is assigned by the cluster. Once a node has a node id, it never joins again.
 
 use std::{
     fs::{self, File},
@@ -13,50 +13,51 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
-/// The format of the folder's files. Raised when an older version must not touch them.
+/// The format version of the data directory's files. Increment it when older versions must not use them.
 pub(crate) const FORMAT: u32 = 1;
 const FILE: &str = "identity.json";
 const FOLDER_FILE: &str = "folder-id";
 
-/// The node's name for life.
+/// The node's permanent identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     format: u32,
     pub(crate) node_id: u64,
     pub(crate) cluster_id: String,
-    /// True on the node that began the cluster: until it has done so, it takes the first steps again.
+    /// True on the node that founded the cluster. That node repeats the bootstrap at each start until the bootstrap has
+    /// completed.
     pub(crate) founder: bool,
-    /// The consensus group. A recovered control plane has another one than the one that was lost, so that nodes of
-    /// both can never be taken for each other.
+    /// The name of the Raft group. A recovered control plane gets a new name, so that its nodes are never confused with
+    /// nodes of the lost control plane.
     #[serde(default = "first_group")]
     pub(crate) group: String,
 }
 
-/// Only the field that every format has.
+/// The one field that every format of the identity file has.
 #[derive(Deserialize)]
 struct AnyFormat {
     format: u32,
 }
 
 impl Identity {
-    /// The first node of a cluster that begins now.
+    /// Creates the identity of the first node of a new cluster.
     pub(crate) fn founder() -> Self {
         let cluster_id = uuid::Uuid::now_v7().to_string();
         Self { format: FORMAT, node_id: 1, cluster_id, founder: true, group: first_group() }
     }
 
-    /// A node that a cluster let in.
+    /// Creates the identity of a node that an existing cluster has admitted.
     pub(crate) fn member(cluster_id: String, group: String, node_id: u64) -> Self {
         Self { format: FORMAT, node_id, cluster_id, founder: false, group }
     }
 
-    /// The first node of a control plane that takes the place of one that was lost.
+    /// Creates the identity of the first node of a recovered control plane.
     pub(crate) fn recovered(cluster_id: String, node_id: u64, founder: bool) -> Self {
         let group = format!("{}-{}", first_group(), uuid::Uuid::now_v7());
         Self { format: FORMAT, node_id, cluster_id, founder, group }
     }
 
-    /// Reads the identity. None before the first start was completed.
+    /// Reads the identity. Returns `None` if the first start has not completed.
     pub(crate) fn load(folder: &Path) -> Result<Option<Self>, Error> {
         let path = folder.join(FILE);
         match fs::read(&path) {
@@ -66,7 +67,8 @@ impl Identity {
         }
     }
 
-    /// Writes the identity down. Everything else in the folder is there for good once it is.
+    /// Writes the identity to disk. This commits the first start: from then on, the directory's other files are
+    /// permanent.
     pub(crate) fn save(&self, folder: &Path) -> Result<(), Error> {
         let bytes = serde_json::to_vec_pretty(self).expect("numbers and strings always encode");
         write(folder, FILE, &bytes).map_err(|source| unusable(folder.join(FILE), source))
@@ -87,7 +89,7 @@ fn first_group() -> String {
     "control".into()
 }
 
-/// The folder's name. Drawn and on disk when this returns, if it had none.
+/// Returns the data directory's id. If the directory has none, generates one and writes it to disk first.
 pub(crate) fn folder_id(folder: &Path) -> Result<String, Error> {
     let path = folder.join(FOLDER_FILE);
     let failed = |source| unusable(path.clone(), source);
@@ -104,7 +106,8 @@ pub(crate) fn folder_id(folder: &Path) -> Result<String, Error> {
     }
 }
 
-/// On disk, whole, when this returns, and so are the names of the folder and its other files.
+/// Writes a file atomically and durably. Also syncs the directory and its parent, so that the entries of the directory
+/// and of its other files are durable.
 pub(crate) fn write(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = folder.join(format!("{name}.new"));
     let mut file = File::create(&temporary)?;
@@ -128,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_node_and_its_folder_keep_their_names() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let load = || Identity::load(folder.path()).expect("readable");
         assert_eq!(load(), None, "nothing yet");
         let first = Identity::founder();
@@ -144,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_folder_of_a_newer_version_is_refused_and_left_alone() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join(FILE);
         fs::write(&path, r#"{"format": 9, "nodes": []}"#).expect("written");
         let error = Identity::load(folder.path()).expect_err("a newer format");
@@ -155,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_damaged_name_is_refused() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         fs::write(folder.path().join(FILE), "{").expect("written");
         let error = Identity::load(folder.path()).expect_err("damaged");
         assert!(matches!(error, Error::DataFolder { .. }), "{error}");

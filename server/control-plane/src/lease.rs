@@ -2,7 +2,7 @@
 //! machines and their timings.
 //!
 //! * [`Holder`]: the node's side. It sends renewals and computes how long the node may serve.
-//! * [`Keeper`]: the leader's lease tracker. It receives renewals and detects expired leases.
+//! * [`LeaseTracker`]: the leader's side. It receives renewals and detects expired leases.
 //!
 //! The same messages carry the cluster [`time`].
 //!
@@ -49,18 +49,31 @@ impl Default for Timings {
     }
 }
 
-/// The error for timings under which leases would expire at every change of leader.
+/// The reason why [`Timings`] are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the lease ({lease:?}) minus the margin ({margin:?}) and the renewal interval ({renewal:?}) must be more \
-         than twice the longest election timeout ({election_max:?}): otherwise every change of leader stops all \
-         nodes. Lengthen the lease, or shorten the others"
-)]
-pub struct TimingsError {
-    lease: Duration,
-    margin: Duration,
-    renewal: Duration,
-    election_max: Duration,
+pub enum TimingsError {
+    /// Without a margin, clock drift could let two nodes serve the same shard.
+    #[error("the lease margin must be greater than zero")]
+    ZeroMargin,
+    /// The renewal interval is zero.
+    #[error("the lease renewal interval must be greater than zero")]
+    ZeroRenewal,
+    /// Leases would expire at every change of leader.
+    #[error(
+        "the lease ({lease:?}) minus the margin ({margin:?}) and the renewal interval \
+         ({renewal:?}) must be more than twice the longest election timeout ({election_max:?}): \
+         otherwise every change of leader stops all nodes. Lengthen the lease, or shorten the others"
+    )]
+    LeaseTooShort {
+        /// The lease duration.
+        lease: Duration,
+        /// The safety margin.
+        margin: Duration,
+        /// The interval between renewals.
+        renewal: Duration,
+        /// The longest election timeout.
+        election_max: Duration,
+    },
 }
 
 impl Timings {
@@ -69,12 +82,17 @@ impl Timings {
     /// # Errors
     /// The lease is too short, or the margin or renewal interval is zero.
     pub fn check(&self) -> Result<(), TimingsError> {
-        let rest = self.lease.saturating_sub(self.margin).saturating_sub(self.renewal);
-        if rest > 2 * self.election_max && !self.margin.is_zero() && !self.renewal.is_zero() {
-            return Ok(());
-        }
         let Self { renewal, lease, margin, election_max } = *self;
-        Err(TimingsError { lease, margin, renewal, election_max })
+        if margin.is_zero() {
+            return Err(TimingsError::ZeroMargin);
+        }
+        if renewal.is_zero() {
+            return Err(TimingsError::ZeroRenewal);
+        }
+        if lease.saturating_sub(margin).saturating_sub(renewal) <= 2 * election_max {
+            return Err(TimingsError::LeaseTooShort { lease, margin, renewal, election_max });
+        }
+        Ok(())
     }
 
     /// Returns how long a holder serves after sending a renewal, in microseconds.

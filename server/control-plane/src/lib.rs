@@ -5,8 +5,8 @@
 //! * `view`: publishes the state as a [`callboard_types::ClusterView`] on a watch channel.
 //! * [`lease`]: pure state machines that decide which nodes may serve and which are down. `renew` and `confirm` are
 //!   their async shells.
-//! * `entrance`, `first_start`, `life`: joining a cluster, and starting a new incarnation of a node.
-//! * `steward`: the leader reconciler. [`tolerance`]: fault tolerance, and advice for operators.
+//! * `peer_context`, `first_start`, `startup`: joining a cluster, and starting a new incarnation of a node.
+//! * `leader_reconciler`: the leader's duties. [`tolerance`]: fault tolerance, and advice for operators.
 //! * [`schedules`]: computes due times, and proposes changes to schedules.
 //! * [`service`]: starts and stops the control plane. [`handle`]: its API for the rest of the node.
 //! * [`grpc`]: `callboard.control.v1` for operators, and `callboard.peer.v1` between nodes.

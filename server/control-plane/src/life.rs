@@ -33,10 +33,10 @@ const GREET_TIMEOUT: Duration = Duration::from_secs(1);
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Advice for a node that runs on an old copy of its data directory.
-const ADVICE: &str = "the folder is an old copy of the node's. If another process runs as this node, let it run and give \
-    this one a folder of its own; if this very folder ran under an older version meanwhile and no other process runs as \
-    this node, delete control/lives.json and start again; otherwise remove the node, empty the folder and let it join \
-    again";
+const ADVICE: &str = "this data directory is an old copy of the node's directory. If another process is running as this node, \
+     leave it running and give this process its own data directory. If this same directory was used by an older \
+     version in the meantime and no other process is running as this node, delete control/lives.json and start \
+     again. Otherwise, remove the node, empty the directory and join again";
 
 /// The startup of a new incarnation.
 pub(crate) struct Birth {
@@ -49,9 +49,9 @@ pub(crate) struct Birth {
 /// The result of one round of greetings.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Round {
-    /// Another node of the cluster answered.
+    /// True if another node of the cluster replied.
     heard: bool,
-    /// A leader does not list this node as a member.
+    /// True if a leader does not list this node as a member.
     unknown: bool,
 }
 
@@ -88,7 +88,7 @@ impl Birth {
                         // separately.
                         Err(error) if error.kind == ErrorKind::PeerRefused => {}
                         Err(error) if told.is_due(&error.message, Tick::now()) => {
-                            tracing::info!(%error, "the cluster did not hear of this start yet");
+                            tracing::info!(%error, "failed to commit this node's start; retrying");
                         }
                         Err(_) => {}
                     }
@@ -155,7 +155,7 @@ impl Birth {
         });
         let mut round = Round::default();
         for (address, answer) in join_all(asking).await {
-            let Ok(answer) = answer.inspect_err(|error| tracing::debug!(%error, address, "silent"))
+            let Ok(answer) = answer.inspect_err(|error| tracing::debug!(%error, address, "no reply to greeting"))
             else {
                 continue;
             };
@@ -212,7 +212,8 @@ impl Birth {
         if answer.acknowledged > request.last_log_index && !self.reaches(answer.acknowledged).await
         {
             return Err(Fatal(format!(
-                "this data folder ends at log index {}, and node {} has acknowledged {} by now: {}",
+                "the log in this data directory ends at index {}, but node {} has already acknowledged index \
+                     {}: {}",
                 request.last_log_index,
                 self.node(),
                 answer.acknowledged,
@@ -225,20 +226,20 @@ impl Birth {
     /// Waits briefly for the log to reach the index, which this node may have acknowledged after it sent the greeting.
     async fn reaches(&self, index: u64) -> bool {
         let log = self.proposer.raft.wait(Some(LOG_TIMEOUT));
-        log.log_index_at_least(Some(index), "what was acknowledged").await.is_ok()
+        log.log_index_at_least(Some(index), "the acknowledged index").await.is_ok()
     }
 
     fn is_old_copy(&self) -> Fatal {
         Fatal(format!(
-            "another process was started as node {} since this data folder was in use last: {ADVICE}",
+            "another process was started as node {} since this data directory was last used: {ADVICE}",
             self.node()
         ))
     }
 
     fn removed(&self) -> Fatal {
         Fatal(format!(
-            "node {} was removed from the cluster while it was away; its number is never used again. To come back as a \
-             new node, empty its data folder and join again",
+            "node {} was removed from the cluster while it was offline, and its id is never reused. To \
+                 rejoin as a new node, empty its data directory and join again",
             self.node()
         ))
     }

@@ -1,8 +1,8 @@
-//! Which lives the processes of this data folder drew: what tells the node from a copy of its folder.
+//! Records the incarnations that were started from this data directory, in order to detect old copies of the directory.
 //!
-//! A life is written down before it is proposed, so that the folder has every life that the cluster can know the node
-//! by. A folder to which the cluster's life of the node is foreign was copied before another process drew that life: what
-//! runs on it is not the node any more.
+//! An incarnation is written to disk before it is proposed, so the directory lists every incarnation that the cluster
+//! may have committed from it. If the node's committed incarnation is not in the list, another process started it after
+//! this directory was copied. A process that runs on such a copy must not act as the node.
 
 use std::{
     fs, io,
@@ -19,11 +19,11 @@ use crate::{
 };
 
 const FILE: &str = "lives.json";
-/// Lives that are kept. The last one that was agreed on is always among them; the others are of processes that ended
-/// before theirs was, and of nodes that lag.
+/// The maximum number of recorded incarnations. The latest committed incarnation is always kept. The others belong to
+/// processes that exited before their start was committed, or are needed for peers whose state lags.
 const LIVES_MAX: usize = 256;
 
-/// The lives of the node as its folder has them, and the one of this process. Cheap to clone.
+/// This process's incarnation and the earlier incarnations recorded in the data directory. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Lives(Arc<Inner>);
 
@@ -31,11 +31,12 @@ pub(crate) struct Lives(Arc<Inner>);
 struct Inner {
     folder: PathBuf,
     own: u64,
-    /// The oldest first. None in a folder whose processes kept no record so far: it says nothing about them.
+    /// The recorded incarnations, oldest first. `None` if the directory has no record yet, in which case its earlier
+    /// incarnations are unknown.
     recorded: Mutex<Option<Vec<u64>>>,
 }
 
-/// The file.
+/// The contents of `lives.json`.
 #[derive(Serialize, Deserialize)]
 struct Record {
     format: u32,
@@ -43,11 +44,11 @@ struct Record {
 }
 
 impl Lives {
-    /// Draws this process's life and reads the earlier ones. A new folder has a record from the start on, an older
-    /// version's folder gets one with the first life that is agreed on.
+    /// Generates this process's incarnation and reads the earlier ones. A new data directory gets a record immediately.
+    /// A directory from an older version gets one when its next incarnation is committed.
     ///
     /// # Errors
-    /// The file cannot be read or made, or a newer version wrote it.
+    /// The file cannot be read or created, or a newer version wrote it.
     pub(crate) fn open(folder: &Path, is_new: bool) -> Result<Self, Error> {
         let path = folder.join(FILE);
         let recorded = match fs::read(&path) {
@@ -65,12 +66,13 @@ impl Lives {
         Ok(Self(Arc::new(Inner { folder, own: draw(), recorded })))
     }
 
-    /// The life of this process.
+    /// Returns this process's incarnation.
     pub(crate) fn own(&self) -> u64 {
         self.0.own
     }
 
-    /// True unless another folder's process must have drawn the life. 0 is no life: the node did not start yet.
+    /// Returns false if the incarnation must have been started from another data directory. Returns true for 0, which
+    /// means that the node has never started.
     pub(crate) fn may_have(&self, life: u64) -> bool {
         let recorded = self.0.recorded.lock();
         life == 0
@@ -78,16 +80,18 @@ impl Lives {
             || recorded.as_ref().is_none_or(|lives| lives.contains(&life))
     }
 
-    /// What other nodes are told: all of them, this process's last. Empty if there is no record.
+    /// Returns the incarnations to send to other nodes, ending with this process's. The list is empty if there is no
+    /// record.
     pub(crate) fn told(&self) -> Vec<u64> {
         let recorded = self.0.recorded.lock();
         recorded.as_ref().map(|lives| followed_by(lives, &[self.0.own])).unwrap_or_default()
     }
 
-    /// Has this process's life on disk, if there is a record. It may be proposed after `previous` then.
+    /// Writes this process's incarnation to disk, if the directory has a record. Call it before proposing the
+    /// incarnation as the successor of `previous`.
     ///
     /// # Errors
-    /// The disk does not take it.
+    /// The file cannot be written.
     pub(crate) async fn record(&self, previous: u64) -> Result<(), Fatal> {
         let recorded = self.0.recorded.lock().clone();
         match recorded {
@@ -96,10 +100,10 @@ impl Lives {
         }
     }
 
-    /// This process's life was agreed on: the folder has a record from now on.
+    /// Creates the record if the directory has none. Call it after this process's incarnation is committed.
     ///
     /// # Errors
-    /// The disk does not take it.
+    /// The file cannot be written.
     pub(crate) async fn agreed(&self, previous: u64) -> Result<(), Fatal> {
         let is_there = self.0.recorded.lock().is_some();
         if is_there { Ok(()) } else { self.save(Vec::new(), previous).await }
@@ -112,7 +116,7 @@ impl Lives {
         written.map_err(io::Error::other).flatten().map_err(|error| {
             let path = self.0.folder.join(FILE);
             Fatal(format!(
-                "{} cannot be written: {error}. Free the disk and restart",
+                "failed to write {}: {error}. Free some disk space and restart",
                 path.display()
             ))
         })?;
@@ -121,7 +125,8 @@ impl Lives {
     }
 }
 
-/// The lives with others at their end, each once, as many as are kept.
+/// Returns the list with the incarnations in `last` moved or appended to its end. The oldest entries beyond the limit
+/// are dropped.
 fn followed_by(lives: &[u64], last: &[u64]) -> Vec<u64> {
     let mut all: Vec<u64> = lives.iter().filter(|life| !last.contains(life)).copied().collect();
     for life in last.iter().filter(|life| **life != 0) {
@@ -132,7 +137,7 @@ fn followed_by(lives: &[u64], last: &[u64]) -> Vec<u64> {
     all
 }
 
-/// Draws a number that no life ever had.
+/// Generates a random, non-zero incarnation number.
 fn draw() -> u64 {
     let random = uuid::Uuid::now_v7();
     let (_, random) = random.as_u64_pair();
@@ -169,22 +174,22 @@ mod tests {
 
     #[tokio::test]
     async fn a_folder_has_the_lives_of_its_processes_and_of_no_copys() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let first = open(folder.path(), true);
         assert!(first.may_have(0) && first.may_have(first.own()) && !first.may_have(7));
         first.record(0).await.expect("written");
-        // It ended before its life was agreed on.
+        // The first process exited before its incarnation was committed.
         let second = open(folder.path(), false);
         second.record(0).await.expect("written");
         let third = open(folder.path(), false);
         assert!(third.may_have(first.own()) && third.may_have(second.own()));
         assert_eq!(third.told(), [first.own(), second.own(), third.own()]);
-        assert!(!second.may_have(third.own()), "as a copy of the folder would not");
+        assert!(!second.may_have(third.own()), "an old copy does not contain later incarnations");
     }
 
     #[tokio::test]
     async fn a_folder_without_a_record_says_nothing_until_a_life_is_agreed_on() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let first = open(folder.path(), false);
         first.record(5).await.expect("nothing to do");
         assert!(first.may_have(7) && first.told().is_empty());
@@ -205,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_damaged_or_newer_record_is_refused() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         for text in ["{", r#"{"format":9,"lives":[]}"#] {
             fs::write(folder.path().join(FILE), text).expect("written");
             Lives::open(folder.path(), true).expect_err(text);

@@ -49,9 +49,9 @@ pub const DEFAULT_SYSTEM: &str = "default";
 /// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// True if anything differs from before. A refused command changes nothing.
+    /// True if the state changed. A rejected command changes nothing.
     pub changed: bool,
-    /// Why the command was refused, if it was.
+    /// `Ok`, or the reason why the command was rejected.
     pub outcome: Result<(), CallError>,
     /// The result of each change in a schedule command. Views do not contain schedules.
     pub results: Vec<ChangeResult>,
@@ -278,7 +278,7 @@ impl CloneView for TypeView {
 fn exhausted(what: &str, max: usize) -> CallError {
     CallError::new(
         ErrorKind::InvalidArgument,
-        format!("the cluster has its {max} {what} already; a retry cannot help"),
+        format!("the cluster has reached its limit of {max} {what}; retrying will not help"),
     )
     .with("limit", max)
 }

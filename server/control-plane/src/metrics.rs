@@ -1,54 +1,54 @@
-//! What this crate measures. Base units; labels come from closed lists.
+//! The control plane's metrics. Values use base units, and each label has a fixed set of values.
 
 use ::metrics::{
     Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 
-/// Commands applied to the replicated state; label `command`.
+/// The number of commands applied to the replicated state. Label: `command`.
 pub const COMMANDS_APPLIED: &str = "callboard_control_commands_applied_total";
-/// Time of one durable write to the log.
+/// The duration of one durable write to the Raft log.
 pub const LOG_COMMIT_SECONDS: &str = "callboard_control_log_commit_seconds";
-/// Size of the newest snapshot.
+/// The size of the latest snapshot.
 pub const SNAPSHOT_BYTES: &str = "callboard_control_snapshot_bytes";
-/// 1 while this node leads the control plane.
+/// 1 while this node is the control plane's leader, otherwise 0.
 pub const IS_LEADER: &str = "callboard_control_is_leader";
-/// The control plane's term.
+/// The current Raft term.
 pub const TERM: &str = "callboard_control_term";
-/// The version of the newest view.
+/// The version of the latest cluster view.
 pub const VIEW_VERSION: &str = "callboard_control_view_version";
-/// The rules of time zones that the node computes times by: 1 for the version in the label.
+/// The version of the time zone database that this node uses: 1 for the version in the `version` label.
 pub const TIME_ZONES: &str = "callboard_control_time_zones";
-/// Renewals of this node's lease; label `confirmed`.
+/// The number of renewals of this node's lease. Label: `confirmed`.
 pub const RENEWALS: &str = "callboard_control_lease_renewals_total";
-/// From sending a renewal to its confirmation.
+/// The time from sending a lease renewal to receiving its confirmation.
 pub const RENEWAL_SECONDS: &str = "callboard_control_lease_renewal_seconds";
-/// Time of one round in which a quorum confirmed that this node leads.
+/// The duration of one quorum round that confirms this node's leadership.
 pub const ROUND_SECONDS: &str = "callboard_control_lease_round_seconds";
-/// Renewals that one such round confirmed.
+/// The number of lease renewals confirmed by one quorum round.
 pub const ROUND_RENEWALS: &str = "callboard_control_lease_round_renewals";
-/// By how much this node's wall clock is ahead of the cluster's time; negative if it is behind.
+/// How far this node's wall clock is ahead of cluster time. The value is negative if the clock is behind.
 pub const CLOCK_AHEAD: &str = "callboard_control_clock_ahead_seconds";
-/// By how much the cluster's time may be later than this node was told. Delays are late by as much.
+/// How far this node's estimate of cluster time may lag the true value. Delayed calls can be late by this much.
 pub const CLOCK_ERROR: &str = "callboard_control_clock_error_seconds";
-/// How long this node knew of no leader, whenever it found one again.
+/// How long this node had no known leader, recorded each time it finds one.
 pub const LEADERLESS_SECONDS: &str = "callboard_control_leaderless_seconds";
-/// Nodes that this node, as the leader, declared down.
+/// The number of nodes that this node declared down while it was the leader.
 pub const NODES_DOWN: &str = "callboard_control_nodes_down_total";
-/// Voters that the cluster may lose before it stops.
+/// The number of voters that the cluster can lose and still keep running.
 pub const LOSSES_TOLERATED: &str = "callboard_control_losses_tolerated";
-/// Planned moves of shards that this node, as the leader, began.
+/// The number of planned shard moves that this node started while it was the leader.
 pub const MOVES_PLANNED: &str = "callboard_control_moves_planned_total";
-/// Shards that changed their owner, as this node saw it; label `why`: `moved` or `taken_over`.
+/// The number of shard ownership changes that this node observed. Label `why`: `moved` or `taken_over`.
 pub const SHARDS_MOVED: &str = "callboard_control_shards_moved_total";
-/// Schedules that the cluster has.
+/// The number of schedules in the cluster.
 pub const SCHEDULES: &str = "callboard_control_schedules";
-/// Changes of schedules that this node proposed at a time.
+/// The number of schedule changes in each batch that this node proposed.
 pub const SCHEDULE_BATCH_CHANGES: &str = "callboard_control_schedule_batch_changes";
-/// From proposing changes of schedules to their being applied here.
+/// The time from proposing a batch of schedule changes to applying it on this node.
 pub const SCHEDULE_BATCH_SECONDS: &str = "callboard_control_schedule_batch_seconds";
-/// Occurrences that this node found too late to be fired.
+/// The number of occurrences that this node skipped because they were too late to fire.
 pub const SCHEDULE_LATE: &str = "callboard_control_schedule_late_total";
-/// At the leader: how many entries of the log the slowest voter lacks. 0 at other nodes.
+/// On the leader, the number of log entries by which the slowest voter lags. 0 on other nodes.
 pub const REPLICATION_LAG: &str = "callboard_control_replication_lag_entries";
 
 /// Registers names, units and help texts with the installed recorder. Called whenever a control plane is opened.
@@ -61,73 +61,73 @@ pub fn describe() {
     describe_histogram!(
         LOG_COMMIT_SECONDS,
         Unit::Seconds,
-        "Time of one durable write to the control plane's log"
+        "Duration of one durable write to the control plane's Raft log"
     );
     describe_gauge!(SNAPSHOT_BYTES, Unit::Bytes, "Size of the control plane's newest snapshot");
-    describe_gauge!(IS_LEADER, Unit::Count, "1 while this node leads the control plane");
-    describe_gauge!(REPLICATION_LAG, Unit::Count, "Entries that the slowest voter lacks");
-    describe_gauge!(TERM, Unit::Count, "Term of the control plane");
+    describe_gauge!(IS_LEADER, Unit::Count, "1 while this node is the control plane leader");
+    describe_gauge!(REPLICATION_LAG, Unit::Count, "Log entries by which the slowest voter lags");
+    describe_gauge!(TERM, Unit::Count, "Current Raft term of the control plane");
     describe_gauge!(VIEW_VERSION, Unit::Count, "Version of the newest cluster view");
     describe_gauge!(
         TIME_ZONES,
         Unit::Count,
-        "1 for the version of the time zone rules that the node computes times by"
+        "Time zone database in use: 1 for the version in the label"
     );
     describe_gauge!(
         CLOCK_AHEAD,
         Unit::Seconds,
-        "By how much the node's wall clock is ahead of the cluster's time"
+        "How far the node's wall clock is ahead of cluster time"
     );
     describe_gauge!(
         CLOCK_ERROR,
         Unit::Seconds,
-        "By how much the cluster's time may be later than the node was told"
+        "How far the node's estimate of cluster time may lag the true value"
     );
-    describe_counter!(RENEWALS, Unit::Count, "Renewals of this node's lease, by whether confirmed");
+    describe_counter!(RENEWALS, Unit::Count, "Lease renewals sent by this node, by confirmation result");
     describe_histogram!(
         RENEWAL_SECONDS,
         Unit::Seconds,
-        "From sending a renewal of this node's lease to its confirmation"
+        "Time from sending a lease renewal to receiving its confirmation"
     );
     describe_histogram!(
         ROUND_SECONDS,
         Unit::Seconds,
-        "Time of one round in which a quorum confirmed that this node leads"
+        "Duration of one quorum round that confirms this node's leadership"
     );
-    describe_histogram!(ROUND_RENEWALS, Unit::Count, "Renewals that one such round confirmed");
+    describe_histogram!(ROUND_RENEWALS, Unit::Count, "Lease renewals confirmed by one quorum round");
     describe_histogram!(
         LEADERLESS_SECONDS,
         Unit::Seconds,
-        "How long this node knew of no leader of the control plane"
+        "Duration of each period in which this node had no known control plane leader"
     );
     describe_counter!(
         NODES_DOWN,
         Unit::Count,
-        "Nodes that this node, as the leader, declared down"
+        "Nodes that this node declared down while it was the leader"
     );
     describe_gauge!(
         LOSSES_TOLERATED,
         Unit::Count,
-        "Voters that the cluster may lose before it stops; 0 also on a node that is alone"
+        "Voters that the cluster can lose and still keep running; 0 on a standalone node"
     );
-    describe_counter!(MOVES_PLANNED, Unit::Count, "Planned moves of shards that this node began");
-    describe_gauge!(SCHEDULES, Unit::Count, "Schedules that the cluster has");
+    describe_counter!(MOVES_PLANNED, Unit::Count, "Planned shard moves started by this node");
+    describe_gauge!(SCHEDULES, Unit::Count, "Number of schedules in the cluster");
     describe_histogram!(
         SCHEDULE_BATCH_CHANGES,
         Unit::Count,
-        "Changes of schedules that this node proposed at a time"
+        "Schedule changes per batch proposed by this node"
     );
     describe_histogram!(
         SCHEDULE_BATCH_SECONDS,
         Unit::Seconds,
-        "From proposing changes of schedules to their being applied on this node"
+        "Time from proposing a batch of schedule changes to applying it on this node"
     );
     describe_counter!(
         SCHEDULE_LATE,
         Unit::Count,
-        "Occurrences of schedules that this node found too late to be fired"
+        "Schedule occurrences that this node skipped because they were too late to fire"
     );
-    describe_counter!(SHARDS_MOVED, Unit::Count, "Shards that changed their owner, by why");
+    describe_counter!(SHARDS_MOVED, Unit::Count, "Shard ownership changes, by reason");
 }
 
 pub(crate) fn replication_lag(entries: u64) {

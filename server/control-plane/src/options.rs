@@ -1,4 +1,4 @@
-//! What a control plane is told at its start.
+//! The control plane's startup options.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -11,82 +11,89 @@ use crate::{Error, lease::Timings};
 /// Settings of one node's control plane.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The node's data folder. The control plane keeps its files in `control/` inside it.
+    /// The node's data directory. The control plane keeps its files in the `control/` subdirectory.
     pub data_dir: PathBuf,
-    /// What the node becomes if the folder is empty. Afterwards only its seeds count: the folder knows who it is.
+    /// How the node starts if its data directory is empty. On later starts only the seeds are used, because the
+    /// directory stores the node's identity.
     pub first_start: FirstStart,
-    /// host:port at which callers and hosts reach the node's gateway.
+    /// The `host:port` at which callers and hosts reach the node's gateway.
     pub address: String,
-    /// host:port at which other nodes reach it. Empty on a node that is alone: nobody can join it then.
+    /// The `host:port` at which other nodes reach this node. It is empty on a standalone node, which no other node can
+    /// join.
     pub peer_address: String,
-    /// The secret that nodes of the cluster share; the control plane settles who the node is. [`Options::new`] draws one
-    /// that nobody knows.
+    /// The secret shared by the cluster's nodes. The control plane adds the node's identity to it during startup.
+    /// [`Options::new`] generates a random secret.
     pub peer: PeerIdentity,
-    /// The version of Callboard, for people.
+    /// The Callboard version, for display.
     pub version: String,
-    /// How often a leader shows that it is there.
+    /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Silence of the leader after which a node may stand for election: a random time between the two.
+    /// The range of the election timeout. A node may start an election after the leader has been unresponsive for a
+    /// random time in this range.
     pub election: (Duration, Duration),
-    /// How long a node may serve its shards after it last showed that it is alive, [`Options::lease_margin`] less.
+    /// The lease duration. A node may serve its shards for this long, minus [`Options::lease_margin`], after it sent
+    /// its last confirmed renewal.
     pub lease: Duration,
-    /// What clocks may go wrong within one lease. The owner stops this much earlier, the leader waits this much longer.
+    /// The allowance for clock drift during one lease. The owner stops this much earlier, and the leader waits this
+    /// much longer.
     pub lease_margin: Duration,
-    /// How often a node shows the leader that it is alive.
+    /// The interval at which a node renews its lease with the leader.
     pub renewal: Duration,
-    /// How long a node without a host of a type stays eligible for it: hosts restart.
+    /// How long a node stays eligible for a type after its last host of that type disconnects. This gives hosts time to
+    /// restart.
     pub host_grace: Duration,
-    /// Log entries between two snapshots, at least. There are more while they take less room than a snapshot does, up to a
-    /// hundred times as many; a restart applies them again.
+    /// The minimum number of log entries between two snapshots. While the entries are smaller in total than a snapshot,
+    /// up to a hundred times as many may accumulate. A restart replays them.
     pub snapshot_entries: u64,
-    /// How long a node may be down before it is removed for good. None keeps it until somebody removes it.
+    /// How long a node may be down before it is removed permanently. With `None`, the node stays until an operator
+    /// removes it.
     pub remove_down_after: Option<Duration>,
-    /// How many nodes vote at most. The others learn what was agreed.
+    /// The maximum number of voters. The other nodes are learners, which replicate the log without voting.
     pub voters_max: usize,
-    /// How many schedules one system may have.
+    /// The maximum number of schedules per system.
     pub schedules_per_system: u64,
-    /// What encrypts the log, snapshots and backups.
+    /// The cipher that encrypts the log, snapshots and backups.
     pub cipher: Arc<dyn Cipher>,
 }
 
-/// Who a node with an empty data folder is.
+/// How a node with an empty data directory creates or joins a cluster.
 #[derive(Clone, Debug)]
 pub enum FirstStart {
     /// The first node of a new cluster.
     Bootstrap,
-    /// A further node of a cluster that exists. It asks the seeds until one of them lets it in.
+    /// A new member of an existing cluster. The node contacts the seeds until one of them admits it.
     Join {
-        /// Where other nodes are.
+        /// The addresses of other nodes.
         seeds: Seeds,
     },
-    /// One of several nodes that begin a cluster together. If one of the seeds belongs to a cluster already, the node
-    /// joins that one.
+    /// One of several nodes that form a new cluster together. If a seed already belongs to a cluster, the node joins
+    /// that cluster instead.
     Expect {
-        /// How many nodes without a cluster must see each other before one of them begins it. More than half of all
-        /// nodes that ever take part, or two halves could begin two clusters.
+        /// The number of unjoined nodes that must see each other before one of them creates the cluster. It must be
+        /// more than half of all participating nodes, or two groups could create two clusters.
         count: usize,
-        /// Where other nodes are. The node itself may be among them.
+        /// The addresses of other nodes. The list may include this node.
         seeds: Seeds,
     },
     /// The first node of a cluster whose control plane was lost.
     Recover {
-        /// The cluster's name, as the state store has it. Empty means that of the backup.
+        /// The cluster id recorded in the state store. If it is empty, the id in the backup is used.
         cluster_id: String,
-        /// What [`crate::Handle::backup`] returned, if there is such a thing.
+        /// The output of [`crate::Handle::backup`], if a backup exists.
         backup: Option<Arc<[u8]>>,
-        /// The highest epoch that the state store has of each shard. Every epoch that is granted from now on is higher.
+        /// The highest epoch that the state store has for each shard. The recovered cluster grants only higher epochs.
         epochs: Vec<(ShardId, Epoch)>,
     },
 }
 
-/// Where other nodes may be found, as host:port of their peer listeners. Cheap to clone.
+/// The `host:port` addresses of other nodes' peer listeners. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Seeds(watch::Receiver<Vec<String>>);
 
 // === impl Options ===
 
 impl Options {
-    /// The defaults for a node with this data folder and gateway address.
+    /// Returns the default options for a node with this data directory and gateway address.
     #[must_use]
     pub fn new(data_dir: impl Into<PathBuf>, address: impl Into<String>) -> Self {
         Self {
@@ -112,26 +119,26 @@ impl Options {
         }
     }
 
-    /// The relations between settings without which the cluster would not keep its promises.
+    /// Validates the settings, including the relations between them on which the cluster's guarantees depend.
     pub(crate) fn check(&self) -> Result<(), Error> {
         self.timings().check().map_err(|error| Error::Options(error.to_string()))?;
         if self.voters_max == 0 {
-            return Err(Error::Options("somebody must vote: set at least 1 voter".into()));
+            return Err(Error::Options("the maximum number of voters must be at least 1".into()));
         }
         if let FirstStart::Join { .. } | FirstStart::Expect { .. } = self.first_start
             && self.peer_address.is_empty()
         {
             return Err(Error::Options(
-                "a node of a cluster needs an address at which other nodes reach it".into(),
+                "a cluster node needs a peer address at which other nodes can reach it".into(),
             ));
         }
         if let FirstStart::Expect { count: 0, .. } = self.first_start {
-            return Err(Error::Options("expect at least 1 node".into()));
+            return Err(Error::Options("the expected number of nodes must be at least 1".into()));
         }
         Ok(())
     }
 
-    /// The times that leases are made of.
+    /// Returns the lease timings.
     pub(crate) fn timings(&self) -> Timings {
         Timings {
             renewal: self.renewal,
@@ -141,7 +148,7 @@ impl Options {
         }
     }
 
-    /// The seeds, if the node was given any.
+    /// Returns the seeds, if the node has any.
     pub(crate) fn seeds(&self) -> Option<&Seeds> {
         match &self.first_start {
             FirstStart::Join { seeds } | FirstStart::Expect { seeds, .. } => Some(seeds),
@@ -153,20 +160,20 @@ impl Options {
 // === impl Seeds ===
 
 impl Seeds {
-    /// Addresses that never change.
+    /// Creates seeds from a fixed list of addresses.
     #[must_use]
     pub fn fixed(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let (_, seen) = watch::channel(addresses.into_iter().map(Into::into).collect());
         Self(seen)
     }
 
-    /// Addresses that discovery finds.
+    /// Creates seeds that follow the addresses found by discovery.
     #[must_use]
     pub fn watched(addresses: watch::Receiver<Vec<String>>) -> Self {
         Self(addresses)
     }
 
-    /// The newest ones.
+    /// Returns the current addresses.
     #[must_use]
     pub fn current(&self) -> Vec<String> {
         self.0.borrow().clone()
@@ -180,7 +187,7 @@ mod tests {
     #[test]
     fn a_lease_that_could_end_during_an_election_is_refused() {
         let options = Options::new("/nowhere", "a:1");
-        options.check().expect("the defaults fit together");
+        options.check().expect("the defaults are consistent");
         let short = Options { lease: Duration::from_millis(1_600), ..options };
         let error = short.check().expect_err("two elections may take longer");
         assert!(error.to_string().contains("Lengthen the lease"), "{error}");

@@ -1,7 +1,7 @@
-//! The connections to other nodes, and what this node asks over them.
+//! Manages the connections to other nodes and sends this node's requests over them.
 //!
-//! A peer is where the agreed membership says, unless it told us of a newer place: after a restart of a whole cluster at
-//! new addresses nobody could agree on them otherwise.
+//! A peer is contacted at its committed address, unless it has announced a newer one. Without such announcements, a
+//! cluster whose nodes all restart at new addresses could never form a quorum to commit those addresses.
 
 use std::{
     collections::HashMap,
@@ -33,9 +33,11 @@ use crate::{
     },
 };
 
-/// Largest message between nodes: an entry that holds one largest registration, and its frame.
+/// The maximum size of a message between nodes. It fits a log entry with the largest possible registration, plus
+/// framing.
 pub(crate) const PEER_MESSAGE_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
-/// Connections that are kept. Addresses that discovery no longer finds are forgotten with all others then.
+/// The maximum number of cached connections. At this limit the whole cache is cleared, which also drops addresses that
+/// discovery has stopped finding.
 const CHANNELS_MAX: usize = 1_024;
 
 pub(crate) type RaftClient = RaftServiceClient<PeerChannel>;
@@ -45,7 +47,7 @@ pub(crate) type MembershipClient = MembershipServiceClient<PeerChannel>;
 #[derive(Clone, Debug)]
 pub(crate) struct Peers(Arc<Inner>);
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Use {
     Consensus,
@@ -56,25 +58,27 @@ enum Use {
 struct Inner {
     secret: PeerIdentity,
     dialer: PeerDialer,
-    /// Who this node is, once it is known.
+    /// This node's identity, once it is known.
     myself: OnceLock<Identity>,
-    /// Consensus has connections of its own, so that a snapshot on its way delays no renewal. Node 0 is one of which
-    /// only the address is known.
+    /// The cached connections, by purpose, node id and address. Raft has its own connections, so that a snapshot
+    /// transfer does not delay lease renewals. Node id 0 means that only the address is known.
     channels: Mutex<HashMap<(Use, u64, String), PeerChannel>>,
-    /// Where nodes are by what is agreed.
+    /// The committed peer address of each node.
     places: Mutex<HashMap<u64, String>>,
-    /// Where nodes said that they are since.
+    /// The addresses that nodes have announced but that are not committed yet.
     moved: Mutex<HashMap<u64, Claim>>,
 }
 
-/// What a process said that runs as a node, by what is agreed, or as an old copy of it.
+/// An address announced by a process that claims to be a node. The process may be the real node, or may be running on
+/// an old copy of the node's data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
-    /// Where it is.
+    /// The announced peer address.
     pub(crate) address: String,
-    /// The lives that its folder has, its own last. Empty if it keeps no record.
+    /// The incarnations recorded in the process's data directory, ending with its own. Empty if the directory has no
+    /// record.
     pub(crate) lives: Vec<u64>,
-    /// The life of the node that was agreed on when it said so.
+    /// The node's committed incarnation at the time of the announcement.
     pub(crate) since: u64,
 }
 
@@ -90,7 +94,7 @@ impl Peers {
         }))
     }
 
-    /// Says who this node is. Once.
+    /// Sets this node's identity. Only the first call has an effect.
     pub(crate) fn settle(&self, identity: &Identity) {
         self.0.myself.get_or_init(|| {
             self.0.secret.settle(identity.cluster_id.clone(), NodeId(identity.node_id));
@@ -98,12 +102,12 @@ impl Peers {
         });
     }
 
-    /// Who this node is, once that is known.
+    /// Returns this node's identity, once it is known.
     pub(crate) fn myself(&self) -> Option<&Identity> {
         self.0.myself.get()
     }
 
-    /// Notes where a node said that it is, if it is that node by what is agreed.
+    /// Records an announced address, if the process can be the successor of the node's committed incarnation.
     pub(crate) fn moved(&self, node: u64, claim: Claim) {
         if !claim.is_ahead_of(claim.since) {
             return;
@@ -116,8 +120,8 @@ impl Peers {
         }
     }
 
-    /// Takes in where the nodes are by what is agreed. What a node said of itself counts no more once it is agreed on,
-    /// nor once another process became the node.
+    /// Updates the committed addresses. An announced address is dropped once its incarnation is committed, or once
+    /// another process has started as that node.
     pub(crate) fn agreed<'a>(&self, nodes: impl Iterator<Item = (NodeId, &'a Member)>) {
         let (mut places, mut moved) = (self.0.places.lock(), self.0.moved.lock());
         for (node, member) in nodes.filter(|(_, member)| !member.peer_address().is_empty()) {
@@ -133,12 +137,13 @@ impl Peers {
         }
     }
 
-    /// Where nodes said that they are, as far as it is not agreed on yet.
+    /// Returns the announced addresses that are not committed yet.
     pub(crate) fn claimed(&self) -> Vec<String> {
         self.0.moved.lock().values().map(|claim| claim.address.clone()).collect()
     }
 
-    /// Where to reach a node that the consensus group has at `grouped`, which is what follows last.
+    /// Returns the address at which to reach `node`: its announced address, otherwise its committed address, otherwise
+    /// `raft_address`. The address in the Raft membership is the last to be updated.
     pub(crate) fn address_of(&self, node: u64, grouped: &str) -> String {
         if node == 0 {
             return grouped.to_owned();
@@ -149,7 +154,7 @@ impl Peers {
         self.0.places.lock().get(&node).cloned().unwrap_or_else(|| grouped.to_owned())
     }
 
-    /// Whose a message to a node is.
+    /// Returns the envelope that identifies the sender and recipient of a message to `target`.
     pub(crate) fn envelope(&self, target: u64) -> Envelope {
         let mut envelope =
             Envelope { to_node: target, format: FORMAT.into(), ..Envelope::default() };
@@ -161,7 +166,7 @@ impl Peers {
         envelope
     }
 
-    /// A client for consensus.
+    /// Returns a Raft client for `target`.
     pub(crate) fn raft(&self, target: u64, agreed: &str) -> Result<RaftClient, CallError> {
         let channel = self.channel(Use::Consensus, target, &self.address_of(target, agreed))?;
         Ok(RaftServiceClient::new(channel)
@@ -176,7 +181,7 @@ impl Peers {
 
     fn channel(&self, for_: Use, target: u64, address: &str) -> Result<PeerChannel, CallError> {
         if address.is_empty() {
-            return Err(unavailable(format!("nobody knows yet where node {target} is")));
+            return Err(unavailable(format!("the address of node {target} is not known yet")));
         }
         let mut channels = self.0.channels.lock();
         if channels.len() >= CHANNELS_MAX {
@@ -201,10 +206,10 @@ impl Peers {
         let request = ProposeRequest { envelope: Some(self.envelope(leader)), body };
         let answer = within(patience, client.propose(request)).await?;
         Reply::decode(&answer.body)
-            .map_err(|error| unavailable(format!("the leader's answer: {error}")))
+            .map_err(|error| unavailable(format!("failed to decode the leader's reply: {error}")))
     }
 
-    /// Shows the leader that this node is alive.
+    /// Sends a lease renewal to the leader.
     pub(crate) async fn renew(
         &self,
         leader: u64,
@@ -216,7 +221,7 @@ impl Peers {
         within(patience, client.renew_lease(request)).await
     }
 
-    /// Asks a node that may be at the address who it is.
+    /// Requests the identity of the node at `address`.
     pub(crate) async fn greet(
         &self,
         address: &str,
@@ -227,7 +232,7 @@ impl Peers {
         within(patience, client.greet(request)).await
     }
 
-    /// Asks the member at the address to let this node in.
+    /// Sends a join request to the member at `address`.
     pub(crate) async fn join(
         &self,
         address: &str,
@@ -238,7 +243,7 @@ impl Peers {
         within(patience, client.join(request)).await
     }
 
-    /// Asks the leader for every node's lease.
+    /// Requests the lease status of every node from the leader.
     pub(crate) async fn list_leases(
         &self,
         leader: u64,
@@ -251,7 +256,7 @@ impl Peers {
         within(patience, client.list_leases(request)).await
     }
 
-    /// Asks the leader to let another node lead; 0 means any.
+    /// Asks the leader to transfer leadership to `to_node`, or to any node if `to_node` is 0.
     pub(crate) async fn hand_over(
         &self,
         leader: u64,
@@ -268,8 +273,8 @@ impl Peers {
 // === impl Claim ===
 
 impl Claim {
-    /// True if the process may be the next life of the node, of which `life` is agreed. Of a folder without a record
-    /// nobody knows, so that its word counts until something newer is agreed.
+    /// Returns true if the process can be the successor of the node's committed incarnation, `incarnation`. A process
+    /// without a record cannot be checked, so its claim is accepted until a newer incarnation is committed.
     fn is_ahead_of(&self, life: u64) -> bool {
         match self.lives.split_last() {
             None => life == self.since,
@@ -285,7 +290,7 @@ async fn within<T>(
     match tokio::time::timeout(patience, answer).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(error)) => Err(status::from_status(&error)),
-        Err(_) => Err(unavailable(format!("the other node did not answer within {patience:?}"))),
+        Err(_) => Err(unavailable(format!("the other node did not respond within {patience:?}"))),
     }
 }
 
@@ -301,7 +306,7 @@ mod tests {
         command::{BootstrapCluster, NodeStarted},
     };
 
-    /// What is agreed of node 2.
+    /// Commits an address and an incarnation for node 2.
     fn agree(peers: &Peers, address: &str, life: u64) {
         let mut machine = Machine::default();
         let folder_id = "a folder".into();
@@ -341,11 +346,11 @@ mod tests {
             agree(&peers, "old:1", 1);
             peers.moved(2, claim("new:1", &lives, 1));
             agree(&peers, "old:1", 1);
-            assert_eq!(peers.address_of(2, "old:1"), "new:1", "what is agreed still lags");
+            assert_eq!(peers.address_of(2, "old:1"), "new:1", "the committed address is out of date");
             agree(&peers, "new:1", 2);
             assert!(peers.claimed().is_empty());
             agree(&peers, "newer:1", 3);
-            assert_eq!(peers.address_of(2, "old:1"), "newer:1", "the consensus group lags");
+            assert_eq!(peers.address_of(2, "old:1"), "newer:1", "the Raft membership is out of date");
         }
     }
 
@@ -363,7 +368,7 @@ mod tests {
         let peers = Peers::new(PeerIdentity::new("a secret of the cluster"));
         agree(&peers, "node:1", 1);
         peers.moved(2, claim("copy:1", &[1, 9], 1));
-        assert_eq!(peers.address_of(2, "node:1"), "copy:1", "nobody here knows better");
+        assert_eq!(peers.address_of(2, "node:1"), "copy:1", "this node cannot detect the copy yet");
         agree(&peers, "node:1", 2);
         assert_eq!(peers.address_of(2, "node:1"), "node:1");
         peers.moved(2, claim("copy:1", &[1, 9], 2));

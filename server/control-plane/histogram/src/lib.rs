@@ -1,36 +1,36 @@
-//! The part of the `base2histogram` crate that openraft uses, in 64 numbers.
+//! A minimal replacement for the part of the `base2histogram` crate that openraft uses.
 //!
-//! The crate of that name builds lookup tables for all its sixteen resolutions at its first use, and openraft uses one
-//! of them at every start: 26 MiB that stay, half of what a whole idle node may take. This one has one bucket per power
-//! of two and no tables. It goes when openraft, or the crate, does without them.
+//! On first use, the original crate builds lookup tables for all sixteen of its resolutions, although openraft needs
+//! only one. The tables permanently take 26 MiB, which is half the memory budget of an idle node. This replacement has
+//! one bucket per power of two and no tables. Remove it when openraft or the original crate stops building them.
 
 use std::{fmt, marker::PhantomData};
 
 const BUCKETS: usize = u64::BITS as usize + 1;
 
-/// Counts values by their number of bits, so that percentiles are right within a factor of two.
+/// A histogram that buckets values by bit length, so its percentiles are accurate to within a factor of two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     buckets: [u64; BUCKETS],
     slots: PhantomData<T>,
 }
 
-/// What a histogram says about its values.
+/// The sample count and percentiles of a histogram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// How many there are.
+    /// The number of recorded values.
     pub samples: u64,
-    /// Half of the values are at most this.
+    /// An upper bound on the median.
     pub p50: u64,
-    /// 90 % of the values are at most this.
+    /// An upper bound on the 90th percentile.
     pub p90: u64,
-    /// 99 % of the values are at most this.
+    /// An upper bound on the 99th percentile.
     pub p99: u64,
-    /// 99.9 % of the values are at most this.
+    /// An upper bound on the 99.9th percentile.
     pub p99_9: u64,
 }
 
-/// Named histograms, one line each.
+/// A text summary of named histograms, with one line for each.
 #[derive(Clone, Debug, Default)]
 pub struct AsciiChart {
     lines: Vec<(String, PercentileStats)>,
@@ -45,24 +45,24 @@ impl<T> Default for Histogram<T> {
 }
 
 impl<T> Histogram<T> {
-    /// Nothing counted yet.
+    /// Creates an empty histogram.
     #[must_use]
     pub fn new() -> Self {
         Self { buckets: [0; BUCKETS], slots: PhantomData }
     }
 
-    /// Counts a value.
+    /// Records a value.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
 
-    /// Counts a value `count` times.
+    /// Records a value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         let bits = (u64::BITS - value.leading_zeros()) as usize;
         self.buckets[bits] = self.buckets[bits].saturating_add(count);
     }
 
-    /// Sums the values up.
+    /// Returns the sample count and percentiles.
     #[must_use]
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
@@ -74,7 +74,7 @@ impl<T> Histogram<T> {
         }
     }
 
-    /// The upper end of the bucket in which the share of the values is reached; 0 without values.
+    /// Returns the upper bound of the bucket that contains the quantile `share` / 1000, or 0 if the histogram is empty.
     fn per_mille(&self, share: u128) -> u64 {
         let total: u128 = self.buckets.iter().map(|count| u128::from(*count)).sum();
         let wanted = (total * share).div_ceil(1_000);
@@ -102,7 +102,7 @@ impl fmt::Display for PercentileStats {
 // === impl AsciiChart ===
 
 impl AsciiChart {
-    /// No lines yet.
+    /// Creates an empty chart.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -110,13 +110,13 @@ impl AsciiChart {
 
     /// Adds a histogram.
     #[must_use]
-    #[expect(clippy::needless_pass_by_value, reason = "openraft hands it over")]
+    #[expect(clippy::needless_pass_by_value, reason = "openraft passes the histogram by value")]
     pub fn add<T>(mut self, name: &str, histogram: Histogram<T>) -> Self {
         self.lines.push((name.to_owned(), histogram.percentile_stats()));
         self
     }
 
-    /// All that there is to show.
+    /// Renders the chart as text.
     #[must_use]
     pub fn detailed(&self) -> impl fmt::Display {
         let lines = self.lines.iter().map(|(name, stats)| format!("{name}: {stats}\n"));

@@ -211,7 +211,7 @@ fn identity(caller: &Caller) -> GetIdentityResponse {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as map_err hands it over")]
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
 fn status(error: CallError) -> Status {
     to_status(&error)
 }

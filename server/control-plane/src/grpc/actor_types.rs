@@ -199,7 +199,7 @@ fn encode_subscription(subscription: &Subscription) -> pb::ChannelSubscription {
     }
 }
 
-/// Finds a type. The error says whether the system or the type is unknown.
+/// Finds a type. The error states whether the system or the type is unknown.
 pub(super) fn require_type<'a>(
     view: &'a ClusterView,
     system: &str,

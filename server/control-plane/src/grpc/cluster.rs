@@ -74,7 +74,7 @@ impl Cluster {
     }
 }
 
-/// One watcher.
+/// The state of one `WatchClusterStatus` stream.
 struct Watcher {
     cluster: Cluster,
     /// The last view sent, and the number of views published up to it.
@@ -105,7 +105,7 @@ impl Watcher {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it stands where errors are mapped")]
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
 fn refused(error: CallError) -> Status {
     to_status(&error)
 }

@@ -26,10 +26,10 @@ use crate::{
     },
 };
 
-/// Prunes (system, type). The node injects it, because only the data plane tracks hosts.
+/// A callback that prunes the type (system, type). The node injects it, because only the data plane tracks hosts.
 pub type Prune = dyn Fn(String, String) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
 
-/// Compatibility policies and rollouts.
+/// The service that manages compatibility policies and rollouts.
 #[derive(Clone)]
 pub struct Evolutions {
     control: Handle,

@@ -19,7 +19,7 @@ use crate::{
 
 /// The maximum message size. Messages contain only names and addresses.
 const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
-/// Longest name or address of a node that joins, in bytes.
+/// The maximum length of a joining node's directory id or address, in bytes.
 const NAME_BYTES_MAX: usize = 512;
 
 /// The membership service. Until this node is a member, it handles only greetings.

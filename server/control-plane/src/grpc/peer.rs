@@ -47,13 +47,13 @@ impl PeerService {
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
     }
 
-    /// Refuses a vote of a term that no election can have reached.
+    /// Rejects a vote whose term is too high to have been reached by elections.
     fn check_term(member: &Member, vote: &Vote) -> Result<(), Status> {
         let own = member.proposer.term();
         if vote.leader_id.term > own.saturating_add(TERMS_AHEAD_MAX) {
             let text = format!(
-                "term {} cannot have been reached by elections: this node is at term {own}. The sender's log is damaged; \
-                 empty its data folder and let it join again",
+                "term {} is too high to have been reached by elections: this node is at term {own}. The \
+                     sender's log is damaged; empty its data directory and join it again",
                 vote.leader_id.term
             );
             return Err(to_status(&CallError::new(ErrorKind::InvalidArgument, text)));
@@ -73,7 +73,7 @@ pub(super) fn check<'a>(
         return refuse(ErrorKind::InvalidArgument, "the envelope is missing".into());
     };
     if u32::from(FORMAT) != envelope.format {
-        let text = format!("this node speaks peer format {FORMAT}, not {}", envelope.format);
+        let text = format!("this node uses peer format {FORMAT}, not {}", envelope.format);
         return refuse(ErrorKind::ProtocolVersion, text);
     }
     let member = entrance.member().map_err(|error| to_status(&error))?;
@@ -81,8 +81,8 @@ pub(super) fn check<'a>(
         return refuse(ErrorKind::ShuttingDown, "this node has no identity yet".into());
     };
     if envelope.cluster_id != own.cluster_id || envelope.group != own.group {
-        let text = "this node belongs to another cluster, or to one whose control plane was recovered; check the peer \
-                    addresses, or empty the sender's data folder and let it join again";
+        let text = "this node belongs to another cluster, or the control plane was recovered; check the peer addresses, \
+             or empty the sender's data directory and join it again";
         return refuse(ErrorKind::PeerRefused, text.into());
     }
     if envelope.to_node != own.node_id {

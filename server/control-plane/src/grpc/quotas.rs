@@ -63,7 +63,7 @@ impl Quotas {
         self.admit(visitor, system)?;
         let is_there = || current(&self.control.view()).quotas.contains_key(system);
         if !is_there() {
-            // Another node may have set it a moment ago.
+            // The quota may have just been set through another node.
             self.control.catch_up_on_access().await?;
         }
         if !is_there() {
@@ -107,7 +107,7 @@ fn written(amounts: &Amounts) -> pb::Amounts {
     pb::Amounts { calls_per_second, concurrent_calls, actors, stored_bytes, schedules, streams }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as map_err hands it over")]
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
 fn status(error: CallError) -> Status {
     to_status(&error)
 }

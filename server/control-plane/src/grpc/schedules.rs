@@ -194,7 +194,7 @@ fn system(name: &str) -> Result<&str, CallError> {
     callboard_types::actor_id::check_name("system", name).map(|()| name)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as map_err hands it over")]
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
 fn status(error: CallError) -> Status {
     to_status(&error)
 }

@@ -1,4 +1,5 @@
-//! Goal: operators see what the view holds, and a wrong question gets a typed answer. Method: the services over a view.
+//! Tests that the services report the contents of the cluster view and return typed errors for invalid requests. The
+//! tests run the services on a fixed view.
 
 use callboard_proto::{
     control::v1::{

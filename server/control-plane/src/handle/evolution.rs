@@ -9,10 +9,10 @@ use crate::machine::{
 };
 
 impl Handle {
-    /// [`register_types`](Self::register_types), with the history of each type's schemas.
+    /// Like [`register_types`](Self::register_types), but also records each type's schema history.
     ///
     /// # Errors
-    /// As there; `DescriptorChanged` if a history was made from a view that is no longer the newest.
+    /// The errors of `register_types`, or `DescriptorChanged` if a history was built from an outdated view.
     pub async fn evolve_types(
         &self,
         system: &str,
@@ -35,7 +35,7 @@ impl Handle {
         self.propose_unless_so(command).await
     }
 
-    /// Changes the policy or the rollout of a type. This node's view shows it afterwards.
+    /// Changes the policy or the rollout of a type. On return, this node's view contains the change.
     pub(crate) async fn change_evolution(&self, change: ChangeEvolution) -> Result<(), CallError> {
         let command = Command::ChangeEvolution(change);
         self.proposer.check_admitted(&command)?;

@@ -1,4 +1,4 @@
-//! What operators ask of the control plane, and what a node asks for itself before it ends.
+//! Cluster operations for operators, and the steps that a node takes before it shuts down.
 
 use std::time::Duration;
 
@@ -21,35 +21,37 @@ use crate::{
     steward::hand_over,
 };
 
-/// How long the leader may take to say what it knows of the leases. A status without it is better than none.
+/// The timeout for querying the leader about leases. After it, the status is returned without lease data.
 const LEASES_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a voter may take to answer before a stopping node counts it as unreachable.
+/// How long a voter may take to respond before a stopping node counts it as unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long another leader may take to be seen.
+/// How long to wait for a new leader after requesting a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Requests for one transfer. Each costs an election, during which the cluster agrees on nothing.
+/// The maximum number of requests for one leadership transfer. Each causes an election, during which the cluster cannot
+/// commit anything.
 const TRANSFER_ATTEMPTS: u32 = 3;
-/// How long a removed node may stay in the consensus group: three changes of it, each of which may meet an election.
+/// How long to wait for a removed node to leave the Raft group. This allows for three membership changes, each of which
+/// may be delayed by an election.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Moves in one command.
+/// The maximum number of moves in one command.
 const MOVES_MAX: usize = 4_096;
 /// How long a snapshot may take.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Handle {
-    /// The newest command version that the cluster agrees on.
+    /// Returns the cluster's committed command version.
     #[must_use]
     pub fn cluster_version(&self) -> u32 {
         self.proposer.replicated.read().machine.cluster_version()
     }
 
-    /// How many shards a node owns by this node's view.
+    /// Returns how many shards `node` owns according to this node's view.
     #[must_use]
     pub fn shards_of(&self, node: NodeId) -> u32 {
         owned(&self.proposer.publisher.current(), node)
     }
 
-    /// What the leader knows of every node's lease. None if there is no leader that answers.
+    /// Returns the leader's record of every node's lease, or `None` if no leader responds.
     #[boxed]
     pub async fn leases(&self) -> Option<Vec<NodeLease>> {
         let (leader, address) = self.proposer.leader()?;
@@ -61,7 +63,7 @@ impl Handle {
         answer.ok().filter(|answer| answer.leading).map(|answer| answer.leases)
     }
 
-    /// Lets a node give its shards away, or take shards again.
+    /// Starts or cancels the draining of a node.
     ///
     /// # Errors
     /// There is no such node, or [`ErrorKind::StoreUnavailable`]; see [`Handle::register_types`].
@@ -70,16 +72,17 @@ impl Handle {
         self.proposer.propose(&Command::SetNodeState(command)).await
     }
 
-    /// Gives away everything that this node has: its shards, and the leadership if it leads. For a node that is about to
-    /// end. True if it owns nothing in the end. False if nobody else can take its shards, or that took longer than
-    /// `patience`; whatever is left moves once the node's lease has ended.
+    /// Prepares this node for shutdown by moving its shards away and, if it is the leader, transferring the leadership.
+    ///
+    /// Returns true if the node owns no shards afterwards. Returns false if no other node can take the shards or
+    /// `timeout` elapses. The remaining shards then move when the node's lease expires.
     pub async fn drain_self(&self, patience: Duration) -> bool {
         if !self.has_peers() {
             return self.shards_of(self.node) == 0;
         }
         let drained = tokio::time::timeout(patience, async {
             if let Err(error) = self.set_draining(self.node, true).await {
-                tracing::warn!(%error, "the cluster did not hear that this node ends");
+                tracing::warn!(%error, "failed to start draining this node before shutdown");
                 return false;
             }
             self.until_drained(self.node).await
@@ -88,13 +91,13 @@ impl Handle {
         if self.is_leader()
             && let Err(error) = self.transfer_leader(NodeId::ZERO).await
         {
-            tracing::warn!(%error, "this node ends as the leader; the others elect another one");
+            tracing::warn!(%error, "failed to transfer leadership before shutdown; the other nodes will elect a new leader");
         }
         drained
     }
 
-    /// True if an expired lease can return: the control plane has not failed, and a majority of the voters answers a
-    /// request. The cluster need not have a leader.
+    /// Returns true if an expired lease can still be renewed: the control plane has not failed, and a majority of the
+    /// voters responds to a probe. The cluster does not need to have a leader.
     #[boxed]
     pub async fn can_renew_lease(&self) -> bool {
         if self.fatal.borrow().is_some() {
@@ -115,21 +118,21 @@ impl Handle {
     async fn answers(&self, node: NodeId) -> bool {
         let view = self.proposer.publisher.current();
         let Some(known) = view.node_of(node) else { return false };
-        // Every member answers this request at once, and so do older releases.
+        // Every member responds to this request immediately, including members that run older releases.
         let peers = &self.proposer.peers;
         let asked = peers.list_leases(node.0, &known.peer_address, false, PROBE_TIMEOUT);
         node == self.node || asked.await.is_ok()
     }
 
-    /// Waits until a node owns nothing, or nobody else can take what it owns. True if it owns nothing.
+    /// Waits until the node owns no shards or no other node can take them. Returns true if it owns none.
     async fn until_drained(&self, node: NodeId) -> bool {
         let mut view = self.view();
         let ended = view.wait_for(|view| owned(view, node) == 0 || !others_take_shards(view, node));
         ended.await.is_ok_and(|view| owned(&view, node) == 0)
     }
 
-    /// Forgets a type, so that its name is free for any other. The caller has seen to it that nothing of it is stored,
-    /// and that no host offers it here.
+    /// Removes a type, which frees its name for reuse. The caller must first make sure that the store has no data of
+    /// the type and that this node has no host of it.
     ///
     /// # Errors
     /// Another node may have a host of the type, or [`ErrorKind::StoreUnavailable`]; see [`Handle::register_types`].
@@ -140,11 +143,11 @@ impl Handle {
         self.proposer.propose(&command).await.map(drop)
     }
 
-    /// Takes a node out for good. One that is not down is drained first, for at most `patience`.
+    /// Removes a node permanently. A node that is not down is drained first, for at most `timeout`.
     ///
     /// # Errors
-    /// The node could not be drained in time, it is the last one, or [`ErrorKind::StoreUnavailable`]. It is still a member
-    /// then, and may be draining.
+    /// The node could not be drained in time, it is the last node, or [`ErrorKind::StoreUnavailable`]. The node may
+    /// then still be a member, and may still be draining.
     #[boxed]
     pub async fn remove_node(&self, node: NodeId, patience: Duration) -> Result<(), CallError> {
         let view = self.proposer.publisher.current();
@@ -156,9 +159,9 @@ impl Handle {
             let drained = tokio::time::timeout(patience, self.until_drained(node)).await;
             if drained != Ok(true) && view.nodes.len() > 1 {
                 let text = format!(
-                    "node {node} still owns {} shards: nobody else can take them, or its calls do not end. It goes on \
-                     draining; try again when `callboard cluster status` shows that it owns none, or stop it and try \
-                     again when it is down",
+                    "node {node} still owns {} shards: no other node can take them, or its calls have not \
+                         completed. The node continues to drain; try again when `callboard cluster status` shows \
+                         that it owns none, or stop it and try again when it is down",
                     self.shards_of(node)
                 );
                 return Err(CallError::new(ErrorKind::StoreUnavailable, text));
@@ -181,15 +184,15 @@ impl Handle {
             CallError::new(
                 ErrorKind::StoreUnavailable,
                 format!(
-                    "node {node} is removed, and the leader has not taken it out of the consensus group yet; it goes on \
-                     trying"
+                    "node {node} was removed, but the leader has not yet taken it out of the consensus \
+                         group; the leader keeps trying"
                 ),
             )
         })
     }
 
-    /// Spreads the shards of every type evenly over the nodes that have hosts of it, by planned moves, all at once. The
-    /// leader does the same by itself, a few at a time. Returns how many shards are on their way.
+    /// Plans, all at once, the moves that balance each type's shards across the nodes that have a host of it. The
+    /// leader also does this automatically, a few shards at a time. Returns the number of moving shards.
     ///
     /// # Errors
     /// [`ErrorKind::StoreUnavailable`]; see [`Handle::register_types`].
@@ -206,11 +209,12 @@ impl Handle {
         Ok(u32::try_from(shards.filter(|owner| owner.is_moving()).count()).unwrap_or(u32::MAX))
     }
 
-    /// Writes a snapshot of what was agreed on this node's disk, so that its log is cut. Returns the log index that it
-    /// reaches to.
+    /// Writes a snapshot of the cluster metadata to this node's disk, so that its log can be truncated. Returns the
+    /// last log index that the snapshot includes.
     ///
     /// # Errors
-    /// [`ErrorKind::ShuttingDown`] if the control plane has stopped, [`ErrorKind::StoreUnavailable`] if the disk is slow.
+    /// [`ErrorKind::ShuttingDown`] if the control plane has stopped, or [`ErrorKind::StoreUnavailable`] if the snapshot
+    /// is not written in time.
     #[boxed]
     pub async fn take_snapshot(&self) -> Result<u64, CallError> {
         let raft = &self.proposer.raft;
@@ -229,18 +233,18 @@ impl Handle {
         Ok(metrics.snapshot.map_or(applied, |log_id| log_id.index))
     }
 
-    /// Makes another voter lead: the named one, or with [`NodeId::ZERO`] any but the present one. Returns the leader and
-    /// its term.
+    /// Transfers the leadership to the voter `to`, or to any other voter if `to` is [`NodeId::ZERO`]. Returns the new
+    /// leader and its term.
     ///
     /// # Errors
-    /// The node does not vote, there is no leader, or nobody else took over in time.
+    /// The node is not a voter, there is no leader, or no other node took over in time.
     #[boxed]
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(NodeId, u64), CallError> {
         let unavailable = |text: &str| CallError::new(ErrorKind::StoreUnavailable, text);
         let (first, _) = self
             .proposer
             .leader()
-            .ok_or_else(|| unavailable("nobody leads the control plane now; try again"))?;
+            .ok_or_else(|| unavailable("the control plane currently has no leader; try again"))?;
         let is_wanted =
             |leader: NodeId| if to == NodeId::ZERO { leader.0 != first } else { leader == to };
         // Raft sends a transfer once, and the leader stops its heartbeats even if that message is lost. Another voter can
@@ -274,12 +278,12 @@ impl Handle {
             changed = changed => changed.map_err(|_| stopped()),
             error = requests => Err(error),
             () = tokio::time::sleep(TRANSFER_TIMEOUT) => Err(unavailable(
-                "no other node has taken over yet; `callboard cluster status` shows who leads",
+                "no other node has taken over yet; run `callboard cluster status` to see the current leader",
             )),
         }
     }
 
-    /// Waits until another election is worth its cost: every node has had time to renew its lease, and the target answers.
+    /// Waits before retrying a transfer, until every node has had time to renew its lease and the target responds.
     async fn until_transfer_retry(&self, to: NodeId) {
         loop {
             tokio::time::sleep(2 * self.timings.renewal).await;
@@ -289,7 +293,7 @@ impl Handle {
         }
     }
 
-    /// Asks the leader to start a transfer. It ignores the request if it no longer leads.
+    /// Asks the leader to start a transfer. A node that has lost the leadership ignores the request.
     async fn request_transfer(
         &self,
         leader: u64,
@@ -302,23 +306,23 @@ impl Handle {
         self.proposer.peers.hand_over(leader, address, to.0, TRANSFER_TIMEOUT).await.map(drop)
     }
 
-    /// What the cluster agreed on, as one piece of bytes with a checksum, for [`crate::FirstStart::Recover`]. It contains
-    /// everything that was agreed on before the call.
+    /// Returns a checksummed backup of the cluster metadata, for use with [`crate::FirstStart::Recover`]. It contains
+    /// everything that was committed before the call.
     ///
     /// # Errors
-    /// [`ErrorKind::StoreUnavailable`] if no majority of nodes can be reached.
+    /// [`ErrorKind::StoreUnavailable`] if a majority of the nodes is unreachable.
     pub async fn backup(&self) -> Result<Vec<u8>, CallError> {
         self.backup_of(&self.agreed().await?)
     }
 
-    /// Everything that was agreed on before the call.
+    /// Returns a copy of the cluster metadata that includes everything committed before the call.
     ///
     /// # Errors
-    /// As for [`backup`](Self::backup).
+    /// The same as for [`backup`](Self::backup).
     pub async fn agreed(&self) -> Result<recover::Agreed, CallError> {
         let unknown = || {
-            let text = "nobody leads the control plane with a majority of nodes now, so that nobody knows what was \
-                        agreed on last; try again";
+            let text = "cannot read the latest cluster metadata, because the control plane has no leader that can reach \
+                 a majority of the nodes; try again";
             CallError::new(ErrorKind::StoreUnavailable, text)
         };
         let (leader, address) = self.proposer.leader().ok_or_else(unknown)?;
@@ -335,22 +339,22 @@ impl Handle {
         let caught_up = self.proposer.raft.wait(Some(PROPOSAL_TIMEOUT));
         let caught_up = caught_up.applied_index_at_least(Some(index), "a backup").await;
         caught_up.map_err(|error| {
-            CallError::new(ErrorKind::StoreUnavailable, format!("this node lags: {error}"))
+            CallError::new(ErrorKind::StoreUnavailable, format!("this node has not caught up with the leader: {error}"))
         })?;
         Ok(recover::Agreed(self.proposer.replicated.read().clone()))
     }
 
-    /// The [`backup`](Self::backup) of an earlier moment.
+    /// Builds a [`backup`](Self::backup) from cluster metadata that was read earlier.
     ///
     /// # Errors
-    /// It cannot be encrypted.
+    /// The backup cannot be encrypted.
     pub fn backup_of(&self, agreed: &recover::Agreed) -> Result<Vec<u8>, CallError> {
         let backup = recover::backup(&agreed.0);
         let sealed = self.cipher.seal(recover::PLACE, backup);
         sealed.map_err(|error| CallError::new(ErrorKind::Internal, error.to_string()))
     }
 
-    /// True if there are other nodes.
+    /// Returns true if the cluster has other nodes.
     fn has_peers(&self) -> bool {
         self.proposer.publisher.current().nodes.len() > 1
     }
@@ -361,7 +365,7 @@ fn owned(view: &ClusterView, node: NodeId) -> u32 {
     u32::try_from(owners.filter(|owner| owner.node == node).count()).unwrap_or(u32::MAX)
 }
 
-/// True if another node takes shards.
+/// Returns true if a node other than `node` can be assigned shards.
 fn others_take_shards(view: &ClusterView, node: NodeId) -> bool {
     view.nodes.iter().any(|other| other.id != node && other.state == NodeState::Up)
 }

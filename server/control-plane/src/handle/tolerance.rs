@@ -29,12 +29,12 @@ impl Handle {
         tolerance
     }
 
-    /// True if the node is not down, but the leader's `leases` do not show a recent renewal of it.
+    /// Returns true if the node is not marked as down, but the leader's `leases` show no recent renewal from it.
     pub(crate) fn is_unresponsive(&self, node: &NodeView, leases: Option<&[NodeLease]>) -> bool {
         let silence = (self.timings.renewal * RENEWALS_MISSED_MAX).max(SILENCE_MIN);
         let lease = leases.into_iter().flatten().find(|lease| lease.node_id == node.id.0);
         let renewed_ago = lease.and_then(|lease| lease.renewed_ago_ms).map(Duration::from_millis);
-        // A node without a peer address is alone, and does not renew.
+        // A node without a peer address is standalone and sends no renewals.
         let renews = node.state != NodeState::Down && !node.peer_address.is_empty();
         renews && renewed_ago.is_none_or(|ago| ago > silence)
     }

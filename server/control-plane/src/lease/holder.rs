@@ -36,9 +36,10 @@ pub enum Grant {
 pub struct Holder {
     timings: Timings,
     next_renewal: u64,
-    /// (number, sent at), oldest first.
+    /// The renewals awaiting a reply, as (renewal number, send time), oldest first.
     in_flight: Vec<(u64, Tick)>,
-    /// (sent at, index that must have been applied), each sent later than the one before and naming a higher index.
+    /// The confirmed renewals that wait for the state machine, as (send time, log index that must be applied first).
+    /// Both values increase along the list.
     pending: Vec<(Tick, u64)>,
     applied: u64,
     standing: Standing,
@@ -58,8 +59,8 @@ impl Holder {
         }
     }
 
-    /// Records a renewal that is about to be sent, and returns its number for [`Holder::confirmed`]. Read `now` before
-    /// sending.
+    /// Records a renewal that is about to be sent, and returns its number for [`Holder::on_confirmed`]. Read `now`
+    /// before sending.
     pub fn sent(&mut self, now: Tick) -> u64 {
         let served = self.timings.served();
         self.in_flight.retain(|(_, sent)| now.micros_since(*sent) < served);
@@ -79,7 +80,7 @@ impl Holder {
             return Grant::Unchanged;
         };
         let (_, sent) = self.in_flight.remove(at);
-        // Keep a confirmation only if no other one was sent as late and needs no higher index.
+        // Drop this confirmation if a pending one is at least as recent and needs no higher index.
         if self.pending.iter().any(|(later, index)| *later >= sent && *index <= applied_at_least) {
             return Grant::Unchanged;
         }

@@ -107,7 +107,8 @@ impl Keeper {
         due.map(|(node, watched)| (*node, watched.life)).collect()
     }
 
-    /// Returns when to call [`Keeper::due`] again if no renewal arrives, or [`Tick::NEVER`] if no lease is running.
+    /// Returns when to call [`LeaseTracker::expired`] again if no renewal arrives, or [`Tick::NEVER`] if no lease is
+    /// running.
     #[must_use]
     pub fn wake_at(&self) -> Tick {
         let waiting = self.watched.values().filter(|watched| !watched.declared);

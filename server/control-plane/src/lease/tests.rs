@@ -19,7 +19,9 @@ fn the_default_times_are_sound_and_a_lease_shorter_than_two_elections_is_refused
     let short = Timings { lease: Duration::from_millis(1_650), ..Timings::default() };
     assert!(short.check().expect_err("too short").to_string().contains("Lengthen the lease"));
     let bare = Timings { margin: Duration::ZERO, ..Timings::default() };
-    bare.check().expect_err("no margin");
+    assert_eq!(bare.check(), Err(TimingsError::ZeroMargin));
+    let no_interval = Timings { renewal: Duration::ZERO, ..Timings::default() };
+    assert_eq!(no_interval.check(), Err(TimingsError::ZeroRenewal));
 }
 
 #[test]
@@ -27,7 +29,7 @@ fn a_lease_counts_from_when_the_renewal_was_sent_whenever_the_answer_comes() {
     let mut holder = member(5);
     let renewal = holder.sent(ms(0));
     assert_eq!(holder.confirmed(renewal, 5), Grant::Extend(ms(1_800)));
-    assert_eq!(holder.confirmed(renewal, 5), Grant::Unchanged, "an answer counts once");
+    assert_eq!(holder.confirmed(renewal, 5), Grant::Unchanged, "a duplicate reply is ignored");
     let refused = holder.sent(ms(250));
     holder.refused(refused);
     assert_eq!(holder.confirmed(refused, 5), Grant::Unchanged);
@@ -38,7 +40,7 @@ fn a_confirmation_holds_only_once_the_index_that_it_names_was_applied() {
     let mut holder = member(5);
     let [first, second, third] = [0, 250, 500].map(|at| holder.sent(ms(at)));
     assert_eq!(holder.confirmed(second, 9), Grant::Unchanged);
-    assert_eq!(holder.confirmed(first, 7), Grant::Unchanged, "answers may overtake each other");
+    assert_eq!(holder.confirmed(first, 7), Grant::Unchanged, "replies may arrive out of order");
     assert_eq!(holder.confirmed(third, 12), Grant::Unchanged);
     assert_eq!(holder.applied(6, Standing::Member), Grant::Unchanged);
     assert_eq!(holder.applied(10, Standing::Member), Grant::Extend(ms(250 + 1_800)));
@@ -61,12 +63,12 @@ fn a_new_leader_gives_everybody_one_whole_lease_and_names_the_silent_until_they_
     let mut keeper = Keeper::new(Timings::default());
     let members = [(NodeId(1), 11), (NodeId(2), 12)];
     keeper.members(ms(0), members);
-    assert_eq!(keeper.heard(NodeId(1), 11, ms(0)), Heard::Unwatched, "it does not lead");
+    assert_eq!(keeper.heard(NodeId(1), 11, ms(0)), Heard::Unwatched, "this node is not the leader");
     keeper.elected(ms(100));
     keeper.members(ms(100), members);
     assert_eq!(keeper.wake_at(), ms(2_300));
     assert_eq!(keeper.heard(NodeId(1), 11, ms(900)), Heard::Counts);
-    assert_eq!(keeper.heard(NodeId(1), 99, ms(901)), Heard::Unwatched, "another life");
+    assert_eq!(keeper.heard(NodeId(1), 99, ms(901)), Heard::Unwatched, "a different incarnation");
     assert_eq!(keeper.due(ms(2_299)), []);
     assert_eq!(keeper.due(ms(2_300)), [(NodeId(2), 12)]);
     assert_eq!(keeper.heard(NodeId(2), 12, ms(2_301)), Heard::TooLate);
@@ -76,7 +78,7 @@ fn a_new_leader_gives_everybody_one_whole_lease_and_names_the_silent_until_they_
     assert_eq!(keeper.wake_at(), ms(900 + 2_200));
 
     keeper.members(ms(3_000), [(NodeId(1), 11), (NodeId(2), 13)]);
-    assert_eq!(keeper.heard(NodeId(2), 13, ms(3_001)), Heard::Counts, "its next life");
+    assert_eq!(keeper.heard(NodeId(2), 13, ms(3_001)), Heard::Counts, "the node's next incarnation");
     keeper.deposed();
     assert_eq!((keeper.due(ms(99_000)), keeper.wake_at()), (vec![], Tick::NEVER));
 }
@@ -89,7 +91,7 @@ fn a_leader_that_stood_still_blames_nobody_for_it_and_takes_back_nothing_that_it
     assert_eq!(keeper.heard(NodeId(1), 11, ms(1_000)), Heard::Counts);
     assert_eq!(keeper.due(ms(2_500)), [(NodeId(2), 12)]);
     keeper.paused(ms(9_000));
-    assert_eq!(keeper.due(ms(9_000)), [(NodeId(2), 12)], "the proposal may be agreed on yet");
+    assert_eq!(keeper.due(ms(9_000)), [(NodeId(2), 12)], "the proposal may still be committed");
     assert_eq!(keeper.heard(NodeId(2), 12, ms(9_001)), Heard::TooLate);
     assert_eq!(keeper.due(ms(11_200)), [(NodeId(1), 11), (NodeId(2), 12)]);
 }
@@ -98,7 +100,7 @@ fn a_leader_that_stood_still_blames_nobody_for_it_and_takes_back_nothing_that_it
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     origin: u64,
-    /// In parts per 10,000.
+    /// The clock's rate, where 10,000 is the rate of true time.
     rate: u64,
 }
 
@@ -115,7 +117,8 @@ fn clock() -> impl Strategy<Value = Clock> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
-    /// Times are microseconds of true time. Each renewal takes its ways to the leader and back; some never arrive.
+    /// Times are microseconds of true time. Each renewal has a random delay to the leader and back, and some renewals
+    /// are lost.
     #[test]
     fn nobody_is_declared_down_while_its_lease_holds_whatever_clocks_and_ways_are_like(
         holders in clock(),
@@ -126,7 +129,7 @@ proptest! {
         let (mut holder, mut keeper) = (member(1), Keeper::new(timings));
         keeper.elected(keepers.at(0));
         keeper.members(keepers.at(0), [(NodeId(1), 1)]);
-        // (true time, what happens, renewal)
+        // Each event is (true time, event kind, renewal number).
         let (mut events, mut sent) = (Vec::new(), 0);
         for (number, (pause, there, back, lost)) in renewals.into_iter().enumerate() {
             sent += pause;
@@ -157,6 +160,6 @@ proptest! {
                 prop_assert!(!lease.holds_at(holders.at(truth)), "two nodes could serve");
             }
         }
-        prop_assert!(!keeper.due(keepers.at(end)).is_empty(), "silence is noticed in the end");
+        prop_assert!(!keeper.due(keepers.at(end)).is_empty(), "the lease of an unresponsive node eventually expires");
     }
 }

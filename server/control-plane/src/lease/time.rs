@@ -1,35 +1,39 @@
-//! What time it is, by most voters. Three pure machines; renewals carry what they exchange.
+//! Computes cluster time, the median of the voters' wall clocks. Lease renewals carry the data between three pure state
+//! machines:
 //!
-//! * [`Trips`]: the node's side. How long its renewals take to the leader and back.
-//! * [`Clocks`]: the leader's side. Each renewal says what its sender's wall clock showed when it was sent. The leader
-//!   takes it down beside its own monotonic clock when it arrives, and hands out the median of the voters.
-//! * [`Follower`]: the node's side. It takes what it is handed down beside its own monotonic clock when that arrives.
+//! * [`RoundTrips`] runs on each node and measures the round-trip time of its renewals.
+//! * [`Clocks`] runs on the leader. Each renewal carries the sender's wall-clock time. The leader records its offset
+//!   from the leader's monotonic clock on arrival, and replies with the median of the voters.
+//! * [`Follower`] runs on each node. It records the offset of the leader's reply from the node's monotonic clock on
+//!   arrival.
 //!
-//! Both sides take a time for later than it was by as long as the message took, never for earlier. So what comes out is
-//! never ahead of what most voters' clocks say, and behind it by no more than the fastest of the last few messages each
-//! way. How much that may be is known too, as in Cristian's algorithm: no message took longer than its round trip.
+//! Both sides treat a timestamp as if it had been taken on arrival, so message delay can only make the estimate lag.
+//! The result is never ahead of the majority of the voters' clocks, and lags by at most the delay of the fastest recent
+//! message in each direction. As in Cristian's algorithm, the round-trip time bounds that error.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use callboard_types::{NodeId, Tick};
 
-/// Newest messages of which the fastest counts. At four renewals a second, four seconds' worth; at fewer, more.
+/// The number of recent messages from which the fastest is chosen. At four renewals per second they span four seconds.
 const SAMPLES: usize = 16;
-/// Newest round trips of which the fastest counts. The leader still has the renewal of each among its samples: besides
-/// these, no more are under way than are sent within a lease, by the defaults of both.
+/// The number of recent round trips from which the fastest is chosen. The leader must still have each of these renewals
+/// among its [`SAMPLES`]. With the default timings it does, because the other renewals in flight were all sent within
+/// one lease.
 const TRIPS: usize = 4;
-/// Round trips that took longer do not count, in microseconds: more renewals than the leader keeps are under way then.
+/// The longest usable round trip, in microseconds. With slower round trips, more renewals would be in flight than the
+/// leader keeps samples of.
 const TRIP_US_MAX: u64 = 1_000_000;
-/// What is taken for the way of renewals whose sender does not know, in microseconds: the default lease, as no
-/// sender waits longer.
+/// The delay assumed for a renewal whose round-trip time is unknown, in microseconds. It equals the default lease,
+/// because no sender waits longer.
 const TRIP_UNKNOWN_US: i64 = 2_000_000;
 
-/// What time it is, in microseconds since 1970, or by how much that is ahead of a monotonic clock.
+/// A time with an error bound: either microseconds since 1970, or the offset of that time from a monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// It is not earlier than this,
+    /// The lower bound of the true value, in microseconds.
     pub time_us: i64,
-    /// and later by at most this.
+    /// The maximum amount by which the true value exceeds `time_us`, in microseconds.
     pub error_us: i64,
 }
 
@@ -39,27 +43,27 @@ impl Reading {
     }
 }
 
-/// By how much Unix time is ahead of a monotonic clock, in microseconds, as the last few messages say.
+/// Recent samples of the offset of Unix time from a monotonic clock, in microseconds.
 #[derive(Clone, Debug, Default)]
 struct Offset(VecDeque<i64>);
 
 impl Offset {
-    /// Takes down that a clock showed `wall_us` no later than at `at`.
+    /// Records that a wall clock read `wall_us` at or before the tick `at`.
     fn note(&mut self, wall_us: i64, at: Tick) {
         push(&mut self.0, SAMPLES, wall_us.saturating_sub(at.micros()));
     }
 
-    /// The one that was underway for the shortest time.
+    /// Returns the offset from the message with the shortest delay.
     fn best(&self) -> Option<i64> {
         self.0.iter().max().copied()
     }
 }
 
-/// What is known of one node's clock.
+/// The leader's estimate of one node's clock.
 #[derive(Clone, Debug, Default)]
 struct Clock {
     offset: Offset,
-    /// What the renewals took at the most; 0 if that is unknown.
+    /// An upper bound on the delay of the node's renewals, or 0 if it is unknown.
     trip_us: u64,
 }
 
@@ -73,12 +77,13 @@ impl Clock {
     }
 }
 
-/// The clocks of nodes, as the node that leads hears of them; None of those whose version does not say what they show.
+/// The leader's estimates of the nodes' clocks. The entry is `None` for a node whose version does not report its clock.
 #[derive(Clone, Debug, Default)]
 pub struct Clocks(BTreeMap<NodeId, Option<Clock>>);
 
 impl Clocks {
-    /// A renewal arrived that says what its sender's clock showed, 0 if it does not, and [how long it takes](Trips).
+    /// Records a renewal with the sender's wall-clock time (0 if it is not reported) and its [round-trip
+    /// time](RoundTrips).
     pub fn heard(&mut self, node: NodeId, wall_us: i64, trip_us: u64, arrived: Tick) {
         let clock = self.0.entry(node).or_default();
         if wall_us != 0 {
@@ -88,19 +93,22 @@ impl Clocks {
         }
     }
 
-    /// Keeps only those of members.
+    /// Removes the clocks of nodes that are not members.
     pub fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.0.retain(|node, _| is_member(*node));
     }
 
-    /// The receiver began or ceased to lead: what it heard as long as others led may be old.
+    /// Discards all samples. Call it when this node gains or loses leadership, because samples from other terms may be
+    /// stale.
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// What time it is at a tick; None until a majority of the voters whose versions say was heard. If an even number was,
-    /// `before` has a vote too: what the time would be by what the receiver was told so far. Without that it is the earlier
-    /// one of the middle two: late is better than early.
+    /// Returns the cluster time at the tick `at`, or `None` until there are samples from a majority of the voters.
+    /// Voters whose version does not report a clock are not counted.
+    ///
+    /// With an even number of clocks, `before` (this node's previous estimate of the time) breaks the tie. Without
+    /// `before`, the earlier of the two middle values is used, because running late is safer than running early.
     #[must_use]
     pub fn time(
         &self,
@@ -132,7 +140,7 @@ impl Clocks {
     }
 }
 
-/// What a node was handed: by how much Unix time is ahead of its monotonic clock, at least and at most.
+/// A node's estimate of cluster time, as lower and upper bounds on its offset from the node's monotonic clock.
 #[derive(Clone, Debug, Default)]
 pub struct Follower {
     least: Offset,
@@ -140,21 +148,21 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// An answer arrived that says what time it is, if that is above 0. Returns by how much Unix time is ahead of the
-    /// monotonic clock now, in microseconds.
+    /// Records the time in a reply from the leader, unless it is 0 or negative. Returns the current offset of Unix time
+    /// from the monotonic clock, in microseconds.
     pub fn told(&mut self, time: Reading, sent: Tick, arrived: Tick) -> Option<Reading> {
         if time.time_us > 0 {
             self.least.note(time.time_us, arrived);
             push(&mut self.most, SAMPLES, time.latest().saturating_sub(sent.micros()));
         }
         let least = self.least.best()?;
-        // Clocks that were set meanwhile leave nothing between the two.
+        // If a clock was adjusted between samples, the upper bound can fall below the lower bound.
         let most = self.most.iter().min().copied().unwrap_or(least).max(least);
         Some(Reading { time_us: least, error_us: most.saturating_sub(least) })
     }
 }
 
-/// How long the last renewals of a node took until the leader's answer was back.
+/// The round-trip times of a node's recent renewals.
 #[derive(Clone, Debug, Default)]
 pub struct Trips {
     leader: u64,
@@ -162,8 +170,8 @@ pub struct Trips {
 }
 
 impl Trips {
-    /// An answer of this leader came back after so many microseconds. True if it is the first of a row: the next renewal
-    /// can tell the leader what it could not know of this one.
+    /// Records a reply from `leader` that took `took_us` microseconds. Returns true if it is the only sample so far, in
+    /// which case the next renewal is the first that can report a round-trip time.
     pub fn answered(&mut self, leader: u64, took_us: u64) -> bool {
         if leader != std::mem::replace(&mut self.leader, leader) || took_us > TRIP_US_MAX {
             self.took.clear();
@@ -174,12 +182,13 @@ impl Trips {
         self.took.len() == 1
     }
 
-    /// A renewal was not confirmed. Which ones the leader heard last is uncertain now.
+    /// Discards all samples after an unconfirmed renewal, because it is then unknown which renewals the leader received
+    /// last.
     pub fn failed(&mut self) {
         self.took.clear();
     }
 
-    /// The fastest of them, in microseconds; 0 if none is known.
+    /// Returns the fastest recent round trip in microseconds, or 0 if there is none.
     #[must_use]
     pub fn fastest(&self) -> u64 {
         self.took.iter().min().copied().unwrap_or_default()
@@ -200,7 +209,7 @@ mod tests {
     const HOUR_US: i64 = 3_600_000_000;
     const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-    /// Each node's clock is ahead of the leader's monotonic one by so much, and its message took so long.
+    /// Records one renewal per voter, given as (offset from the leader's monotonic clock, message delay).
     fn heard(clocks: &mut Clocks, at: u64, all: [(i64, u64); 3]) {
         for (node, (ahead, took)) in VOTERS.into_iter().zip(all) {
             let sent = i64::try_from(at - took).expect("small");
@@ -227,7 +236,7 @@ mod tests {
             two.retain(|node| node != NodeId(3));
             let before = Some(Reading { time_us: 5_010_491, error_us: 20 });
             let right = Reading { time_us: if wrong > 0 { 5_010_493 } else { 5_010_491 }, ..three };
-            let told = two.time(VOTERS, Tick(10_500), before).expect("most were heard");
+            let told = two.time(VOTERS, Tick(10_500), before).expect("a majority has reported");
             assert_eq!(told.time_us, right.time_us);
             assert!((right.error_us..=20).contains(&told.error_us), "{told:?}");
         }
@@ -247,13 +256,14 @@ mod tests {
         for at in 1..=SAMPLES as u64 {
             heard(&mut clocks, 2_000_000 + at, [(4_000_000, 7), (4_000_000, 7), (4_000_000, 7)]);
         }
-        assert_eq!(time(&clocks, 3_000_000), Some(7_000_000 - 7), "what is old is forgotten");
+        assert_eq!(time(&clocks, 3_000_000), Some(7_000_000 - 7), "old samples are discarded");
     }
 
     #[test]
     fn what_slow_messages_hide_is_known() {
         const AHEAD: i64 = 5_000_000;
-        // Of three voters two are far away; whatever their messages took each way, the time is between the bounds.
+        // Two of the three voters are far away. However the delay is split between the directions, the true time is
+        // within the bounds.
         for (there, back) in [(50_000, 0), (0, 50_000), (25_000, 25_000), (50_000, 50_000)] {
             let (mut clocks, mut trips) = (Clocks::default(), Trips::default());
             for at in [1_000_000, 1_250_000, 1_500_000] {
@@ -267,10 +277,10 @@ mod tests {
             }
             assert_eq!(trips.fastest(), there + back);
             let now = 2_000_000 + AHEAD;
-            let told = clocks.time(VOTERS, Tick(2_000_000), None).expect("all were heard");
+            let told = clocks.time(VOTERS, Tick(2_000_000), None).expect("all voters have reported");
             assert!(told.time_us <= now && now <= told.latest(), "{told:?}");
             assert!(told.error_us <= 100_000, "{told:?}");
-            // A follower whose monotonic clock shows the same.
+            // This follower's monotonic clock equals the leader's.
             let (sent, arrived) = (Tick(2_000_000 - there), Tick(2_000_000 + back));
             let known = Follower::default().told(told, sent, arrived).expect("told");
             assert!(known.time_us <= AHEAD && AHEAD <= known.latest(), "{known:?}");
@@ -286,9 +296,9 @@ mod tests {
         clocks.heard(NodeId(1), 7, 5, Tick(1));
         assert_eq!(error(&clocks), Some(TRIP_UNKNOWN_US));
         clocks.heard(NodeId(2), 7, 6, Tick(1));
-        assert_eq!(error(&clocks), Some(6), "most know");
+        assert_eq!(error(&clocks), Some(6), "a majority knows its round-trip time");
         clocks.heard(NodeId(2), 7, u64::MAX, Tick(1));
-        assert_eq!(error(&clocks), Some(TRIP_UNKNOWN_US), "whatever it says");
+        assert_eq!(error(&clocks), Some(TRIP_UNKNOWN_US), "an excessive round-trip time counts as unknown");
     }
 
     #[test]
@@ -300,7 +310,7 @@ mod tests {
         let of = |voters: &[NodeId]| {
             clocks.time(voters.iter().copied(), Tick(1), None).map(|time| time.time_us)
         };
-        assert_eq!(of(&[NodeId(1)]), Some(7), "alone it is its own majority");
+        assert_eq!(of(&[NodeId(1)]), Some(7), "a single voter is a majority");
         assert_eq!(of(&[NodeId(1), NodeId(9)]), Some(7));
         clocks.heard(NodeId(3), 3, 1, Tick(1));
         assert_eq!(time(&clocks, 1), Some(3), "late is better than early");
@@ -313,10 +323,10 @@ mod tests {
         let mut clocks = Clocks::default();
         clocks.heard(NodeId(1), 7, 1, Tick(1));
         clocks.heard(NodeId(2), 0, 0, Tick(1));
-        assert_eq!(time(&clocks, 1), None, "one of two that may say");
+        assert_eq!(time(&clocks, 1), None, "only one of two possible clocks has reported");
         clocks.heard(NodeId(3), 0, 0, Tick(1));
         assert_eq!(time(&clocks, 1), Some(7));
-        // Upgraded.
+        // Nodes 2 and 3 are upgraded and start to report their clocks.
         clocks.heard(NodeId(2), 9, 1, Tick(1));
         clocks.heard(NodeId(3), 9, 1, Tick(1));
         assert_eq!(time(&clocks, 1), Some(9));
@@ -333,8 +343,8 @@ mod tests {
         assert_eq!(told(5_000, 1, 1_000), known(4_000, 999));
         assert_eq!(told(5_000, 1, 2_000), known(4_000, 999));
         assert_eq!(told(7_500, 2_700, 3_000), known(4_500, 300));
-        assert_eq!(told(9_000, 3_100, 1_900_000), known(4_500, 300), "it says little");
-        assert_eq!(told(9_000, 3_900, 4_000), known(5_000, 0), "set meanwhile");
+        assert_eq!(told(9_000, 3_100, 1_900_000), known(4_500, 300), "a slow reply does not change the estimate");
+        assert_eq!(told(9_000, 3_900, 4_000), known(5_000, 0), "a clock was adjusted");
     }
 
     #[test]
@@ -345,13 +355,13 @@ mod tests {
         assert!(!trips.answered(1, 700));
         assert_eq!(trips.fastest(), 1);
         (0..TRIPS).for_each(|_| assert!(!trips.answered(1, 700)));
-        assert_eq!(trips.fastest(), 700, "what is old is forgotten");
+        assert_eq!(trips.fastest(), 700, "old samples are discarded");
         assert!(trips.answered(2, 900), "another leader");
         assert_eq!(trips.fastest(), 900);
         trips.failed();
         assert_eq!(trips.fastest(), 0);
         assert!(trips.answered(2, 5));
         assert!(!trips.answered(2, TRIP_US_MAX + 1));
-        assert_eq!(trips.fastest(), 0, "as good as failed");
+        assert_eq!(trips.fastest(), 0, "a very slow reply counts as a failure");
     }
 }

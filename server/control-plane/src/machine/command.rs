@@ -1,10 +1,11 @@
-//! What can be asked of the machine: one file per command, and the dispatch.
+//! Defines the commands of the replicated state machine, one per file, and dispatches them.
 //!
-//! Commands stand in logs and travel between nodes of neighbouring versions. A variant is never reordered or changed; a
-//! new meaning is a new variant at the end, or a new format of the whole encoding (see `raft::codec`). One that no log
-//! holds any longer leaves its number behind, which is never used again: see [`Retired`]. The rules that a command is
-//! checked against are part of its meaning: nodes that judge one command differently hold different states, so another
-//! limit is a new variant as well.
+//! Commands are stored in Raft logs and sent between nodes of adjacent versions, so a variant is never reordered or
+//! changed. A new meaning needs a new variant at the end, or a new format for the whole encoding (see `raft::codec`). A
+//! variant that appears in no log leaves a placeholder, so that its index is never reused: see [`Retired`].
+//!
+//! The validation rules of a command are part of its meaning, because nodes that validate a command differently end up
+//! in different states. Changing a limit therefore also needs a new variant.
 
 mod allocate_node;
 mod bootstrap_cluster;
@@ -60,94 +61,94 @@ pub use types_offered_with::TypesOfferedWith;
 
 use super::Machine;
 
-/// Stands where a command was. There is none, and what is read as one is refused.
+/// A placeholder that reserves the variant index of a removed command. It has no values, so decoding it always fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retired {}
 
-/// The command version from which on API keys and rules are known.
+/// The command version that adds API keys and access rules.
 pub(super) const ACCESS_VERSION: u32 = 9;
-/// The command version from which on quotas are known.
+/// The command version that adds quotas.
 pub(super) const QUOTAS_VERSION: u32 = 10;
-/// The command version from which on schema histories, compatibility policies and rollouts are known.
+/// The command version that adds schema histories, compatibility policies and rollouts.
 pub(crate) const EVOLUTION_VERSION: u32 = 11;
 /// The command version that adds annotations of types, placeholders in rules, and the roles for channels and schedules.
 pub(crate) const ANNOTATIONS_VERSION: u32 = 12;
 
-/// One change of what the cluster agrees on.
+/// A change to the cluster metadata, replicated through the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Was written before there were clusters.
+    /// The reserved index of a removed single-node command.
     Retired0(Retired),
-    /// As above.
+    /// The reserved index of a removed single-node command.
     Retired1(Retired),
-    /// Makes a group of actors.
+    /// Creates a system (a group of actors).
     CreateSystem(CreateSystem),
-    /// Registers what a host offers.
+    /// Registers a host's actor types.
     RegisterTypes(RegisterTypes),
-    /// As above.
+    /// The reserved index of a removed single-node command.
     Retired4(Retired),
-    /// As above.
+    /// The reserved index of a removed single-node command.
     Retired5(Retired),
 
-    // From here on: command version 2.
-    /// Names the cluster and its first node.
+    // The following variants need command version 2.
+    /// Sets the cluster id and adds the first node.
     BootstrapCluster(BootstrapCluster),
-    /// Lets a node in.
+    /// Adds a joining node and assigns its node id.
     AllocateNode(AllocateNode),
-    /// A node's process started.
+    /// Records that a node's process has started.
     NodeStarted(NodeStarted),
-    /// Nodes missed their leases.
+    /// Marks nodes whose leases have expired as down.
     NodesDown(NodesDown),
-    /// A node that was down shows itself.
+    /// Marks a down node as up after it has made contact again.
     NodeUp(NodeUp),
-    /// Asks a node to give its shards away, or to take shards again.
+    /// Starts or cancels the draining of a node.
     SetNodeState(SetNodeState),
-    /// Forgets a node.
+    /// Removes a node from the cluster.
     RemoveNode(RemoveNode),
-    /// Asks owners to release shards for other nodes.
+    /// Asks shard owners to release shards to other nodes.
     PlanMoves(PlanMoves),
-    /// An owner let shards go.
+    /// Records that an owner has released shards.
     Released(Released),
-    /// Registers what a host offers, without taking anything from a node that is alive.
+    /// Registers a host's actor types without taking shards from a live node.
     TypesOffered(TypesOffered),
-    /// Says which types have a host at a node, without taking anything from a node that is alive.
+    /// Records which types have a host on a node, without taking shards from a live node.
     HostedChanged(HostedChanged),
-    /// Lifts epochs above those that the store knows.
+    /// Raises shard epochs above the epochs recorded in the store.
     RaiseEpochs(RaiseEpochs),
-    /// Allows newer commands.
+    /// Raises the cluster's command version, which enables newer commands.
     SetClusterVersion(SetClusterVersion),
 
-    // From here on: command version 3.
-    /// Registers what a host offers, with settings.
+    // The following variants need command version 3.
+    /// Registers a host's actor types together with their settings.
     TypesOfferedWith(TypesOfferedWith),
     /// Changes schedules.
     ChangeSchedules(ChangeSchedules),
 
-    // From here on: command version 5.
-    /// Forgets a type.
+    // The following variants need command version 5.
+    /// Removes an actor type.
     RemoveType(RemoveType),
 
-    // From here on: command version 9.
-    /// Changes API keys and rules about who may do what.
+    // The following variants need command version 9.
+    /// Changes API keys and access rules.
     ChangeAccess(ChangeAccess),
 
-    // From here on: command version 10.
-    /// Changes how much a system may use.
+    // The following variants need command version 10.
+    /// Sets or removes the quota of a system.
     ChangeQuota(ChangeQuota),
 
-    // From here on: command version 11.
-    /// Registers what a host offers, with the history of each type's schemas.
+    // The following variants need command version 11.
+    /// Registers a host's actor types together with their schema histories.
     TypesEvolved(TypesEvolved),
     /// Changes the compatibility policy or the rollout of a type.
     ChangeEvolution(ChangeEvolution),
 
-    // From here on: command version 12.
-    /// Registers what a host offers, with internal actions and JSON schemas.
+    // The following variants need command version 12.
+    /// Registers a host's actor types together with their internal actions and JSON schemas.
     TypesAnnotated(TypesAnnotated),
 }
 
 impl Command {
-    /// Changes the machine. True if anything differs from before.
+    /// Applies the command to `machine`. Returns true if the state changed.
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
         match self {
             Self::CreateSystem(command) => command.run(machine),
@@ -176,8 +177,8 @@ impl Command {
         }
     }
 
-    /// The command version that nodes must know to apply it. The leader proposes it only if the cluster has reached
-    /// that version; see [`Machine::admits`].
+    /// Returns the command version that nodes must support to apply this command. The leader proposes the command only
+    /// if the cluster has reached that version; see [`Machine::admits`].
     #[must_use]
     pub fn needs_version(&self) -> u32 {
         match self {
@@ -210,7 +211,7 @@ impl Command {
         }
     }
 
-    /// A short name for logs and metrics.
+    /// Returns the command's name for logs and metrics.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -254,7 +255,7 @@ pub(super) mod fixtures {
 
     use super::*;
 
-    /// A node that is alone and knows the first command version only.
+    /// Returns a single-node cluster that supports only command version 1.
     pub(in crate::machine) fn machine() -> Machine {
         named("a:1", 1)
     }
@@ -274,7 +275,7 @@ pub(super) mod fixtures {
         machine
     }
 
-    /// A type with one action.
+    /// Returns a type with one action.
     pub(in crate::machine) fn counter(shards: u32) -> TypeDefinition {
         let mut definition = TypeDefinition::new("Counter");
         definition.shards = shards;
@@ -282,7 +283,7 @@ pub(super) mod fixtures {
         definition
     }
 
-    /// What a host at `node` sends for `types` in the default system.
+    /// Returns the command with which a host on `node` registers `types` in the default system.
     pub(in crate::machine) fn register(node: u64, types: Vec<TypeDefinition>) -> Command {
         Command::RegisterTypes(RegisterTypes {
             system: crate::machine::DEFAULT_SYSTEM.into(),
@@ -296,7 +297,7 @@ pub(super) mod fixtures {
         machine.types().find(|view| &*view.name == name).expect("registered")
     }
 
-    /// A cluster of nodes 1 to `nodes`, in which the life of each node is its number.
+    /// Returns a cluster of nodes 1 to `nodes`. Each node's incarnation equals its node id.
     pub(in crate::machine) fn cluster(nodes: u64) -> Machine {
         let mut machine = named("a1:1", 2);
         for node in 1..=nodes {
@@ -342,13 +343,13 @@ pub(super) mod fixtures {
         Command::NodesDown(NodesDown { nodes })
     }
 
-    /// [`register`], for clusters.
+    /// Like [`register`], but returns the multi-node command `TypesOffered`.
     pub(in crate::machine) fn offer(node: u64, types: Vec<TypeDefinition>) -> Command {
         let Command::RegisterTypes(registration) = register(node, types) else { unreachable!() };
         Command::TypesOffered(TypesOffered(registration))
     }
 
-    /// [`offer`], with the settings of the types.
+    /// Like [`offer`], but includes the settings of the types.
     pub(in crate::machine) fn offer_with(node: u64, types: Vec<TypeDefinition>) -> Command {
         let Command::RegisterTypes(registration) = register(node, types) else { unreachable!() };
         Command::TypesOfferedWith(TypesOfferedWith::new(registration))
@@ -359,7 +360,7 @@ pub(super) mod fixtures {
         Command::HostedChanged(HostedChanged { node: NodeId(node), types })
     }
 
-    /// Plans moves of shards of Counter, as (shard, to).
+    /// Returns a command that plans moves of `Counter` shards, given as (shard, target node).
     pub(in crate::machine) fn moves(machine: &Machine, moves: &[(u32, u64)]) -> Command {
         let counter = view(machine, "Counter");
         let epoch =
@@ -373,7 +374,7 @@ pub(super) mod fixtures {
         Command::PlanMoves(PlanMoves { moves: planned.collect() })
     }
 
-    /// Releases shards of Counter at their present epochs.
+    /// Returns a command that releases `Counter` shards at their current epochs.
     pub(in crate::machine) fn release(machine: &Machine, node: u64, shards: &[u32]) -> Command {
         let counter = view(machine, "Counter");
         let release = |shard: &u32| Release {
@@ -385,12 +386,12 @@ pub(super) mod fixtures {
         Command::Released(Released { node: NodeId(node), shards })
     }
 
-    /// The owner of each shard of Counter.
+    /// Returns the owner of each `Counter` shard.
     pub(in crate::machine) fn owners(machine: &Machine) -> Vec<u64> {
         view(machine, "Counter").shards.iter().map(|owner| owner.node.0).collect()
     }
 
-    /// The epoch of each shard of Counter.
+    /// Returns the epoch of each `Counter` shard.
     pub(in crate::machine) fn epochs(machine: &Machine) -> Vec<u64> {
         view(machine, "Counter").shards.iter().map(|owner| owner.epoch.0).collect()
     }

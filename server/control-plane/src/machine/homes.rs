@@ -1,8 +1,8 @@
-//! Where shards go when their owner is gone, or has let them go.
+//! Reassigns shards whose owner is unavailable or has released them.
 //!
-//! A shard whose owner is alive moves only by a plan (see `planner`): the owner releases it first. What is here changes
-//! owners at once, and therefore only for shards that nobody can be serving: their owner is down, was removed, or
-//! released them. The epoch rises with every change of owner, and with every release.
+//! A shard with a live owner moves only through a planned move (see `planner`), in which the owner releases it first.
+//! This module changes owners immediately, so it handles only shards that no node can be serving: the owner is down,
+//! was removed, or has released the shard. Every change of owner and every release increments the epoch.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use super::{
     member::{Members, is_live, takes_shards},
 };
 
-/// The shards of a type while a command changes them.
+/// A working copy of one type's shards, which a command modifies.
 pub(super) struct Homes<'a> {
     pub(super) shards: Vec<ShardOwner>,
     pub(super) members: &'a Members,
@@ -24,11 +24,11 @@ pub(super) struct Homes<'a> {
     seed: u32,
 }
 
-// === impl Homes ===
+// === impl ShardEditor ===
 
 impl Homes<'_> {
-    /// Finds a home for every shard whose owner is not alive, and ends moves to nodes that are not. True if anything
-    /// differs.
+    /// Reassigns every shard whose owner is not alive, and cancels moves to nodes that are not alive. Returns true if
+    /// anything changed.
     fn settle(&mut self) -> bool {
         let (mut changed, mut homeless) = (false, Vec::new());
         for (number, shard) in self.shards.iter_mut().enumerate() {
@@ -57,8 +57,8 @@ impl Homes<'_> {
         changed
     }
 
-    /// Gives a shard that its owner released to whom it was promised, or to whoever has fewest. True if there is
-    /// anybody.
+    /// Assigns a released shard to the target of its move, or else to the node with the fewest shards. Returns false if
+    /// no node can take it.
     pub(super) fn release(&mut self, number: usize) -> bool {
         let shard = self.shards[number];
         let mut load = self.load(&[number]);
@@ -73,7 +73,8 @@ impl Homes<'_> {
         node.is_some()
     }
 
-    /// The nodes that come into question, with the shards of this type that they have or get.
+    /// Returns the candidate nodes, each with the number of this type's shards that it owns or is about to receive. The
+    /// shards listed in `without` are not counted.
     fn load(&self, without: &[usize]) -> BTreeMap<NodeId, usize> {
         let mut load: BTreeMap<NodeId, usize> =
             self.candidates().into_iter().map(|node| (node, 0)).collect();
@@ -90,7 +91,8 @@ impl Homes<'_> {
         load
     }
 
-    /// The best nodes that there are: those with a host before those without, those that stay before those that drain.
+    /// Returns the most preferred group of live nodes. Nodes with a host of the type come first. Within each group,
+    /// nodes that are not draining come first.
     fn candidates(&self) -> Vec<NodeId> {
         let hosted = || self.eligible.iter().copied();
         let all = || self.members.keys().copied();
@@ -103,8 +105,8 @@ impl Homes<'_> {
         tiers.into_iter().find(|tier| !tier.is_empty()).unwrap_or_default()
     }
 
-    /// The node with the fewest shards, which counts one more from now on. Among equals the seed decides, so that
-    /// types with one shard spread over the nodes.
+    /// Returns the node with the fewest shards and increments its count in `load`. The seed breaks ties, so that
+    /// single-shard types spread across the nodes.
     fn least(&self, load: &mut BTreeMap<NodeId, usize>) -> Option<NodeId> {
         let count = load.len();
         let first = self.seed as usize % count.max(1);
@@ -121,7 +123,8 @@ impl Homes<'_> {
 // === impl TypeRecord ===
 
 impl TypeRecord {
-    /// Changes the shards. The change says whether it changed anything.
+    /// Runs `change` on a copy of the shards, and keeps the copy if `change` returns true. Returns the result of
+    /// `change`.
     pub(super) fn edit(
         &mut self,
         members: &Members,
@@ -138,7 +141,8 @@ impl TypeRecord {
         changed
     }
 
-    /// Finds homes for shards that have lost theirs. True if anything differs.
+    /// Reassigns this type's shards that have no live owner, and cancels moves to nodes that are not alive. Returns
+    /// true if anything changed.
     pub(super) fn settle(&mut self, members: &Members) -> bool {
         let lost = |shard: &ShardOwner| {
             !is_live(members, shard.node) || shard.is_moving() && !is_live(members, shard.moving_to)
@@ -150,7 +154,7 @@ impl TypeRecord {
 // === impl Machine ===
 
 impl Machine {
-    /// Finds homes for the shards of all types that have lost theirs. True if anything differs.
+    /// Reassigns the shards of all types that have no live owner. Returns true if anything changed.
     pub(super) fn settle_all(&mut self) -> bool {
         let mut changed = false;
         for record in self.systems.values_mut().flat_map(BTreeMap::values_mut) {
@@ -159,7 +163,8 @@ impl Machine {
         changed
     }
 
-    /// Changes shards of types, named by type id and shard. What is not there is passed over. True if any differs.
+    /// Applies `edit` to each shard in `edits`, given as (type id, shard, argument). Unknown types and shards are
+    /// skipped. Returns true if any shard changed.
     pub(super) fn edit_shards<T>(
         &mut self,
         edits: impl IntoIterator<Item = (u32, u32, T)>,

@@ -1,10 +1,10 @@
-//! A node as the cluster knows it.
+//! A node's membership record in the cluster metadata.
 
 use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use callboard_types::{CallError, ErrorKind, NodeId, NodeState};
 
-/// The members by number.
+/// The members, by node id.
 pub(super) type Members = BTreeMap<NodeId, Member>;
 
 /// One node of the cluster.
@@ -14,39 +14,39 @@ pub struct Member {
     pub(super) peer_address: Arc<str>,
     pub(super) folder_id: Arc<str>,
     pub(super) life: u64,
-    /// False from when it missed its lease, or was let in, until it shows itself.
+    /// False from when the node joins or its lease expires until it reports that it has started or is up again.
     pub(super) up: bool,
-    /// True from when it was asked to give its shards away until it starts anew or is asked to take shards again.
+    /// True from when a drain is requested until the node restarts or the drain is cancelled.
     pub(super) draining: bool,
     pub(super) commands: (u32, u32),
 }
 
 impl Member {
-    /// host:port of its gateway, as callers and hosts reach it.
+    /// Returns the `host:port` at which callers and hosts reach the node's gateway.
     #[must_use]
     pub fn address(&self) -> &Arc<str> {
         &self.address
     }
 
-    /// host:port at which other nodes reach it; empty on a node that was always alone.
+    /// Returns the `host:port` at which other nodes reach this node. It is empty for a node that has never had peers.
     #[must_use]
     pub fn peer_address(&self) -> &Arc<str> {
         &self.peer_address
     }
 
-    /// Names its data folder; empty if the first command version made the record.
+    /// Returns the id of the node's data directory. It is empty if the record was created by command version 1.
     #[must_use]
     pub fn folder_id(&self) -> &Arc<str> {
         &self.folder_id
     }
 
-    /// Which life of the node the cluster knows; 0 if it has not started since it was let in.
+    /// Returns the node's recorded incarnation, or 0 if the node has not started since it joined.
     #[must_use]
     pub fn life(&self) -> u64 {
         self.life
     }
 
-    /// What the cluster thinks of it.
+    /// Returns whether the node is up, draining or down.
     #[must_use]
     pub fn state(&self) -> NodeState {
         match (self.up, self.draining) {
@@ -56,42 +56,42 @@ impl Member {
         }
     }
 
-    /// True if it was asked to give its shards away, also while it is down.
+    /// Returns true if a drain was requested, even if the node is currently down.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         self.draining
     }
 
-    /// The command versions that it can apply.
+    /// Returns the command versions that the node can apply.
     #[must_use]
     pub fn commands(&self) -> RangeInclusive<u32> {
         self.commands.0..=self.commands.1
     }
 
-    /// True if it serves and takes shards.
+    /// Returns true if the node is up and not draining, so that it can be assigned shards.
     #[must_use]
     pub fn takes_shards(&self) -> bool {
         self.state() == NodeState::Up
     }
 }
 
-/// True if the node is a member that is not down: what it owns may be served at this moment.
+/// Returns true if the node is a member and is not down, which means that it may be serving its shards.
 pub(super) fn is_live(members: &Members, node: NodeId) -> bool {
     members.get(&node).is_some_and(|member| member.up)
 }
 
-/// True if the node may be given shards.
+/// Returns true if the node may be assigned shards.
 pub(super) fn takes_shards(members: &Members, node: NodeId) -> bool {
     members.get(&node).is_some_and(Member::takes_shards)
 }
 
-/// Refuses a node that cannot apply what the cluster agrees on.
+/// Rejects a node whose range of command versions does not include the cluster's version.
 pub(super) fn check_commands(commands: (u32, u32), cluster: u32) -> Result<(), CallError> {
     let (min, max) = commands;
     if min > max {
         return Err(CallError::new(
             ErrorKind::InvalidArgument,
-            format!("a node cannot know the command versions {min} to {max}"),
+            format!("invalid range of command versions: {min} to {max}"),
         ));
     }
     if (min..=max).contains(&cluster) {
@@ -100,23 +100,24 @@ pub(super) fn check_commands(commands: (u32, u32), cluster: u32) -> Result<(), C
     let advice = if max < cluster {
         "start the node with a newer version of callboard"
     } else {
-        "bring the other nodes to a newer version first"
+        "upgrade the other nodes to a newer version first"
     };
     Err(CallError::new(
         ErrorKind::PeerRefused,
         format!(
-            "the cluster speaks command version {cluster}, and this node knows {min} to {max}; {advice}"
+            "the cluster uses command version {cluster}, but this node supports {min} to {max}; {advice}"
         ),
     )
     .with("cluster_version", cluster))
 }
 
-/// The command names a node that is not there.
+/// Returns the error for a command that refers to an unknown node.
 pub(super) fn no_such_node(node: NodeId) -> CallError {
     CallError::new(
         ErrorKind::InvalidArgument,
         format!(
-            "the cluster has no node {node}. If it was removed, give it an empty data folder and let it join again"
+            "the cluster has no node {node}. If the node was removed, give it an empty data directory and \
+                 join it again"
         ),
     )
     .with("node", node)

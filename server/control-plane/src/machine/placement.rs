@@ -1,14 +1,14 @@
-//! Which node gets a shard whose owner cannot run it: deterministic, and the one with the fewest.
+//! Deterministically assigns shards whose owner cannot run them to the node with the fewest shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_types::{NodeId, ShardOwner};
 
-/// Gives every shard an owner among the eligible nodes. What has one stays, and the epoch rises for exactly the shards that
-/// move.
+/// Gives every shard an owner among the eligible nodes. A shard that already has an eligible owner stays, and only the
+/// shards that move get a new epoch.
 ///
-/// With nobody eligible everything stays: calls wait for a host where the shard is. `seed` decides who is first among
-/// equals, so that types with one shard spread over the nodes.
+/// If no node is eligible, no shard moves, and calls wait for a host on the current owner. `seed` breaks ties, so that
+/// single-shard types spread across the nodes.
 #[must_use]
 pub fn assign(current: &[ShardOwner], eligible: &BTreeSet<NodeId>, seed: u32) -> Vec<ShardOwner> {
     let mut placed = current.to_vec();
@@ -28,14 +28,14 @@ pub fn assign(current: &[ShardOwner], eligible: &BTreeSet<NodeId>, seed: u32) ->
             .iter()
             .map(|(node, shards)| (*shards, ranks[node], *node))
             .min()
-            .expect("somebody is eligible");
+            .expect("at least one node is eligible");
         *load.get_mut(&node).expect("it is eligible") += 1;
         placed[shard] = ShardOwner::new(node, current[shard].epoch.next());
     }
     placed
 }
 
-/// The order among equals: by id, beginning at the node that the seed points to.
+/// Returns each node's rank for breaking ties: in id order, starting at the node that `seed` selects.
 fn ranks(eligible: &BTreeSet<NodeId>, seed: u32) -> BTreeMap<NodeId, usize> {
     let count = eligible.len();
     let first = seed as usize % count;
@@ -78,7 +78,7 @@ mod tests {
                 prop_assert_eq!(new.epoch, epoch);
             }
             prop_assert_eq!(&placed, &assign(&current, &eligible, seed));
-            prop_assert_eq!(&placed, &assign(&placed, &eligible, seed), "it settles");
+            prop_assert_eq!(&placed, &assign(&placed, &eligible, seed), "a second assignment changes nothing");
         }
 
         #[test]

@@ -1,12 +1,13 @@
-//! Which shards are to leave nodes that are alive: a pure function from what was agreed to the moves that are due.
+//! Plans shard moves between live nodes, as a pure function of the cluster metadata.
 //!
-//! The leader asks again and again and proposes what it is told, so a plan only has to be a step in the right direction.
-//! Every move improves the first of these that it touches and worsens none before it, so plans come to an end and no
-//! shard goes back and forth:
+//! The leader runs the planner repeatedly and proposes each result, so one plan only has to make progress. The goals
+//! below are in priority order. Every move improves one goal without worsening an earlier one, so planning terminates
+//! and no shard moves back and forth.
 //!
-//! 1. Shards leave nodes that drain, or that have no host of the type while others do.
-//! 2. The shards of a type spread within one over the nodes that have a host of it.
-//! 3. All shards of all types spread over the nodes, so that types with one shard do not meet on one of them.
+//! 1. Shards leave nodes that are draining, or that have no host of the type while other nodes do.
+//! 2. The shards of each type are balanced, to within one, across the nodes that have a host of the type.
+//! 3. The shards of all types together are balanced across the nodes, so that single-shard types do not pile up on one
+//!    node.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use callboard_types::{NodeId, NodeState, TypeView};
 
 use super::{Machine, TypeRecord, command::Move};
 
-/// The next moves, so many that at most `budget` shards are on their way at a time, those that are already included.
+/// Returns the next moves. At most `budget` shards move at a time, including the shards that are already moving.
 #[must_use]
 pub fn plan(machine: &Machine, budget: usize) -> Vec<Move> {
     let mut planner = Planner::new(machine, budget);
@@ -25,11 +26,11 @@ pub fn plan(machine: &Machine, budget: usize) -> Vec<Move> {
 }
 
 struct Planner<'a> {
-    /// All members in order. Everywhere else a node is a place in this list.
+    /// All members, sorted by id. The rest of the planner refers to a node by its index in this list.
     nodes: Vec<Place>,
-    /// In the order of their ids, those without shards left out.
+    /// The types that have shards, sorted by type id.
     types: Vec<Spread<'a>>,
-    /// How many more moves may begin.
+    /// The number of moves that may still be started.
     left: usize,
     moves: Vec<Move>,
 }
@@ -38,20 +39,21 @@ struct Place {
     id: NodeId,
     state: NodeState,
     draining: bool,
-    /// The shards that it has or gets.
+    /// The number of shards that the node owns or is about to receive.
     total: usize,
 }
 
-/// Where the shards of one type are or will be. A cluster may have a million shards, so this only counts them.
+/// The distribution of one type's shards across the nodes, including pending moves. A cluster may have a million
+/// shards, so only counts are stored.
 struct Spread<'a> {
     view: &'a TypeView,
-    /// The nodes among which they belong: those that take shards and have a host.
+    /// The nodes that should own this type's shards: they accept shards and have a host of the type.
     homes: Vec<usize>,
-    /// How many each node has or gets.
+    /// The number of shards that each node owns or is about to receive.
     load: Vec<usize>,
-    /// How many of them each node owns that do not move, and were not planned now.
+    /// The number of settled shards on each node. A shard is settled if it is neither moving nor part of this plan.
     settled: Vec<usize>,
-    /// The shards that were planned now.
+    /// The shards that this plan moves.
     planned: BTreeSet<u32>,
 }
 
@@ -92,7 +94,7 @@ impl<'a> Planner<'a> {
         self.left -= 1;
     }
 
-    /// Shards leave nodes that drain or have no host.
+    /// Moves shards off nodes that are draining or have no host of the type.
     fn evacuate(&mut self) {
         let takers: Vec<usize> = self.takers().collect();
         for at in 0..self.types.len() {
@@ -113,7 +115,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The nodes that may get shards.
+    /// Returns the nodes that can be assigned shards.
     fn takers(&self) -> impl Iterator<Item = usize> {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].state == NodeState::Up)
     }
@@ -125,7 +127,7 @@ impl<'a> Planner<'a> {
         !spread.homes.contains(&owner)
     }
 
-    /// Evens out each type by itself.
+    /// Balances the shards of each type separately.
     fn level_types(&mut self) {
         for at in 0..self.types.len() {
             while self.left > 0 {
@@ -142,7 +144,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Evens out the nodes by moving who has the larger share of a type.
+    /// Balances the nodes' total shard counts. A shard moves only from a node that has more shards of that type than
+    /// the target has, so each type stays balanced.
     fn level_nodes(&mut self) {
         loop {
             let before = self.left;
@@ -163,7 +166,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The home with most and the home with fewest shards of a type; the nodes' totals decide among equals.
+    /// Returns the eligible nodes with the most and the fewest shards of a type. The nodes' total shard counts break
+    /// ties.
     fn extremes(&self, spread: &Spread<'_>) -> Option<(usize, usize)> {
         let homes = spread.homes.iter().copied().filter(|node| spread.settled[*node] > 0);
         let from = homes.max_by_key(|node| (spread.load[*node], self.nodes[*node].total, *node))?;
@@ -176,7 +180,7 @@ impl<'a> Planner<'a> {
     }
 }
 
-// === impl Spread ===
+// === impl Distribution ===
 
 impl<'a> Spread<'a> {
     fn of(record: &'a TypeRecord, nodes: &[Place], moving: &mut usize) -> Self {
@@ -198,12 +202,12 @@ impl<'a> Spread<'a> {
         Self { view: &record.view, homes, load, settled, planned }
     }
 
-    /// The first shard of a node that does not move and was not planned.
+    /// Returns the node's first shard that is neither moving nor already in this plan.
     fn first_of(&self, node: NodeId) -> u32 {
         let shards = (0_u32..).zip(&*self.view.shards);
         let mut settled = shards.filter(|(_, shard)| shard.node == node && !shard.is_moving());
         let free = settled.find(|(number, _)| !self.planned.contains(number));
-        free.expect("only nodes with settled shards are asked").0
+        free.expect("the caller checked that the node has a settled shard").0
     }
 }
 

@@ -1,8 +1,9 @@
-//! The schedules that the cluster agreed on: who is due when, and what became of it.
+//! The replicated state of all schedules: their specs, due times and results.
 //!
-//! Times are values here. Whoever proposes a change computes them, by its own clock and time zones; the machine stores
-//! them and compares occurrence numbers, so that every firing ends once. All maps share their parts with copies, so that
-//! a snapshot of a million schedules is taken without holding anybody up.
+//! The state machine never reads a clock. The proposer of a change computes all times with its own clock and time zone
+//! data. The state machine stores those times and compares occurrence numbers, so that each firing completes exactly
+//! once. All maps are persistent (clones share structure), so a snapshot of a million schedules does not block other
+//! work.
 
 pub mod change;
 mod due;
@@ -29,40 +30,41 @@ pub use spec::{Argument, Overlap, Spec, UNTIL_NEXT, When};
 
 use remembered::Remembered;
 
-/// What all schedules of a cluster may take, in bytes; every node holds them in memory and in snapshots. Unit tests fill
-/// it, and have less to fill.
+/// The maximum total size of a cluster's schedules, in bytes. Every node keeps all schedules in memory and in
+/// snapshots. Unit tests use a lower limit so that they can reach it quickly.
 pub const SCHEDULES_BYTES_MAX: usize = if cfg!(test) { 64 << 20 } else { 1 << 30 };
-/// What a schedule takes besides its name and its spec, about.
+/// The approximate size of a schedule excluding its name and spec, in bytes.
 const RECORD_BYTES: usize = 256;
-/// Batches of changes that are known by their ids: more than can be proposed while one may be proposed again.
+/// The number of recent batch ids that are kept for deduplication. It exceeds the number of batches that can be
+/// proposed while one batch is being retried.
 const BATCHES_KNOWN: usize = 4_096;
-/// Refusals among the results of batches that are known. Of more, the oldest batches are forgotten before their time: what
-/// is refused and proposed again is refused again, or done once.
+/// The maximum number of rejections that are stored for recent batches. Above it, the oldest batches are evicted early.
+/// If an evicted batch is retried, its rejected changes are either rejected again or applied once.
 const REFUSALS_KNOWN: usize = 64 * 1_024;
 
 /// Every schedule of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schedules {
     by_number: OrdMap<u64, Arc<Schedule>>,
-    /// Numbers by system and name.
+    /// Schedule numbers, by system and name.
     names: OrdMap<Arc<str>, OrdMap<Arc<str>, u64>>,
     due: OrdSet<(Millis, u64)>,
     bytes: usize,
     last_number: u64,
-    /// The newest batches, with the refusals among their results.
+    /// The ids of the most recent batches, each with its rejected changes.
     batches: Vector<(u128, Arc<Refusals>)>,
-    /// How many refusals those have.
+    /// The total number of rejections in `batches`.
     refusals: usize,
-    /// Delayed calls and schedules with one time that have fired, since they went.
+    /// Hashes of the delayed calls and one-shot schedules that have fired and been removed.
     gone: Remembered,
-    /// Requests that were done, whatever became of their schedules since.
+    /// Hashes of the requests that were applied. They are kept even if the schedule has since changed or been deleted.
     requests: Remembered,
 }
 
-/// Refused changes of a batch, by their places in it.
+/// The rejected changes of a batch, as (index in the batch, error).
 type Refusals = Vec<(u32, CallError)>;
 
-/// What is kept so that repetitions do nothing.
+/// The deduplication state in a snapshot, which makes retried changes idempotent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Memory {
     batches: Vec<(u128, Arc<Refusals>)>,
@@ -70,42 +72,42 @@ pub(super) struct Memory {
 }
 
 impl Schedules {
-    /// How many there are.
+    /// Returns the number of schedules.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_number.len()
     }
 
-    /// True if there are none.
+    /// Returns true if there are no schedules.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_number.is_empty()
     }
 
-    /// How many a system has.
+    /// Returns the number of schedules in `system`.
     #[must_use]
     pub fn count(&self, system: &str) -> usize {
         self.names.get(system).map_or(0, OrdMap::len)
     }
 
-    /// A schedule by name.
+    /// Returns the schedule with this name.
     #[must_use]
     pub fn get(&self, system: &str, name: &str) -> Option<&Arc<Schedule>> {
         self.by_number.get(self.names.get(system)?.get(name)?)
     }
 
-    /// A schedule by number.
+    /// Returns the schedule with this number.
     #[must_use]
     pub fn by_number(&self, number: u64) -> Option<&Arc<Schedule>> {
         self.by_number.get(&number)
     }
 
-    /// Schedules by number, from above `after`.
+    /// Returns the schedules whose number is greater than `after`, in order.
     pub fn by_numbers(&self, after: u64) -> impl Iterator<Item = &Arc<Schedule>> {
         self.by_number.range(after + 1..).map(|(_, schedule)| schedule)
     }
 
-    /// The schedules of a system by name, from above `after`.
+    /// Returns the schedules of `system` whose name starts with `prefix` and sorts after `after`, in name order.
     pub fn list<'a>(
         &'a self,
         system: &str,
@@ -125,14 +127,14 @@ impl Schedules {
             .filter_map(|(_, number)| self.by_number.get(number))
     }
 
-    /// When the first occurrence is due that is due later than `after`.
+    /// Returns the earliest due time that is later than `after`.
     #[must_use]
     pub fn next_due(&self, after: Millis) -> Option<Millis> {
         let from = (after.plus(1), 0);
         self.due.range(from..).next().map(|(due, _)| *due)
     }
 
-    /// Where occurrences are due at `until` or before, in order, from above `after`.
+    /// Returns the occurrences after the cursor `after` that are due at or before `until`, in order of due time.
     pub fn due(
         &self,
         after: DueCursor,
@@ -146,7 +148,8 @@ impl Schedules {
         })
     }
 
-    /// Applies a batch, unless it was applied before. True if anything differs, and a result for each change.
+    /// Applies a batch unless it has already been applied. Returns whether the state changed, and one result per
+    /// change.
     pub(super) fn apply(
         &mut self,
         id: u128,
@@ -173,7 +176,7 @@ impl Schedules {
     fn remember_batch(&mut self, id: u128, refusals: Refusals) {
         self.refusals += refusals.len();
         self.batches.push_back((id, Arc::new(refusals)));
-        // The newest is kept in any case.
+        // Always keep the newest batch.
         while self.batches.len() > 1
             && (self.batches.len() > BATCHES_KNOWN || self.refusals > REFUSALS_KNOWN)
         {
@@ -182,7 +185,8 @@ impl Schedules {
         }
     }
 
-    /// What a batch that was applied before is answered: refusals as then, and schedules as they stand now.
+    /// Returns the results for a retried batch: the original errors for rejected changes, and the current schedules for
+    /// the others.
     fn results_again(&self, changes: &[Change], refusals: &Refusals) -> Vec<ChangeResult> {
         let results = (0_u32..).zip(changes).map(|(at, change)| {
             if let Some((_, error)) = refusals.iter().find(|(refused, _)| *refused == at) {
@@ -193,7 +197,8 @@ impl Schedules {
         results.collect()
     }
 
-    /// Puts schedules back as they were, but for those whose name stands for something newer.
+    /// Restores the schedules in `earlier`, except where the name now belongs to another schedule or to another
+    /// generation.
     pub(super) fn rewind(&mut self, earlier: &Self) {
         for old in earlier.by_number.values() {
             let now = self.get(&old.system, &old.name).cloned();
@@ -206,7 +211,7 @@ impl Schedules {
         }
     }
 
-    /// Takes in a schedule as it is now, in the place of what it was.
+    /// Stores and indexes `after`, replacing its previous version `before`.
     fn put(&mut self, before: Option<&Arc<Schedule>>, after: Schedule) -> Arc<Schedule> {
         if let Some(before) = before {
             self.unlist(before);
@@ -235,7 +240,7 @@ impl Schedules {
         }
     }
 
-    /// Takes out what [`put`](Self::put) counted and indexed besides the name.
+    /// Undoes the size accounting and the due-time indexing of [`put`](Self::put). The name stays indexed.
     fn unlist(&mut self, schedule: &Schedule) {
         for one in schedule.pending() {
             self.due.remove(&(one.due, schedule.number));
@@ -255,15 +260,15 @@ fn call_hash(system: &str, name: &str) -> u128 {
     xxh3_128(&[system.as_bytes(), &[0], name.as_bytes()].concat())
 }
 
-/// Stands for a schedule with one time that has fired: whoever asks for the same again repeats an attempt whose answer was
-/// lost.
+/// Returns the hash that identifies a one-shot schedule that has fired. A later request with the same hash is treated
+/// as a retry after a lost reply.
 fn shot_hash(system: &str, name: &str, spec: &[u8]) -> u128 {
     xxh3_128(&[system.as_bytes(), &[0], name.as_bytes(), &[0], spec].concat())
 }
 
 fn unknown(system: &str, name: &str) -> CallError {
     let text = format!(
-        "system {} has no schedule \"{}\"; `callboard schedule list` shows those it has",
+        "system {} has no schedule \"{}\"; run `callboard schedule list` to see its schedules",
         system.escape_debug(),
         name.escape_debug()
     );

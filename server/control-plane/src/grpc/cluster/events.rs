@@ -14,8 +14,8 @@ pub(super) fn between(before: &ClusterView, after: &ClusterView) -> Vec<ClusterE
     if before.leader != after.leader {
         let leader = after.leader.unwrap_or_default();
         let text = match after.leader {
-            Some(leader) => format!("node {leader} leads since term {}", after.term),
-            None => "nobody leads; most nodes cannot reach each other, or an election is under way"
+            Some(leader) => format!("node {leader} is the leader as of term {}", after.term),
+            None => "there is no leader: a majority of the nodes cannot reach each other, or an election is in progress"
                 .into(),
         };
         events.push(event(Kind::LeaderChanged, leader, text));
@@ -24,7 +24,7 @@ pub(super) fn between(before: &ClusterView, after: &ClusterView) -> Vec<ClusterE
     for id in ids.collect::<BTreeSet<NodeId>>() {
         match (before.node_of(id), after.node_of(id)) {
             (None, Some(node)) => {
-                let text = format!("node {id} joined, at {}", node.address);
+                let text = format!("node {id} joined at {}", node.address);
                 events.push(event(Kind::NodeJoined, id, text));
                 events.extend(changes(None, node));
             }
@@ -43,16 +43,16 @@ fn changes(before: Option<&NodeView>, after: &NodeView) -> Vec<ClusterEvent> {
     let (id, mut events) = (after.id, Vec::new());
     if before.map(|before| before.state) != Some(after.state) {
         let (kind, text) = match after.state {
-            NodeState::Up => (Kind::NodeUp, format!("node {id} serves")),
+            NodeState::Up => (Kind::NodeUp, format!("node {id} is up")),
             NodeState::Draining => {
-                (Kind::NodeDraining, format!("node {id} gives its shards away and gets none"))
+                (Kind::NodeDraining, format!("node {id} is draining"))
             }
             NodeState::Down if before.is_none() => {
-                (Kind::NodeDown, format!("node {id} has not shown itself yet"))
+                (Kind::NodeDown, format!("node {id} has not started yet"))
             }
             NodeState::Down => (
                 Kind::NodeDown,
-                format!("node {id} missed its lease; its shards go to other nodes"),
+                format!("node {id} is down: its lease expired, and its shards move to other nodes"),
             ),
         };
         events.push(event(kind, id, text));
@@ -61,15 +61,15 @@ fn changes(before: Option<&NodeView>, after: &NodeView) -> Vec<ClusterEvent> {
         && (&before.address, &before.peer_address) != (&after.address, &after.peer_address)
     {
         let text = format!(
-            "node {id} is at {} now, and other nodes reach it at {}",
+            "node {id} moved to address {}, peer address {}",
             after.address, after.peer_address
         );
         events.push(event(Kind::NodeMoved, id, text));
     }
     match (before.is_some_and(|before| before.voter), after.voter) {
-        (false, true) => events.push(event(Kind::VoterAdded, id, format!("node {id} votes now"))),
+        (false, true) => events.push(event(Kind::VoterAdded, id, format!("node {id} became a voter"))),
         (true, false) => {
-            events.push(event(Kind::VoterRemoved, id, format!("node {id} no longer votes")));
+            events.push(event(Kind::VoterRemoved, id, format!("node {id} is no longer a voter")));
         }
         _ => {}
     }
@@ -93,7 +93,7 @@ fn moves(before: &ClusterView, after: &ClusterView) -> Vec<ClusterEvent> {
     }
     let texts = moved.into_iter().map(|((from, to), count)| {
         let shards = if count == 1 { "shard" } else { "shards" };
-        event(Kind::ShardsMoved, to, format!("{count} {shards} went from node {from} to node {to}"))
+        event(Kind::ShardsMoved, to, format!("{count} {shards} moved from node {from} to node {to}"))
     });
     texts.collect()
 }

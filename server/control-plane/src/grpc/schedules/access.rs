@@ -70,11 +70,11 @@ pub(super) fn response(
         return shown;
     }
     if !visitor.sees(&view.access, &target) {
-        // A retried request is answered with the schedule that has the name now, which may be another caller's.
+        // A retried request returns the schedule that currently has the name, which may belong to another caller.
         return convert::gone(&shown.system, shown.name, sent.cloned());
     }
     if !shown.last_error.is_empty() {
-        "the last call failed; the role viewer can read the error"
+        "the last call failed; reading the error requires the viewer role"
             .clone_into(&mut shown.last_error);
     }
     let was_sent =

@@ -22,13 +22,13 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
     let mut metadata: Vec<(String, String)> = from.metadata.into_iter().collect();
     metadata.sort();
     let millis = |what: &str, value: u64| {
-        u32::try_from(value).map_err(|_| wrong(format!("{what} is at most a day")))
+        u32::try_from(value).map_err(|_| wrong(format!("{what} must be at most one day")))
     };
     let overlap = match pb::Overlap::try_from(from.overlap) {
         Ok(pb::Overlap::Unspecified | pb::Overlap::Skip) => Overlap::Skip,
         Ok(pb::Overlap::Queue) => Overlap::Queue,
         Ok(pb::Overlap::Allow) => Overlap::Allow,
-        Err(_) => return Err(wrong(format!("there is no overlap policy {}", from.overlap))),
+        Err(_) => return Err(wrong(format!("unknown overlap policy {}", from.overlap))),
     };
     let by_clock = matches!(from.when, Some(PbWhen::Cron(_) | PbWhen::IntervalMonths(_)));
     if !by_clock && !from.time_zone.is_empty() {
@@ -41,7 +41,8 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
         Some(PbWhen::IntervalMonths(count)) => When::Months { count, zone: from.time_zone },
         Some(PbWhen::Cron(line)) => When::Cron { line, zone: from.time_zone },
         None => {
-            let text = "a schedule needs its times: set one of at_ms, delay_ms, interval_ms, interval_months and cron";
+            let text = "a schedule must specify when it fires: set one of at_ms, delay_ms, interval_ms, interval_months \
+                 or cron";
             return Err(wrong(text.into()));
         }
     };
@@ -55,7 +56,7 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
         when,
         jitter_ms: millis("jitter_ms", from.jitter_ms)?,
         overlap,
-        // 0 stands for UNTIL_NEXT.
+        // 0 means `UNTIL_NEXT`.
         window_ms: from.catchup_window_ms,
         starts_at: (from.starts_at_ms != 0).then_some(Millis(from.starts_at_ms)),
         ends_at: (from.ends_at_ms != 0).then_some(Millis(from.ends_at_ms)),
@@ -115,7 +116,8 @@ pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
     }
 }
 
-/// Builds the proto form of a schedule from its request alone.
+/// Builds the proto form of a schedule from its request alone, for when the stored schedule is deleted or must not be
+/// shown.
 pub(super) fn gone(system: &str, name: String, spec: Option<Spec>) -> pb::Schedule {
     let (system, spec) = (system.to_owned(), spec.map(spec_to_proto));
     pb::Schedule { system, name, spec, ..pb::Schedule::default() }

@@ -1,23 +1,23 @@
-//! Lets a node in.
+//! The command that adds a joining node to the cluster.
 
 use callboard_types::{CallError, ErrorKind, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::{Machine, Member, NODES_MAX, exhausted, member::check_commands};
 
-/// Gives a node its number. Whoever repeats it for the same data folder finds the number that was given; see
-/// [`Machine::node_of_folder`]. The node is down until it says that it started.
+/// Assigns a node id to a joining node. Repeating the command for the same data directory keeps the id that was already
+/// assigned; see [`Machine::node_of_data_dir`]. The node counts as down until it reports that it has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocateNode {
-    /// Names the node's data folder; a UUID that it drew when the folder was made.
+    /// The id of the node's data directory: a UUID generated when the directory was created.
     pub folder_id: String,
-    /// host:port of its gateway.
+    /// The `host:port` of the node's gateway.
     pub address: String,
-    /// host:port at which other nodes reach it.
+    /// The `host:port` at which other nodes reach this node.
     pub peer_address: String,
-    /// The lowest command version that it knows.
+    /// The lowest command version that the node supports.
     pub commands_min: u32,
-    /// The highest command version that it knows.
+    /// The highest command version that the node supports.
     pub commands_max: u32,
 }
 
@@ -26,7 +26,7 @@ impl AllocateNode {
         if self.folder_id.is_empty() {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
-                "a node that joins names its data folder, and this one did not",
+                "the join request has no data directory id",
             ));
         }
         let commands = (self.commands_min, self.commands_max);
@@ -52,7 +52,8 @@ impl AllocateNode {
 }
 
 impl Machine {
-    /// A join that is repeated before the node's first start may bring other addresses. After it, only a start does.
+    /// Updates the addresses and command versions of a node that repeats its join before its first start. After the
+    /// first start, only `NodeStarted` changes them. Returns true if anything changed.
     fn update_joined(
         &mut self,
         node: NodeId,
@@ -84,7 +85,7 @@ mod tests {
     fn a_join_that_is_repeated_gets_the_same_number_and_a_removed_number_is_never_given_again() {
         let mut machine = cluster(1);
         assert!(machine.apply(allocate("two")).changed);
-        assert!(!machine.apply(allocate("two")).changed, "the same folder");
+        assert!(!machine.apply(allocate("two")).changed, "the same data directory");
         assert!(machine.apply(allocate("three")).changed);
         assert_eq!(machine.node_of_folder("two"), Some(NodeId(2)));
         assert_eq!(machine.node_of_folder("three"), Some(NodeId(3)));

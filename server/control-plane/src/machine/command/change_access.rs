@@ -1,4 +1,4 @@
-//! Changes API keys, and the rules about who may do what.
+//! The command that changes API keys and access rules.
 
 use std::sync::Arc;
 
@@ -10,26 +10,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// Changes of API keys and rules: all of them, or none if one is refused.
+/// An atomic batch of changes to API keys and access rules. If one change is rejected, none is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeAccess {
     /// The changes, in order.
     pub changes: Vec<AccessChange>,
 }
 
-/// One change of API keys and rules. Part of commands: changing a field needs a new variant.
+/// One change to API keys or access rules. This type is encoded in commands, so changing a field needs a new variant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
-    /// Adds a key, and rules with it. If the key is there already, its rules may have been changed since, and stay.
+    /// Adds a key together with its rules. If the key already exists, the rules are not added again, because they may
+    /// have been edited since.
     AddKey {
         /// The key.
         key: ApiKey,
-        /// What its holder may do.
+        /// The rules that define the key's permissions.
         rules: Vec<Rule>,
     },
-    /// Ends a key, and the rules that are about nobody else.
+    /// Revokes a key and removes the rules that apply only to that key.
     RevokeKey {
-        /// Its name.
+        /// The name of the key.
         name: String,
     },
     /// Adds a rule.
@@ -39,7 +40,7 @@ pub enum AccessChange {
 }
 
 impl ChangeAccess {
-    /// True if a rule needs command version 12.
+    /// Returns true if any of the rules needs command version 12.
     pub(super) fn is_extended(&self) -> bool {
         self.changes.iter().any(|change| match change {
             AccessChange::AddKey { rules, .. } => rules.iter().any(Rule::is_extended),
@@ -127,7 +128,7 @@ mod tests {
         let revoke = |name: &str| AccessChange::RevokeKey { name: name.into() };
         let again = vec![add("web", 1), AccessChange::RemoveRule(web), revoke("nobody")];
         assert_eq!(apply(&mut machine, again), Ok(false));
-        assert!(Arc::ptr_eq(&before, machine.access()), "views share it still");
+        assert!(Arc::ptr_eq(&before, machine.access()), "cluster views still share the same allocation");
         assert_eq!(apply(&mut machine, vec![revoke("web")]), Ok(true));
         assert_eq!(machine.access().keys().count(), 0);
     }

@@ -1,4 +1,4 @@
-//! Changes the compatibility policy or the rollout of a type.
+//! The command that changes the compatibility policy or the rollout of a type.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,29 +11,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::{EVOLUTIONS_BYTES_MAX, Machine, exhausted};
 
-/// One change that an operator makes.
+/// An operator's change to the compatibility policy or the rollout of one type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeEvolution {
     /// The system.
     pub system: String,
-    /// The type.
+    /// The name of the actor type.
     pub name: String,
-    /// What changes.
+    /// The change to apply.
     pub change: EvolutionChange,
 }
 
-/// What can be changed.
+/// A change to a type's compatibility policy or rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EvolutionChange {
     /// Sets the policy.
     Policy(Policy),
-    /// Replaces the weights: percent by version.
+    /// Replaces the rollout weights, given as a percentage for each version.
     Weights(BTreeMap<String, u32>),
     /// Pins actors to a version.
     Pin(Keys, String),
-    /// Takes a pin away.
+    /// Removes a pin.
     Unpin(Keys),
-    /// Takes all weights and pins away.
+    /// Removes all weights and pins.
     ClearRollout,
 }
 
@@ -53,7 +53,7 @@ impl ChangeEvolution {
 }
 
 impl Machine {
-    /// The id of a type, and how it evolves.
+    /// Returns the id of a type and its evolution state (policy, schema history and rollout).
     pub(super) fn evolution_of(
         &self,
         system: &str,
@@ -68,7 +68,8 @@ impl Machine {
         Ok((record.view.id, self.evolutions.get(&record.view.id).cloned().unwrap_or_default()))
     }
 
-    /// Sets all of them, by type id, or none. True if there are any.
+    /// Stores the given evolution states by type id. Stores none of them if the total would exceed the size limit.
+    /// Returns true if `changed` is not empty.
     pub(super) fn set_evolutions(
         &mut self,
         changed: Vec<(u32, Evolution)>,
@@ -86,7 +87,7 @@ impl Machine {
     }
 }
 
-/// About what the parts that can be large take in a snapshot.
+/// Estimates the size in a snapshot of the parts of an [`Evolution`] that can be large.
 fn bytes(Evolution { rollout, history, .. }: &Evolution) -> usize {
     let interface = &history.interface;
     let actions =

@@ -1,4 +1,4 @@
-//! Changes how much a system may use.
+//! The command that changes a system's quota.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::{Machine, SYSTEMS_MAX, exhausted};
 
-/// Sets the quota of a system, or takes it away.
+/// Sets or removes the quota of a system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeQuota {
-    /// The system. A quota may be there before it.
+    /// The name of the system. The system does not have to exist yet.
     pub system: String,
-    /// What it may use; None for any amount of everything.
+    /// The system's limits. `None` removes the quota.
     pub limits: Option<Amounts>,
 }
 
@@ -55,7 +55,7 @@ mod tests {
         let (changed, quotas) = change("shop", Some(7));
         assert_eq!((changed, quotas["shop"].actors), (Ok(true), Some(7)));
         let (changed, again) = change("shop", Some(7));
-        assert!(changed == Ok(false) && Arc::ptr_eq(&quotas, &again), "views share it still");
+        assert!(changed == Ok(false) && Arc::ptr_eq(&quotas, &again), "cluster views still share the same allocation");
         change("a/b", Some(1)).0.expect_err("a slash in a name");
         let (changed, quotas) = change("shop", None);
         assert_eq!((changed, quotas.len()), (Ok(true), 0));

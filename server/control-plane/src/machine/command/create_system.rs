@@ -1,14 +1,14 @@
-//! Makes a group of actors.
+//! The command that creates a system (a group of actors).
 
 use callboard_types::{CallError, actor_id::check_name};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::{Machine, SYSTEMS_MAX, exhausted};
 
-/// Makes a system unless it exists.
+/// Creates a system unless it already exists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateSystem {
-    /// Its name.
+    /// The name of the system.
     pub name: String,
 }
 

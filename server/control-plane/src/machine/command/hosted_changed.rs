@@ -1,22 +1,24 @@
-//! Says which types have a host at a node, without taking anything from a node that is alive.
+//! The command that records which types have a host on a node. It never takes shards from a live node.
 
 use callboard_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// Changes eligibility bits of one node. The node sends them when a bit changes, many at a time.
+/// Changes the types for which one node is eligible to own shards. The node sends a batch of updates whenever its
+/// eligibility changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostedChanged {
     /// The node.
     pub node: NodeId,
-    /// (system, type, whether a host of the type is connected to the node). Unknown types are passed over: they may
-    /// have been registered for a view that this command was not made from.
+    /// The updates, as (system, type, whether a host of the type is connected to the node). Unknown types are skipped,
+    /// because the command may have been built from a different version of the cluster view.
     pub types: Vec<(String, String, bool)>,
 }
 
 impl HostedChanged {
-    /// Shards that an alive node owns leave it by plan, if it lost its last host. Those of nobody alive move at once.
+    /// Applies the updates. A live node that lost its last host keeps its shards until a planned move takes them.
+    /// Shards without a live owner are reassigned immediately.
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         if machine.member(self.node).is_none() {
             return false;
@@ -65,6 +67,6 @@ mod tests {
         machine.apply(down(&[(1, 1), (2, 2)]));
         assert_eq!(owners(&machine), [1, 1], "all are down");
         machine.apply(hosted_changed(1, true));
-        assert_eq!(epochs(&machine), [1, 1], "a node that is down gets nothing");
+        assert_eq!(epochs(&machine), [1, 1], "a down node gets no shards");
     }
 }

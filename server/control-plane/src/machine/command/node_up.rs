@@ -1,17 +1,17 @@
-//! A node that was down shows itself.
+//! The command that marks a down node as up again.
 
 use callboard_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// A node that missed its lease without ending is heard of again. Its shards have gone to others, and it was told to
-/// forget which hosts it has: it says so anew.
+/// Marks a node as up after its lease expired while its process kept running. Its shards have been reassigned and its
+/// eligibility was cleared, so the node must report its hosted types again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUp {
     /// The node.
     pub node: NodeId,
-    /// Its life. If another one began, or the node is up, this changes nothing.
+    /// The node's incarnation. The command has no effect if another incarnation has started or the node is already up.
     pub life: u64,
 }
 

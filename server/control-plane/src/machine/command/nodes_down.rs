@@ -1,4 +1,4 @@
-//! Nodes missed their leases.
+//! The command that marks nodes with expired leases as down.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// Takes everything from nodes whose leases have ended. The leader waits until no clock can make a lease last longer.
+/// Marks nodes as down, clears their eligibility and reassigns their shards. The leader proposes this only after the
+/// leases have expired even on the slowest allowed clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodesDown {
-    /// The nodes with the lives that missed their leases. A node whose next life began meanwhile is passed over.
+    /// The nodes, each with the incarnation whose lease expired. A node that has since started a new incarnation is
+    /// skipped.
     pub nodes: Vec<(NodeId, u64)>,
 }
 
 impl NodesDown {
-    /// Shards go to the node that they were moving to, or to nodes with a host, or to any; with nobody alive they stay.
+    /// Applies the command. Each shard goes to the target of its pending move, otherwise to a node with a host,
+    /// otherwise to any live node. If no node is alive, the shard keeps its owner.
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         let mut down = Vec::new();
         for (node, life) in self.nodes {
@@ -92,7 +95,7 @@ mod tests {
     #[test]
     fn a_later_life_is_not_down_and_a_node_that_is_heard_again_is_up() {
         let mut machine = cluster(2);
-        assert!(!machine.apply(down(&[(1, 77)])).changed, "another life");
+        assert!(!machine.apply(down(&[(1, 77)])).changed, "a different incarnation");
         assert!(machine.apply(down(&[(1, 1)])).changed);
         let up = |life| Command::NodeUp(NodeUp { node: NodeId(1), life });
         assert!(!machine.apply(up(77)).changed);

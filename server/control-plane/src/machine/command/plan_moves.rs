@@ -1,4 +1,4 @@
-//! Asks owners to release shards for other nodes.
+//! The command that asks shard owners to release shards to other nodes.
 
 use callboard_types::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
@@ -16,16 +16,16 @@ pub struct Move {
     pub type_id: u32,
     /// The shard.
     pub shard: u32,
-    /// Its epoch when the move was planned. If it has another one the plan is out of date and passed over.
+    /// The shard's epoch when the move was planned. If the epoch has changed, the move is stale and is skipped.
     pub epoch: Epoch,
-    /// Who gets it. Its present owner, to end a move that was begun.
+    /// The target node. Naming the current owner cancels a pending move.
     pub to: NodeId,
 }
 
-/// Begins planned moves: each owner stops starting turns of the shard, and releases it.
+/// Starts planned moves. Each owner stops starting turns on the shard and then releases it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanMoves {
-    /// The moves. Those to nodes that take no shards are passed over.
+    /// The moves. A move to a node that does not accept shards is skipped.
     pub moves: Vec<Move>,
 }
 
@@ -66,13 +66,13 @@ mod tests {
         machine.apply(offer(1, vec![counter(2)]));
         let plan = moves(&machine, &[(1, 2), (0, 9), (7, 2)]);
         assert!(machine.apply(plan.clone()).changed);
-        assert!(!machine.apply(plan).changed, "it is under way");
+        assert!(!machine.apply(plan).changed, "the move is already pending");
         assert_eq!((owners(&machine), epochs(&machine)), (vec![1, 1], vec![1, 1]));
         let targets: Vec<u64> =
             view(&machine, "Counter").shards.iter().map(|shard| shard.moving_to.0).collect();
         assert_eq!(targets, [0, 2], "node 9 does not exist");
 
-        assert!(machine.apply(moves(&machine, &[(1, 1)])).changed, "taken back");
+        assert!(machine.apply(moves(&machine, &[(1, 1)])).changed, "the move is cancelled");
         assert!(!view(&machine, "Counter").shards[1].is_moving());
     }
 

@@ -1,31 +1,34 @@
-//! Lifts epochs above those that the store knows.
+//! The command that raises shard epochs above the epochs recorded in the store.
 
 use callboard_types::{CallError, Epoch, ErrorKind};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// The highest epoch that a store may name. No cluster lives so long; a number above it is damage.
+/// The highest epoch accepted from a store. No cluster runs long enough to reach it, so a higher value indicates
+/// corruption.
 pub const EPOCH_MAX: Epoch = Epoch(1 << 62);
 
-/// One epoch to lift.
+/// A request to raise the epoch of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Raised {
     /// The type's id.
     pub type_id: u32,
     /// The shard.
     pub shard: u32,
-    /// What the store knows. A lower epoch is lifted above it. A shard that is at this very epoch stays: its owner wrote
-    /// the store's row, and whoever reported it was another one, of an epoch before. Who rebuilds a control plane and
-    /// trusts no epoch of its own names the number after the stored one.
+    /// The epoch recorded in the store. If the shard's epoch is lower, it is raised above this value.
+    ///
+    /// A shard at exactly this epoch is unchanged: its current owner wrote the store's row, and the report came from an
+    /// earlier owner. A caller that rebuilds the control plane and cannot trust its own epochs must therefore pass the
+    /// stored epoch plus one.
     pub above: Epoch,
 }
 
-/// The store refused a takeover because it knows a higher epoch: after a control plane was rebuilt from less than it
-/// knew. Owners stay as they are.
+/// Raises epochs after the store rejected a takeover because it has a higher epoch. This happens when the control plane
+/// was rebuilt from outdated metadata. Shard owners do not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaiseEpochs {
-    /// The epochs. Those that are high enough already are passed over.
+    /// The shards to raise. A shard whose epoch is already high enough is skipped.
     pub shards: Vec<Raised>,
 }
 
@@ -35,8 +38,8 @@ impl RaiseEpochs {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
                 format!(
-                    "the store names epoch {} for shard {} of type {}, which no cluster can have reached: its fence \
-                     row is damaged",
+                    "the store has an impossibly high epoch {} for shard {} of type {}: the shard's fence \
+                         row is damaged",
                     damaged.above, damaged.shard, damaged.type_id
                 ),
             ));
@@ -72,7 +75,7 @@ mod tests {
         };
         assert!(raise(40).changed);
         assert!(!raise(40).changed);
-        assert!(!raise(41).changed, "its own epoch, reported by an owner of before");
+        assert!(!raise(41).changed, "the current epoch, reported by an earlier owner");
         assert!(!raise(3).changed);
         raise(u64::MAX).outcome.expect_err("damage");
         assert_eq!((owners(&machine), epochs(&machine)), (vec![1, 1, 1], vec![1, 41, 1]));

@@ -1,4 +1,4 @@
-//! Registers what a host offers: all of it or none.
+//! The command that registers a host's actor types atomically.
 
 mod check;
 
@@ -9,37 +9,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::{CloneView, Machine, TypeRecord, member::Members};
 
-/// One host's registration, by way of the node that it is connected to.
+/// One host's registration, proposed by the node that the host is connected to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterTypes {
     /// The system of all the types.
     pub system: String,
-    /// The node. It becomes eligible for each of the types, and owns what nobody owned, in the same step: the first
-    /// call may follow the first registration.
+    /// The host's node. In the same step it becomes eligible for each type and takes over unowned shards, so that a
+    /// call can immediately follow the first registration.
     pub node: NodeId,
     /// The types.
     pub types: Vec<TypeDefinition>,
-    /// The descriptors of all the types. None says nothing about them: what is registered stays, so that a host whose
-    /// language knows no descriptors takes none away.
+    /// The protobuf descriptors of all the types. `None` keeps the registered descriptors, so that a host whose SDK has
+    /// no descriptors does not remove them.
     pub descriptor_set: Option<DescriptorSet>,
 }
 
-/// A serialised `google.protobuf.FileDescriptorSet` with its name.
+/// A serialised `google.protobuf.FileDescriptorSet` and the hash that identifies it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescriptorSet {
-    /// A hash of the bytes. Who makes the command computes it.
+    /// A hash of `bytes`, computed by the proposer.
     pub hash: String,
-    /// The bytes.
+    /// The serialised descriptor set.
     pub bytes: Vec<u8>,
 }
 
 impl RegisterTypes {
-    /// What the first command version does: shards whose owner has no host of the type go to the node at once.
+    /// Applies the command as command version 1 defines it: shards whose owner has no host of the type move to this
+    /// node immediately.
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
         self.run_and(machine, |record, _| record.place())
     }
 
-    /// Registers, and places the shards of each type.
+    /// Registers the types and calls `place` to assign the shards of each type.
     pub(super) fn run_and(
         self,
         machine: &mut Machine,
@@ -79,7 +80,7 @@ impl RegisterTypes {
     }
 }
 
-/// A descriptor set by hash, shared by all who use it.
+/// A descriptor set's hash and bytes, shared by all types that use the set.
 type Descriptors = (Arc<str>, Arc<[u8]>);
 
 impl TypeRecord {
@@ -96,7 +97,8 @@ impl TypeRecord {
         Self { view: Arc::new(view), eligible: BTreeSet::new() }
     }
 
-    /// The newest compatible registration wins. True if it differs from what was there.
+    /// Replaces the definition and descriptors with those of a newer, compatible registration. Returns true if anything
+    /// changed.
     fn replace(&mut self, definition: TypeDefinition, descriptors: Option<&Descriptors>) -> bool {
         let descriptors = descriptors.filter(|(hash, _)| self.view.descriptor_hash != *hash);
         if self.view.definition == definition && descriptors.is_none() {

@@ -1,11 +1,11 @@
-//! An owner let shards go.
+//! The command that records that an owner has released shards.
 
 use callboard_types::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// One shard that its owner let go.
+/// One shard that its owner has released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Release {
     /// The type's id.
@@ -16,18 +16,19 @@ pub struct Release {
     pub epoch: Epoch,
 }
 
-/// A node will neither commit nor answer anything more for shards at these epochs.
+/// A node's promise that it will not commit or reply to any more calls on these shards at these epochs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Released {
     /// The owner.
     pub node: NodeId,
-    /// The shards. Those that it does not own at that epoch are passed over.
+    /// The released shards. A shard that the node does not own at the given epoch is skipped.
     pub shards: Vec<Release>,
 }
 
 impl Released {
-    /// Each shard goes to the node that it moves to, if that still takes shards, otherwise to whichever has fewest; that
-    /// may be the one that released it. The epoch rises in any case, so that a release that is repeated does nothing.
+    /// Assigns each shard to the target of its move if that node still accepts shards, and otherwise to the node with
+    /// the fewest shards, which may be the releasing node. The epoch is always incremented, so a repeated release has
+    /// no effect.
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         let node = self.node;
         let shards = self.shards.into_iter().map(|one| (one.type_id, one.shard, one.epoch));
@@ -55,7 +56,7 @@ mod tests {
         assert!(machine.apply(released.clone()).changed);
         assert_eq!((owners(&machine), epochs(&machine)), (vec![1, 2], vec![1, 2]));
         assert!(!machine.apply(released).changed);
-        assert!(!machine.apply(release(&machine, 1, &[1])).changed, "it is not its owner");
+        assert!(!machine.apply(release(&machine, 1, &[1])).changed, "node 1 is not the owner");
     }
 
     #[test]

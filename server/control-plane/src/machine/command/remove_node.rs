@@ -1,4 +1,4 @@
-//! Forgets a node.
+//! The command that removes a node from the cluster.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// Takes a node out of the cluster. Its number is never used again.
+/// Removes a node from the cluster. Its node id is never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveNode {
-    /// The node. It is down, or owns nothing. One that is not there is gone already.
+    /// The node, which must be down or own no shards. Removing an unknown node has no effect.
     pub node: NodeId,
 }
 
@@ -33,7 +33,7 @@ impl RemoveNode {
         if machine.members.len() == 1 {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
-                "the last node of a cluster cannot be removed; delete its data folder instead",
+                "the last node of a cluster cannot be removed; delete its data directory instead",
             ));
         }
         machine.members.remove(&node);
@@ -61,11 +61,11 @@ mod tests {
         machine.apply(remove(1)).outcome.expect_err("it owns shards");
         machine.apply(moves(&machine, &[(0, 2)]));
         assert!(machine.apply(remove(2)).changed, "it owns nothing");
-        assert!(!view(&machine, "Counter").shards[0].is_moving(), "nobody to move to");
+        assert!(!view(&machine, "Counter").shards[0].is_moving(), "the target of the move was removed");
         assert!(!machine.apply(remove(2)).changed);
         machine.apply(down(&[(1, 1)]));
         assert!(machine.apply(remove(1)).changed);
         assert_eq!(owners(&machine), [3, 3]);
-        machine.apply(remove(3)).outcome.expect_err("the last one");
+        machine.apply(remove(3)).outcome.expect_err("it is the last node");
     }
 }

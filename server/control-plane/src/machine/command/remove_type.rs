@@ -1,4 +1,4 @@
-//! Forgets a type.
+//! The command that removes an actor type.
 
 use std::sync::Arc;
 
@@ -7,15 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// Takes a type out of its system, so that its name is free for any other. Whoever proposes it has seen to it that
-/// nothing of the type is stored.
+/// Removes a type from its system, which frees the name for reuse. The proposer must first make sure that the store has
+/// no data of the type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveType {
     /// The system.
     pub system: String,
-    /// The type. One that is not there is gone already.
+    /// The name of the type. Removing an unknown type has no effect.
     pub name: String,
-    /// The node that proposes it, and has no host of the type. The last node that had one stays eligible for ever.
+    /// The proposing node, which has no host of the type. Its own eligibility is ignored, because the last node that
+    /// had a host stays eligible indefinitely.
     pub node: NodeId,
 }
 
@@ -30,8 +31,8 @@ impl RemoveType {
         };
         if let Some(other) = record.eligible.iter().find(|other| **other != node) {
             let text = format!(
-                "node {other} has a host of type {name}, or was the last one to have one; nothing was removed. Stop the hosts \
-                 of the type, and ask that node"
+                "node {other} has a host of type {name}, or was the last node to have one; nothing was \
+                     removed. Stop the hosts of the type, and send the request to that node"
             );
             let address = machine.members.get(other).map(|member| member.address().to_string());
             let error = CallError::new(ErrorKind::IncompatibleType, text).with("node", other);
@@ -64,9 +65,9 @@ mod tests {
         let error = machine.apply(remove(2)).outcome.expect_err("another node may have a host");
         assert_eq!(error.metadata["address"], "a:1");
         assert!(machine.apply(remove(1)).changed);
-        assert!(!machine.apply(remove(1)).changed, "a repetition finds none");
+        assert!(!machine.apply(remove(1)).changed, "a repeated removal has no effect");
         assert!(machine.apply(offer(1, vec![counter(3)])).changed);
         assert_eq!(owners(&machine), [1; 3]);
-        assert!(view(&machine, "Counter").id > before, "another type");
+        assert!(view(&machine, "Counter").id > before, "the new type has a new id");
     }
 }

@@ -1,14 +1,14 @@
-//! Allows newer commands.
+//! The command that raises the cluster's command version.
 
 use callboard_types::{CallError, ErrorKind};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// Raises the newest command version that may be proposed. It never falls.
+/// Raises the highest command version that may be proposed. The version never decreases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetClusterVersion {
-    /// The version. Every node must know it.
+    /// The new version. Every node must support it.
     pub version: u32,
 }
 
@@ -23,8 +23,8 @@ impl SetClusterVersion {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
                 format!(
-                    "node {node} knows command versions {} to {} and not {}; bring it to a newer version of callboard, \
-                     or remove it",
+                    "node {node} supports command versions {} to {}, but not {}; upgrade callboard on that \
+                         node, or remove the node",
                     member.commands().start(),
                     member.commands().end(),
                     self.version
@@ -48,13 +48,13 @@ mod tests {
     fn a_cluster_takes_up_new_commands_once_every_node_knows_them() {
         let mut machine = machine();
         let set = |version| Command::SetClusterVersion(SetClusterVersion { version });
-        assert_eq!(machine.cluster_version(), 1, "that of its first node");
-        machine.apply(set(2)).outcome.expect_err("node 1 does not know it");
-        assert!(machine.admits(&start(1, 0, 5)), "nobody else has to know the command");
+        assert_eq!(machine.cluster_version(), 1, "the version of the first node");
+        machine.apply(set(2)).outcome.expect_err("node 1 does not support it");
+        assert!(machine.admits(&start(1, 0, 5)), "no other node has to support the command");
         assert!(machine.apply(start(1, 0, 5)).changed);
         assert!(machine.apply(set(2)).changed);
-        assert!(!machine.apply(set(1)).changed, "it never falls");
-        machine.apply(set(3)).outcome.expect_err("nobody knows it");
+        assert!(!machine.apply(set(1)).changed, "the version never decreases");
+        machine.apply(set(3)).outcome.expect_err("no node supports it");
         assert_eq!(machine.cluster_version(), 2);
     }
 

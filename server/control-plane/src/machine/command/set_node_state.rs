@@ -1,16 +1,17 @@
-//! Asks a node to give its shards away, or to take shards again.
+//! The command that starts or cancels the draining of a node.
 
 use callboard_types::{CallError, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::{Machine, member::no_such_node};
 
-/// Drains a node, or ends that. What it owns leaves by planned moves.
+/// Starts or cancels the draining of a node. The node's shards are transferred by planned moves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetNodeState {
     /// The node.
     pub node: NodeId,
-    /// True to give its shards away and get none, until it starts anew or this is taken back.
+    /// True to move the node's shards away and assign it no new ones, until the node restarts or the drain is
+    /// cancelled.
     pub draining: bool,
 }
 

@@ -16,7 +16,8 @@ use crate::{
     raft::types::Proposal,
 };
 
-/// The bytes of every command of version 2, as logs of clusters hold them: this list may grow, its bytes never change.
+/// Checks the encoding of every version 2 command, as stored in the logs of existing clusters. Entries may be added to
+/// this list, but existing bytes must never change.
 #[test]
 fn the_encoding_of_commands_between_nodes_is_frozen() {
     let node = NodeId(3);
@@ -105,7 +106,7 @@ fn the_encoding_of_commands_between_nodes_is_frozen() {
     }
 }
 
-/// As above, for version 1. What logs never hold again is no command.
+/// Checks the frozen encoding of version 1 commands, and that retired variant indices fail to decode.
 #[test]
 fn the_numbers_of_commands_are_never_used_again() {
     let registration = RegisterTypes {
@@ -129,7 +130,7 @@ fn check_frozen(command: Command, body: &[u8]) {
     assert_eq!(Proposal::from_bytes(bytes).command(), Ok(command));
 }
 
-/// As above, for version 3.
+/// Checks the frozen encoding of version 3 registrations.
 #[test]
 fn the_encoding_of_commands_with_settings_is_frozen() {
     let settings = TypeSettings {
@@ -156,7 +157,7 @@ fn the_encoding_of_commands_with_settings_is_frozen() {
     );
 }
 
-/// As above, for schedules.
+/// Checks the frozen encoding of schedule changes.
 #[test]
 fn the_encoding_of_changes_of_schedules_is_frozen() {
     let spec = |when| Spec {
@@ -175,7 +176,7 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
         max_firings: Some(6),
     };
     let [a, b, c] = [97, 98, 99];
-    // Signed numbers are doubled.
+    // Signed numbers are zigzag-encoded, so positive values appear doubled.
     let call = [0, 1, a, 1, b, 1, c, 1, a, 1, b, 2, 7, 8, 1, 1, a, 1, b];
     let rest = [3, 1, 4, 1, 10, 0, 1, 6];
     let next = Some(Next { nominal: Millis(9), jitter_ms: 2 });
@@ -219,7 +220,7 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
     }
 }
 
-/// Calls `c` of the actor `a/b`, and has nothing that it may leave out.
+/// Returns a spec that calls action `c` of actor `a/b` and has no optional fields set.
 fn plain_spec(when: When, window_ms: u64) -> Spec {
     Spec {
         system: String::new(),
@@ -238,7 +239,7 @@ fn plain_spec(when: When, window_ms: u64) -> Spec {
     }
 }
 
-/// As above, for version 4.
+/// Checks the frozen encoding of idempotent schedule requests (versions 4 and 6).
 #[test]
 fn the_encoding_of_requests_about_schedules_is_frozen() {
     let spec = plain_spec(When::After(8), 4);
@@ -268,7 +269,7 @@ fn the_encoding_of_requests_about_schedules_is_frozen() {
     }
 }
 
-/// As above, for version 5.
+/// Checks the frozen encoding of version 5 commands.
 #[test]
 fn the_encoding_of_renewals_and_of_removed_types_is_frozen() {
     let [a, b, c] = [97, 98, 99];
@@ -287,7 +288,7 @@ fn the_encoding_of_renewals_and_of_removed_types_is_frozen() {
     }
 }
 
-/// As above, for version 8.
+/// Checks the frozen encoding of version 8 commands.
 #[test]
 fn the_encoding_of_schedules_by_the_calendar_is_frozen() {
     let [a, b, c] = [97, 98, 99];
@@ -301,7 +302,7 @@ fn the_encoding_of_schedules_by_the_calendar_is_frozen() {
     check_frozen(command, &[&[20, 5, 12, 1, 1, 1, a, 1, b][..], &call, &[0, 7]].concat());
 }
 
-/// As above, for version 7.
+/// Checks the frozen encoding of delayed calls (versions 7 and 12).
 #[test]
 fn the_encoding_of_delayed_calls_is_frozen() {
     let [a, b, c] = [97, 98, 99];
@@ -339,7 +340,7 @@ fn the_encoding_of_delayed_calls_is_frozen() {
     }
 }
 
-/// As above, for version 9.
+/// Checks the frozen encoding of version 9 commands.
 #[test]
 fn the_encoding_of_changes_of_access_is_frozen() {
     let [a, b, c, any] = [97, 98, 99, 42];
@@ -372,7 +373,7 @@ fn the_encoding_of_changes_of_access_is_frozen() {
     check_frozen(command, &written.concat());
 }
 
-/// As above, for version 10.
+/// Checks the frozen encoding of version 10 commands.
 #[test]
 fn the_encoding_of_changes_of_quotas_is_frozen() {
     let limits = Amounts {
@@ -394,7 +395,7 @@ fn the_encoding_of_changes_of_quotas_is_frozen() {
     }
 }
 
-/// As above, for version 11.
+/// Checks the frozen encoding of version 11 commands.
 #[test]
 fn the_encoding_of_schemas_policies_and_rollouts_is_frozen() {
     let keys = || Keys { key: "k".into(), prefix: true };

@@ -1,4 +1,4 @@
-//! Registers what a host offers, with the internal actions and JSON schemas of each type.
+//! The command that registers a host's actor types with their internal actions and JSON schemas.
 
 use callboard_types::{CallError, ErrorKind, annotations::Annotations};
 use serde::{Deserialize, Serialize};
@@ -6,17 +6,18 @@ use serde::{Deserialize, Serialize};
 use super::TypesEvolved;
 use crate::machine::Machine;
 
-/// A registration as [`TypesEvolved`] describes it. The encoding of a definition has no room for annotations.
+/// A [`TypesEvolved`] registration plus annotations. The annotations are a separate field because the encoding of a
+/// definition does not include them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypesAnnotated {
-    /// The registration. A group without histories leaves those of its types unchanged.
+    /// The registration. A group without schema histories leaves the histories of its types unchanged.
     pub types: TypesEvolved,
     /// The annotations of each type, in the order of the groups.
     pub annotations: Vec<Annotations>,
 }
 
 impl TypesAnnotated {
-    /// Moves the annotations out of the definitions.
+    /// Creates the command by moving the annotations out of the definitions.
     #[must_use]
     pub fn new(mut types: TypesEvolved) -> Self {
         let definitions = types.definitions_mut();
@@ -57,7 +58,7 @@ mod tests {
         definition
     }
 
-    /// The command as a follower receives it.
+    /// Returns the command as a follower receives it, after encoding and decoding.
     fn annotated(definition: TypeDefinition) -> Command {
         let Command::TypesOfferedWith(offered) = offer_with(1, vec![definition]) else {
             unreachable!()

@@ -1,4 +1,4 @@
-//! Registers what a host offers, with the history of each type's schemas.
+//! The command that registers a host's actor types with their schema histories.
 
 use callboard_types::{
     CallError, ErrorKind, TypeDefinition,
@@ -9,11 +9,13 @@ use serde::{Deserialize, Serialize};
 use super::TypesOfferedWith;
 use crate::machine::Machine;
 
-/// Registrations as [`TypesOfferedWith`] describes them, all or none. Whoever proposes it has checked and merged the
-/// descriptors; the machine sees to it that nobody else did meanwhile.
+/// Several [`TypesOfferedWith`] registrations, applied atomically. The proposer has already checked and merged the
+/// descriptors. The state machine rejects the command if another registration has changed a schema history in the
+/// meantime.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypesEvolved {
-    /// Types that share descriptors, and the history of each in the same order: as it is, or its next revision.
+    /// The groups of types that share descriptors. Each group has one schema history per type, in the same order. A
+    /// history is either the current one or its next revision.
     pub groups: Vec<(TypesOfferedWith, Vec<SchemaHistory>)>,
 }
 
@@ -35,7 +37,7 @@ impl TypesEvolved {
                     continue;
                 }
                 if history.revision != before.history.revision + 1 {
-                    let text = format!("another host registered type {name} meanwhile; try again");
+                    let text = format!("another host registered type {name} at the same time; try again");
                     return Err(CallError::new(ErrorKind::DescriptorChanged, text));
                 }
                 let (policy, rollout) = (before.policy, before.rollout.clone());
@@ -74,12 +76,12 @@ mod tests {
         assert!(machine.apply(evolved(1, 7)).changed);
         let before = machine.clone();
         assert_eq!(machine.apply(evolved(1, 7)).outcome, Ok(()), "a repetition");
-        let error = machine.apply(evolved(1, 8)).outcome.expect_err("it would lose the first");
+        let error = machine.apply(evolved(1, 8)).outcome.expect_err("it would overwrite the first registration");
         assert_eq!((error.kind, &machine), (ErrorKind::DescriptorChanged, &before));
         assert!(machine.apply(evolved(2, 8)).changed);
         let remove =
             RemoveType { system: "default".into(), name: "Counter".into(), node: NodeId(1) };
         machine.apply(Command::RemoveType(remove));
-        assert!(machine.evolutions().is_empty(), "it goes with its type");
+        assert!(machine.evolutions().is_empty(), "the history is removed with its type");
     }
 }

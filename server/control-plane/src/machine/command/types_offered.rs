@@ -1,4 +1,4 @@
-//! Registers what a host offers, without taking anything from a node that is alive.
+//! The command that registers a host's actor types without taking shards from a live node.
 
 use callboard_types::CallError;
 use serde::{Deserialize, Serialize};
@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::RegisterTypes;
 use crate::machine::{Machine, TypeRecord, member::no_such_node};
 
-/// A registration as [`RegisterTypes`] describes it, in a cluster: the node owns at once what nobody alive owned;
-/// everything else comes by plan.
+/// The multi-node form of [`RegisterTypes`]. Shards without a live owner are assigned immediately. All other shards
+/// change owner only through planned moves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypesOffered(pub RegisterTypes);
 

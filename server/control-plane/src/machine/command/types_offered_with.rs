@@ -1,4 +1,5 @@
-//! Registers what a host offers, with what its types ask for beyond the running of calls.
+//! The command that registers a host's actor types with their settings (timers, subscriptions, pool size and state
+//! history).
 
 use callboard_types::{CallError, ErrorKind, Kind, TypeDefinition, TypeSettings};
 use serde::{Deserialize, Serialize};
@@ -6,25 +7,27 @@ use serde::{Deserialize, Serialize};
 use super::{RegisterTypes, TypesOffered};
 use crate::machine::Machine;
 
-/// A registration as [`TypesOffered`] describes it. A definition's own encoding has no room for settings.
+/// A [`TypesOffered`] registration plus settings. The settings are a separate field because the encoding of a
+/// definition does not include them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypesOfferedWith {
-    /// What the host offers.
+    /// The host's registration.
     pub registration: RegisterTypes,
-    /// The settings of each of its types, in the same order.
+    /// The settings of each registered type, in the same order as the types.
     pub settings: Vec<TypeSettings>,
 }
 
 impl TypesOfferedWith {
-    /// True if a registration of these types has to travel with settings.
+    /// Returns true if registering these types requires this command, because a type is pooled or has non-default
+    /// settings.
     #[must_use]
     pub fn is_needed(types: &[TypeDefinition]) -> bool {
-        // Versions that know no settings know no pools either.
+        // Versions that do not support settings do not support pools either.
         let plain = TypeSettings::default();
         types.iter().any(|one| one.kind == Kind::Pooled || one.settings != plain)
     }
 
-    /// The settings are taken from the definitions.
+    /// Creates the command by copying the settings from the definitions.
     #[must_use]
     pub fn new(registration: RegisterTypes) -> Self {
         let settings = registration.types.iter().map(|one| one.settings.clone()).collect();
@@ -33,7 +36,7 @@ impl TypesOfferedWith {
 
     pub(super) fn run(mut self, machine: &mut Machine) -> Result<bool, CallError> {
         if self.settings.len() != self.registration.types.len() {
-            let text = "a registration has the settings of each of its types, or of none";
+            let text = "a registration with settings must have settings for each of its types";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         for (definition, settings) in self.registration.types.iter_mut().zip(self.settings) {
@@ -74,7 +77,7 @@ mod tests {
         assert!(!machine.apply(offer_with(1, vec![timed.clone()])).changed, "the same again");
         timed.settings.timers[0].interval_ms = 60;
         assert!(machine.apply(offer_with(1, vec![timed])).changed);
-        assert!(machine.apply(offer(1, vec![counter(2)])).changed, "a host without any");
+        assert!(machine.apply(offer(1, vec![counter(2)])).changed, "a host without settings");
         assert_eq!(view(&machine, "Counter").definition.settings, TypeSettings::default());
     }
 
@@ -83,9 +86,9 @@ mod tests {
         let mut machine = cluster(1);
         assert!(machine.apply(offer_with(1, vec![pool(1, 5)])).changed);
         assert_eq!(owners(&machine), [1; 5]);
-        assert!(machine.apply(offer_with(1, vec![pool(3, 5)])).changed, "the lower bound is free");
+        assert!(machine.apply(offer_with(1, vec![pool(3, 5)])).changed, "the minimum may change");
         let refused = machine.apply(offer_with(1, vec![pool(3, 6)])).outcome;
-        let error = refused.expect_err("instances are shards");
+        let error = refused.expect_err("the maximum is the shard count");
         assert_eq!(error.kind, ErrorKind::IncompatibleType);
         assert!(error.message.contains('5') && error.message.contains('6'), "{error}");
         machine.apply(offer_with(1, vec![pool(6, 5)])).outcome.expect_err("min above max");
@@ -96,7 +99,7 @@ mod tests {
         let older = cluster(2);
         assert!(older.admits(&offer(1, vec![counter(1)])));
         assert!(!older.admits(&offer_with(1, vec![counter(1)])));
-        assert!(cluster(1).admits(&offer_with(1, vec![counter(1)])), "nobody else has to know it");
+        assert!(cluster(1).admits(&offer_with(1, vec![counter(1)])), "no other node has to support it");
     }
 
     #[test]
@@ -114,7 +117,7 @@ mod tests {
             unreachable!()
         };
         odd.settings.clear();
-        machine.apply(Command::TypesOfferedWith(odd)).outcome.expect_err("one each");
+        machine.apply(Command::TypesOfferedWith(odd)).outcome.expect_err("each type needs settings");
         assert_eq!(machine.types().count(), 0);
     }
 }

@@ -15,7 +15,7 @@ use crate::machine::{
 /// (type id, shard)
 type Shard = (u32, u32);
 
-/// Registers a type with `shards` shards, by a host at `node`.
+/// Registers a type with `shards` shards from a host on `node`.
 fn add_type(machine: &mut Machine, name: &str, shards: u32, node: u64) {
     let definition = TypeDefinition { name: name.into(), ..counter(shards) };
     machine.apply(offer(node, vec![definition]));
@@ -40,7 +40,7 @@ fn shards(machine: &Machine) -> Vec<(Shard, callboard_types::ShardOwner)> {
         .collect()
 }
 
-/// Begins what is planned, and lets owners release what moves.
+/// Starts the planned moves and releases every moving shard. Returns the moves.
 fn step(machine: &mut Machine, budget: usize) -> Vec<Move> {
     let moves = plan(machine, budget);
     assert_eq!(moves, plan(&machine.clone(), budget), "the same plan for the same state");
@@ -48,7 +48,7 @@ fn step(machine: &mut Machine, budget: usize) -> Vec<Move> {
     assert_eq!(begun.changed, !moves.is_empty());
     let moving: Vec<_> =
         shards(machine).into_iter().filter(|(_, owner)| owner.is_moving()).collect();
-    assert!(moving.len() <= budget, "{} shards on their way", moving.len());
+    assert!(moving.len() <= budget, "{} shards are moving", moving.len());
     assert_eq!(moving.len(), moves.len(), "every planned move begins");
     for ((type_id, shard), owner) in moving {
         let shards = vec![Release { type_id, shard, epoch: owner.epoch }];
@@ -58,8 +58,8 @@ fn step(machine: &mut Machine, budget: usize) -> Vec<Move> {
     moves
 }
 
-/// Plans until nothing is due. Checks on the way that no shard comes back to a node that it left, and at the end that
-/// the epochs of exactly the moved shards rose. Returns the moves.
+/// Plans until no moves remain, and returns all moves. Checks that no shard returns to a node that it left, and that
+/// only the moved shards got a new epoch.
 fn converge(machine: &mut Machine, budget: usize) -> Vec<Move> {
     let before = shards(machine);
     let mut left: HashSet<(Shard, NodeId)> = HashSet::new();
@@ -83,7 +83,7 @@ fn converge(machine: &mut Machine, budget: usize) -> Vec<Move> {
         }
         all.extend(moves);
     }
-    panic!("it never settles");
+    panic!("planning did not converge");
 }
 
 fn spread(loads: &BTreeMap<NodeId, usize>) -> usize {
@@ -104,7 +104,8 @@ fn count<'a>(
     loads
 }
 
-/// Each type is within one over its homes, and nothing stays where it must not.
+/// Asserts that each type is balanced to within one shard across its eligible nodes, and that no shard remains on a
+/// node that it must leave.
 fn assert_types_are_level(machine: &Machine) {
     let planner = Planner::new(machine, 0);
     for type_spread in &planner.types {
@@ -127,7 +128,8 @@ fn assert_nodes_are_level(machine: &Machine) {
     assert!(spread(&count(&takers, owners)) <= 1);
 }
 
-/// Types with their numbers of shards, all with hosts at every one of `nodes` nodes, levelled.
+/// Returns a balanced cluster of `nodes` nodes. `types` gives each type's shard count, and every node has a host of
+/// every type.
 fn level_cluster(nodes: u64, types: &[u32]) -> Machine {
     let mut machine = cluster(nodes);
     for (number, shards) in types.iter().enumerate() {
@@ -198,7 +200,8 @@ proptest! {
         assert_nodes_are_level(&machine);
         let total: usize = types.iter().map(|shards| *shards as usize).sum();
         let share = total / usize::try_from(newest).expect("few");
-        // Levelling the types fixes what each may give; levelling the nodes may take a few swaps more.
+        // Balancing the types determines the new node's share of each type. Balancing the nodes may need a few more
+        // moves.
         prop_assert!(moves.len() <= share + types.len() + 1, "{} of {total}", moves.len());
     }
 
@@ -232,7 +235,7 @@ fn a_node_without_hosts_gives_nothing_away_if_nobody_else_has_any() {
     host(&mut machine, 1, "T0", false);
     assert_eq!(plan(&machine, 10), []);
     drain(&mut machine, 1);
-    assert_eq!(plan(&machine, 10).len(), 4, "a drained node is to be empty all the same");
+    assert_eq!(plan(&machine, 10).len(), 4, "a draining node is emptied anyway");
     drain(&mut machine, 2);
-    assert_eq!(plan(&machine, 10), [], "there is nobody to take them");
+    assert_eq!(plan(&machine, 10), [], "no node can take the shards");
 }

@@ -1,4 +1,5 @@
-//! What can be asked of schedules. Part of commands: a variant is never removed, reordered or changed.
+//! The changes that can be applied to schedules. They are encoded in commands, so a variant is never removed, reordered
+//! or changed.
 
 use std::sync::Arc;
 
@@ -15,158 +16,161 @@ use super::{
 use crate::machine::command::ANNOTATIONS_VERSION;
 use crate::machine::schedules::SCHEDULES_BYTES_MAX;
 
-/// The command version from which on the same spec can be counted anew.
+/// The command version that adds [`Change::Renew`], which restarts a schedule with an unchanged spec.
 pub(crate) const RENEWAL_VERSION: u32 = 5;
-/// What a change takes besides what it names, or its refusal, about.
+/// The approximate size of a change or of its error, excluding names and specs, in bytes.
 const CHANGE_BYTES: usize = 512;
-/// A schedule that a change names is answered whole, and whoever makes batches does not know it: the largest there is,
-/// about. Larger by a little does no harm, since a batch takes a quarter of what a message may.
+/// The approximate size of the largest schedule, in bytes. The reply to a change contains the whole schedule, whose
+/// size is unknown when the batch is built. A small underestimate is harmless, because a batch uses only a quarter of
+/// the message size limit.
 const ANSWER_BYTES: usize = 28 * 1024;
 
-/// What came of a change: the schedule as it stands then, None if it is gone or nobody asks.
+/// The result of a change: the schedule after the change, or `None` if it was removed or the proposer does not need it.
 pub type ChangeResult = Result<Option<Arc<Schedule>>, CallError>;
 
-/// One change. Whoever proposes it has checked specs and computed times.
+/// One change to a schedule. The proposer has already validated the spec and computed the times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Makes a schedule. The same again changes nothing.
+    /// Creates a schedule. Repeating the same change has no effect.
     Create(Create),
-    /// Gives a schedule another spec.
+    /// Replaces a schedule's spec.
     Update(Update),
-    /// Keeps a schedule from firing.
+    /// Pauses a schedule.
     Pause(Named),
-    /// Lets it fire again.
+    /// Resumes a paused schedule.
     Resume(Resume),
-    /// Fires it once, beside its own times.
+    /// Fires a schedule once, in addition to its regular times.
     Trigger(Triggered),
-    /// Forgets it.
+    /// Deletes a schedule.
     Delete(Named),
-    /// A firing ended.
+    /// Records that a firing has completed.
     Ended(Ended),
-    /// Occurrences were too late.
+    /// Records occurrences that were too late to fire.
     Missed(Missed),
 
-    // From here on: command version 4.
-    /// Makes a schedule, once for a request.
+    // The following variants need command version 4.
+    /// Creates a schedule, at most once per request id.
     CreateFor(For<Create>),
-    /// Forgets a schedule, once for a request.
+    /// Deletes a schedule, at most once per request id.
     DeleteFor(For<Named>),
 
-    // From here on: command version 5.
-    /// Gives a schedule a spec that counts from now, even if it is the one that it has.
+    // The following variants need command version 5.
+    /// Replaces a schedule's spec and restarts its timing from now, even if the spec is unchanged.
     Renew(Update),
 
-    // From here on: command version 6.
-    /// Makes a schedule, or gives the one that has the name this spec, counted from now; once for a request.
+    // The following variants need command version 6.
+    /// Creates a schedule, or replaces the schedule with this name and restarts its timing from now. Applied at most
+    /// once per request id.
     SetFor(For<Create>),
 
-    // From here on: command version 7.
-    /// Makes a delayed call, once for its request id.
+    // The following variants need command version 7.
+    /// Creates a delayed call, at most once per request id.
     Later(Create),
-    /// A delayed call was made. It stays known with what it asked for.
+    /// Records that a delayed call has completed. A hash of its action and argument is kept to detect retries.
     LaterEnded(Ended),
 
-    // From here on: command version 12.
-    /// The same, and a JSON argument stays known by its value.
+    // The following variants need command version 12.
+    /// Like `LaterCompletion`, but hashes a JSON argument by its value instead of its bytes.
     LaterEndedByValue(Ended),
 }
 
-/// A schedule to be made.
+/// The parameters of a new schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Create {
-    /// Its system, which must exist.
+    /// The schedule's system, which must exist.
     pub system: String,
-    /// Its name.
+    /// The schedule's name.
     pub name: String,
-    /// What it is told to do.
+    /// The schedule's target and timing.
     pub spec: Spec,
-    /// Its first time; None if it has none.
+    /// The first occurrence, or `None` if there is none.
     pub first: Option<Next>,
-    /// True to make it paused.
+    /// True to create the schedule paused.
     pub paused: bool,
-    /// True for a single delayed call. Its name stands for its request id, so that it is made once in the outcome window.
+    /// True for a delayed call. Its name is derived from its request id, so that the call runs only once within the
+    /// outcome window.
     pub once: bool,
-    /// How many schedules the system may have.
+    /// The maximum number of schedules in the system.
     pub limit: u64,
 }
 
-/// Another spec.
+/// A replacement of a schedule's spec.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
-    /// Which.
+    /// The schedule to update.
     pub of: Named,
-    /// The spec.
+    /// The new spec.
     pub spec: Spec,
-    /// Its first time.
+    /// The first occurrence of the new spec.
     pub first: Option<Next>,
-    /// Refused unless the schedule has this generation; 0 for any.
+    /// The generation that the schedule must have for the update to apply, or 0 for any generation.
     pub if_generation: u64,
 }
 
-/// Names a schedule.
+/// Identifies a schedule by system and name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
-    /// Its system.
+    /// The schedule's system.
     pub system: String,
-    /// Its name.
+    /// The schedule's name.
     pub name: String,
 }
 
-/// The end of a pause.
+/// A request to resume a paused schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
-    /// Which.
+    /// The schedule to resume.
     pub of: Named,
-    /// The generation that times were computed of.
+    /// The generation from which the proposer computed `next`.
     pub generation: u64,
-    /// The occurrence that times were computed from; 0 if there was none.
+    /// The number of the occurrence from which the proposer computed `next`, or 0 if there was none.
     pub number: u64,
-    /// What comes next.
+    /// The next occurrence.
     pub next: Option<Next>,
-    /// The occurrences that the pause made miss.
+    /// The number of occurrences that were missed during the pause.
     pub missed: u64,
 }
 
-/// A firing that somebody asks for.
+/// A manually triggered firing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Triggered {
-    /// Which.
+    /// The schedule to fire.
     pub of: Named,
-    /// A hash of the id that names the trigger.
+    /// A hash of the trigger's request id.
     pub request: u128,
 }
 
-/// The end of a firing. Without effect unless it is that of a pending occurrence.
+/// The completion of a firing. It has no effect unless the occurrence is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
     /// The schedule's number.
     pub schedule: u64,
     /// The generation that fired.
     pub generation: u64,
-    /// The occurrence.
+    /// The occurrence's number.
     pub number: u64,
-    /// When it was handed to its actor.
+    /// The time at which the call was sent to the actor.
     pub fired_at: Millis,
-    /// Why its call failed; empty if it did not.
+    /// The call's error message, or an empty string if the call succeeded.
     pub error: String,
-    /// What comes next, if the occurrence was one of the schedule's own times.
+    /// The next occurrence. It is ignored if this firing was triggered manually.
     pub next: Option<Next>,
-    /// The occurrences that it made miss.
+    /// The number of occurrences that were missed because of this firing.
     pub missed: u64,
 }
 
-/// Occurrences that nobody fired in time. Without effect unless the first of them is pending.
+/// Occurrences that did not fire in time. The change has no effect unless the first of them is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Missed {
     /// The schedule's number.
     pub schedule: u64,
     /// The generation.
     pub generation: u64,
-    /// The first of them.
+    /// The number of the first missed occurrence.
     pub number: u64,
-    /// How many.
+    /// The count of missed occurrences.
     pub missed: u64,
-    /// What comes next.
+    /// The next occurrence.
     pub next: Option<Next>,
 }
 
@@ -215,7 +219,7 @@ impl Change {
         }
     }
 
-    /// The command version that nodes must know to apply it.
+    /// Returns the command version that nodes must support to apply this change.
     #[must_use]
     pub fn needs_version(&self) -> u32 {
         let spec = self.spec().map_or(3, Spec::needs_version);
@@ -229,7 +233,7 @@ impl Change {
         })
     }
 
-    /// The spec that it brings.
+    /// Returns the change's spec, if it has one.
     fn spec(&self) -> Option<&Spec> {
         match self {
             Self::Create(Create { spec, .. })
@@ -242,7 +246,7 @@ impl Change {
         }
     }
 
-    /// The system that must exist.
+    /// Returns the system that must exist for this change to apply.
     pub(super) fn needs_system(&self) -> Option<&str> {
         match self {
             Self::Create(create)
@@ -253,7 +257,7 @@ impl Change {
         }
     }
 
-    /// The schedule that is named, for answers to repetitions.
+    /// Returns the system and name of the affected schedule. They are used to build the result of a retried batch.
     pub(super) fn named(&self) -> Option<(&str, &str)> {
         let of = match self {
             Self::Create(create)
@@ -273,7 +277,7 @@ impl Change {
         Some((&of.system, &of.name))
     }
 
-    /// About how many bytes it takes in a command and in the answer, which has the schedule as it stands then.
+    /// Estimates the size in bytes of the change in a command plus its reply, which contains the resulting schedule.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let names = self.named().map_or(0, |(system, name)| system.len() + name.len());
@@ -288,7 +292,7 @@ impl Change {
 }
 
 impl Named {
-    /// Changes a schedule. Returns it as it stands.
+    /// Applies `edit` to the schedule and returns the resulting schedule.
     pub(super) fn edit(
         &self,
         all: &mut Schedules,
@@ -341,7 +345,7 @@ impl Create {
             more: None,
         };
         if fired {
-            // The answer to the first attempt was lost, and it has ended since.
+            // This is a retry after a lost reply, and the schedule has already fired.
             schedule.more().fired = 1;
             return Ok(Some(Arc::new(schedule)));
         }
@@ -363,14 +367,16 @@ impl Update {
         let total = all.bytes;
         of.edit(all, |schedule| {
             let encoded = spec.encode();
-            // Whoever names a generation and finds the next one with this spec repeats a request whose answer was lost.
+            // If the schedule is exactly one generation past `if_generation` and has this spec, this is a retry after a
+            // lost reply.
             let repeated = if_generation != 0 && schedule.generation == if_generation + 1;
             if *schedule.spec == *encoded && (!anew || repeated) {
                 return Ok(());
             }
             if if_generation != 0 && if_generation != schedule.generation {
                 let text = format!(
-                    "schedule \"{}\" has generation {}, not {if_generation}; look at it again before you change it",
+                    "schedule \"{}\" has generation {}, not {if_generation}; read the schedule again before \
+                         you change it",
                     of.name.escape_debug(),
                     schedule.generation
                 );
@@ -406,7 +412,7 @@ impl Resume {
                 return Err(raced());
             }
             schedule.more().paused_at = None;
-            // What was due when the pause began fires, or runs at this moment.
+            // Keep an occurrence that was already due when the pause began: it will fire, or is firing now.
             if schedule.next.is_some_and(|next| next.due() > paused_at) && missed > 0 {
                 schedule.more().missed += missed;
                 schedule.set_next(next);
@@ -425,7 +431,8 @@ impl Triggered {
             }
             if schedule.more().triggers.len() >= TRIGGERS_MAX {
                 let text = format!(
-                    "{TRIGGERS_MAX} triggers of the schedule have not ended yet; nothing was done. Try again when they have"
+                    "the schedule already has {TRIGGERS_MAX} unfinished triggers; nothing was done. Try \
+                         again when they have completed"
                 );
                 return Err(CallError::new(ErrorKind::QuotaExceeded, text));
             }
@@ -443,7 +450,7 @@ impl Triggered {
 }
 
 impl Ended {
-    /// `called` stands for a delayed call that was made.
+    /// Records the completion. `called` computes the hash under which a completed delayed call is remembered.
     fn run(self, all: &mut Schedules, now: Millis, called: impl Fn(&Schedule) -> u128) {
         let Some(before) = all.by_number.get(&self.schedule).cloned() else {
             return;
@@ -501,7 +508,7 @@ impl Missed {
 }
 
 impl Schedule {
-    /// True if it had one time only, which it does not have any more.
+    /// Returns true if this is a one-shot schedule with no pending occurrence or trigger left.
     fn is_spent(&self) -> bool {
         let triggers = self.more.as_ref().map_or(0, |more| more.triggers.len());
         self.one_shot && self.next.is_none() && triggers == 0
@@ -510,36 +517,36 @@ impl Schedule {
 
 fn taken(name: &str) -> CallError {
     let text = format!(
-        "there is a schedule \"{}\" already that asks for something else; update it, or take another name",
+        "schedule \"{}\" already exists with a different definition; update it, or choose another name",
         name.escape_debug()
     );
     CallError::new(ErrorKind::ScheduleConflict, text)
 }
 
-/// The cluster's schedules take as much as they may.
+/// Returns the error for reaching the total size limit of the cluster's schedules.
 fn no_room() -> CallError {
     let text = format!(
-        "the cluster's schedules take {SCHEDULES_BYTES_MAX} bytes already; nothing was done. Delete some, or make their \
-         arguments smaller"
+        "the cluster's schedules have reached the size limit of {SCHEDULES_BYTES_MAX} bytes; nothing was \
+             done. Delete some schedules, or make their arguments smaller"
     );
     CallError::new(ErrorKind::QuotaExceeded, text)
 }
 
-/// What a system is told that has as many schedules as it may.
+/// Returns the error for a system that has reached its schedule limit.
 pub(crate) fn over_quota(system: &str, limit: u64) -> CallError {
     let text = format!(
-        "system {} has {limit} schedules already, as many as it may; nothing was made. Delete some, or raise \
-         its quota or limits.schedules_per_system",
+        "system {} has reached its limit of {limit} schedules; nothing was created. Delete some schedules, \
+             or raise the system's quota or limits.schedules_per_system",
         system.escape_debug()
     );
     CallError::new(ErrorKind::QuotaExceeded, text).with("limit", limit)
 }
 
-/// Times were computed of a schedule that has changed since.
+/// Returns the error for a change whose times were computed from an outdated version of the schedule.
 fn raced() -> CallError {
-    let text = "the schedule changed at the same moment; nothing was done. Try again";
+    let text = "the schedule was changed concurrently; nothing was done. Try again";
     CallError::new(ErrorKind::ScheduleConflict, text).with(RACED, "true")
 }
 
-/// The fact by which a proposer knows that it has only to compute anew.
+/// The error metadata key that tells the proposer to recompute the times and retry.
 pub(crate) const RACED: &str = "raced";

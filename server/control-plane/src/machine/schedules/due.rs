@@ -1,4 +1,4 @@
-//! What is due, in the words of the plane that fires it.
+//! Converts due occurrences into the form in which the data plane fires them.
 
 use std::sync::Arc;
 
@@ -10,21 +10,21 @@ use super::{Overlap, Schedule, record::Due};
 /// One occurrence that may fire, with its schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueOccurrence {
-    /// Its schedule.
+    /// The occurrence's schedule.
     pub schedule: Arc<Schedule>,
-    /// Which of the schedule's occurrences.
+    /// The occurrence's number and due time.
     pub due: Due,
 }
 
 impl DueOccurrence {
-    /// The occurrence of a schedule that is due at the cursor.
+    /// Returns the schedule's occurrence that is due at `cursor`.
     #[must_use]
     pub fn at(cursor: DueCursor, schedule: &Arc<Schedule>) -> Option<Self> {
         let due = schedule.pending().find(|one| one.due == cursor.due)?;
         Some(Self { schedule: Arc::clone(schedule), due })
     }
 
-    /// Spelled out for whoever fires it.
+    /// Builds the full [`Occurrence`], with the target and the argument that are needed to fire it.
     #[must_use]
     pub fn spell(&self) -> Occurrence {
         let (schedule, due) = (&self.schedule, self.due);

@@ -1,7 +1,7 @@
-//! Delayed calls: each is made once for its request id, which stands for one action and argument from then on.
+//! Deduplicates delayed calls. Each request id runs once, and is bound to one action and argument.
 //!
-//! The schedule of a delayed call has a name that is made from the request id. When the call was made, one hash stays: its
-//! upper half stands for the name, its lower half for what was called.
+//! A delayed call is a schedule whose name is derived from the request id. After the call has run, only a hash remains.
+//! Its upper half identifies the name, and its lower half identifies the action and argument.
 
 use callboard_types::{CallError, LATER_ENTRY, Millis, json_hash};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
@@ -11,12 +11,12 @@ use super::{
     change::{ChangeResult, Create},
 };
 
-/// The command version from which on a delayed call that was made is known with what it asked for.
+/// The command version from which a completed delayed call is remembered together with its action and argument.
 pub(crate) const LATER_VERSION: u32 = 7;
 
 impl Create {
-    /// A repetition changes nothing, whenever it is to be made and whatever its metadata are: actors compare calls in the
-    /// same way. The same request id for another call is refused.
+    /// Creates a delayed call. A retry has no effect, even if its time or metadata differ; actors compare calls in the
+    /// same way. Reusing the request id for a different call is rejected.
     pub(super) fn run_later(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         let asked = hash(&self.system, &self.name, &self.spec);
         let known = all.get(&self.system, &self.name).cloned();
@@ -36,29 +36,30 @@ impl Create {
 }
 
 impl Schedule {
-    /// Stands for a delayed call that was made.
+    /// Returns the hash that identifies this delayed call after it has run.
     pub(super) fn later_hash(&self) -> u128 {
         hash(&self.system, &self.name, &self.spec())
     }
 
-    /// The same, for a retry with equal JSON too.
+    /// Like `later_hash`, but also matches a retry whose argument is equal as JSON.
     pub(super) fn later_hash_by_value(&self) -> u128 {
         hash_by_value(&self.system, &self.name, &self.spec())
     }
 }
 
-/// The id that the caller gave a delayed call.
+/// Returns the request id that the caller gave to a delayed call.
 fn request_id(spec: &Spec) -> &str {
     let own = spec.metadata.iter().find(|(name, _)| name == LATER_ENTRY);
     own.map_or("", |(_, id)| id)
 }
 
-/// Part of snapshots.
+/// Hashes a delayed call. The result is stored in snapshots, so the algorithm must not change.
 fn hash(system: &str, name: &str, spec: &Spec) -> u128 {
     hash_with(system, name, spec, &spec.argument.data)
 }
 
-/// Part of snapshots since command version 12.
+/// Hashes a delayed call, using the value of a JSON argument. The result is stored in snapshots from command version
+/// 12, so the algorithm must not change.
 fn hash_by_value(system: &str, name: &str, spec: &Spec) -> u128 {
     match json_hash::of_payload(&spec.argument.content_type, &spec.argument.data) {
         Some(value) => hash_with(system, name, spec, &value.to_le_bytes()),

@@ -1,4 +1,4 @@
-//! One schedule as the machine holds it: small, because there may be a million.
+//! The state machine's record of one schedule. It is compact because there may be a million of them.
 
 use std::sync::Arc;
 
@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use super::spec::Spec;
 
-/// Triggers of one schedule that wait or run at a time.
+/// The maximum number of waiting or running triggers per schedule.
 pub const TRIGGERS_MAX: usize = 16;
-/// Triggers whose request ids a schedule remembers.
+/// The number of trigger request ids that a schedule keeps for deduplication.
 const TRIGGERS_KNOWN: usize = 64;
 
-/// What [`More`] takes besides its lists and its error, about.
+/// The approximate size of [`Details`] excluding its lists and error message, in bytes.
 const MORE_BYTES: usize = 160;
-/// What a trigger that has not ended takes.
+/// The size of one pending trigger, in bytes.
 const TRIGGER_BYTES: usize = 24;
 
-/// A schedule as it stands. Cheap to hand out: see [`super::Schedules::get`].
+/// The current state of a schedule. It is shared through an `Arc`: see [`super::Schedules::get`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
     pub(super) number: u64,
@@ -26,41 +26,41 @@ pub struct Schedule {
     /// The encoded [`Spec`].
     pub(super) spec: Arc<[u8]>,
     pub(super) generation: u64,
-    /// When this generation was made.
+    /// The time at which this generation was created.
     pub(super) since: Millis,
-    /// The highest number that an occurrence has.
+    /// The highest occurrence number assigned so far.
     pub(super) last_number: u64,
-    /// The occurrence that its own times ask for next.
+    /// The next regular (not manually triggered) occurrence.
     pub(super) next: Option<Pending>,
-    /// It goes when it has fired.
+    /// True if the schedule is removed after it fires.
     pub(super) one_shot: bool,
-    /// It stands for one delayed call, and is remembered for a while when it is gone.
+    /// True if the schedule represents a delayed call, which is remembered for a while after its removal.
     pub(super) once: bool,
-    /// What most schedules have none of. Boxed to keep the others small.
+    /// Fields that most schedules do not need. They are boxed to keep the record small.
     pub(super) more: Option<Box<More>>,
 }
 
-/// An occurrence that has not ended.
+/// An occurrence that has not completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pending {
-    /// Its number.
+    /// The occurrence's number.
     pub number: u64,
-    /// When it is meant to be.
+    /// The scheduled time, before jitter.
     pub nominal: Millis,
-    /// By how many milliseconds it is put off.
+    /// The delay added to `nominal`, in milliseconds.
     pub jitter_ms: u32,
 }
 
-/// A time of a schedule, as whoever proposes a change computed it.
+/// The time of a schedule's next occurrence, as computed by the proposer of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Next {
-    /// When it is meant to be.
+    /// The scheduled time, before jitter.
     pub nominal: Millis,
-    /// By how many milliseconds it is put off.
+    /// The delay added to `nominal`, in milliseconds.
     pub jitter_ms: u32,
 }
 
-/// An occurrence that somebody asked for.
+/// A manually triggered occurrence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Trigger {
     pub(super) number: u64,
@@ -68,7 +68,8 @@ pub(super) struct Trigger {
     pub(super) due: Millis,
 }
 
-/// What a schedule has once something happened to it.
+/// The fields that a schedule needs only after it has fired, missed an occurrence, or been updated, paused or
+/// triggered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct More {
     pub(super) made: Option<Millis>,
@@ -82,32 +83,32 @@ pub(super) struct More {
     pub(super) triggered: Vec<u128>,
 }
 
-/// How often a schedule did what.
+/// A schedule's firing statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Firings that ended.
+    /// The number of completed firings.
     pub fired: u64,
-    /// Occurrences that did not fire.
+    /// The number of occurrences that did not fire.
     pub missed: u64,
-    /// Firings that ended with an error.
+    /// The number of firings that completed with an error.
     pub failed: u64,
 }
 
 /// One of a schedule's pending occurrences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
-    /// When it is due.
+    /// The time at which the occurrence is due.
     pub due: Millis,
-    /// Its number.
+    /// The occurrence's number.
     pub number: u64,
-    /// The generation that it belongs to.
+    /// The schedule generation that the occurrence belongs to.
     pub generation: u64,
-    /// True if somebody asked for it, beside the schedule's own times.
+    /// True if the occurrence was triggered manually.
     pub triggered: bool,
 }
 
 impl Pending {
-    /// When it is due.
+    /// Returns the due time, including jitter.
     #[must_use]
     pub fn due(&self) -> Millis {
         self.nominal.plus(self.jitter_ms.into())
@@ -115,74 +116,74 @@ impl Pending {
 }
 
 impl Schedule {
-    /// Never used for another schedule.
+    /// Returns the schedule's number, which is never reused.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Its system.
+    /// Returns the schedule's system.
     #[must_use]
     pub fn system(&self) -> &Arc<str> {
         &self.system
     }
 
-    /// Its name within the system.
+    /// Returns the schedule's name within its system.
     #[must_use]
     pub fn name(&self) -> &Arc<str> {
         &self.name
     }
 
-    /// What it is told to do.
+    /// Decodes and returns the schedule's spec.
     #[must_use]
     pub fn spec(&self) -> Spec {
         Spec::decode(&self.spec)
     }
 
-    /// Raised with each update.
+    /// Returns the generation, which each update increments.
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// When this generation was made.
+    /// Returns the time at which this generation was created.
     #[must_use]
     pub fn since(&self) -> Millis {
         self.since
     }
 
-    /// The newest time at which it was changed or fired.
+    /// Returns the time of the latest update or firing.
     #[must_use]
     pub fn seen(&self) -> Millis {
         let fired = self.more.as_ref().and_then(|more| more.last_fired);
         fired.unwrap_or_default().max(self.since)
     }
 
-    /// When it was made.
+    /// Returns the time at which the schedule was created.
     #[must_use]
     pub fn made(&self) -> Millis {
         self.more.as_ref().and_then(|more| more.made).unwrap_or(self.since)
     }
 
-    /// What its own times ask for next; None if it has ended.
+    /// Returns the next regular occurrence, or `None` if the schedule has ended.
     #[must_use]
     pub fn next(&self) -> Option<Pending> {
         self.next
     }
 
-    /// Since when it is paused, if it is.
+    /// Returns the time at which the schedule was paused, or `None` if it is not paused.
     #[must_use]
     pub fn paused_at(&self) -> Option<Millis> {
         self.more.as_ref().and_then(|more| more.paused_at)
     }
 
-    /// True if it stands for one delayed call.
+    /// Returns true if the schedule represents a delayed call.
     #[must_use]
     pub fn is_call(&self) -> bool {
         self.once
     }
 
-    /// How often it did what.
+    /// Returns the schedule's firing statistics.
     #[must_use]
     pub fn counters(&self) -> Counters {
         self.more.as_ref().map_or_else(Counters::default, |more| Counters {
@@ -192,7 +193,7 @@ impl Schedule {
         })
     }
 
-    /// When its newest firing was, and why that failed if it did.
+    /// Returns the time of the latest firing and its error message, which is empty if it succeeded.
     #[must_use]
     pub fn last(&self) -> (Option<Millis>, Arc<str>) {
         let more = self.more.as_ref();
@@ -202,7 +203,8 @@ impl Schedule {
         )
     }
 
-    /// The occurrences that may fire once they are due. A pause holds back what was not due when it began.
+    /// Returns the occurrences that may fire once they are due. While the schedule is paused, a regular occurrence is
+    /// included only if it was due when the pause began.
     pub fn pending(&self) -> impl Iterator<Item = Due> {
         let paused_at = self.paused_at();
         let own = self.next.filter(|next| paused_at.is_none_or(|since| next.due() <= since));
@@ -221,7 +223,7 @@ impl Schedule {
         }))
     }
 
-    /// True if the occurrence has not ended.
+    /// Returns true if the occurrence has not completed.
     #[must_use]
     pub fn has_pending(&self, generation: u64, number: u64) -> bool {
         let own = self.next.is_some_and(|next| next.number == number);
@@ -237,7 +239,7 @@ impl Schedule {
         self.more.get_or_insert_default()
     }
 
-    /// Sets what comes next, with a number of its own.
+    /// Sets the next regular occurrence and assigns it a new number.
     pub(super) fn set_next(&mut self, next: Option<Next>) {
         self.next = next.map(|next| {
             self.last_number += 1;
@@ -246,7 +248,7 @@ impl Schedule {
         });
     }
 
-    /// Remembers a trigger. False if it is known already.
+    /// Records a trigger's request id. Returns false if the id is already recorded.
     pub(super) fn remember_trigger(&mut self, request: u128) -> bool {
         let known = &mut self.more().triggered;
         if known.contains(&request) {
@@ -261,7 +263,8 @@ impl Schedule {
 }
 
 impl More {
-    /// About what it takes in memory. The same on every node, so not by the sizes of types.
+    /// Estimates the memory use in bytes. It uses constants instead of the sizes of structs, because the result must be
+    /// the same on every node.
     pub(super) fn bytes(&self) -> usize {
         MORE_BYTES
             + self.last_error.len()

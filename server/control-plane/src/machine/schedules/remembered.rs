@@ -1,14 +1,15 @@
-//! Hashes of what was done, remembered for as long as somebody may ask for it again.
+//! A set of hashes of completed operations, kept for as long as a caller may retry them.
 
 use callboard_types::{Millis, limits};
 use imbl::{OrdSet, Vector};
 
-/// So many are remembered at most. With more, the oldest are forgotten before their time.
+/// The maximum number of hashes. Above it, the oldest hashes are evicted before they expire.
 pub(super) const REMEMBERED_MAX: usize = 1_000_000;
-/// So many are remembered however old they are: a proposer whose clock is ahead must not empty the memory.
+/// The number of hashes that are kept regardless of their age, so that a proposer whose clock is ahead cannot empty the
+/// set.
 pub(super) const REMEMBERED_MIN: usize = 100_000;
 
-/// Hashes, and since when each is known. Shares its parts with copies.
+/// A set of hashes with their insertion times. Clones share structure.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Remembered {
     hashes: OrdSet<u128>,
@@ -20,18 +21,18 @@ impl Remembered {
         self.hashes.contains(&hash)
     }
 
-    /// The first whose upper half is this.
+    /// Returns the first hash whose upper 64 bits equal `upper`.
     pub(super) fn starting_with(&self, upper: u64) -> Option<u128> {
         let from = u128::from(upper) << 64;
         self.hashes.range(from..=from | u128::from(u64::MAX)).next().copied()
     }
 
-    /// In the order in which they were taken in.
+    /// Returns the entries in insertion order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, u128)> {
         self.since.iter().copied()
     }
 
-    /// Takes in a hash, and forgets those of which nobody asks any more.
+    /// Inserts a hash, then evicts expired and excess hashes.
     pub(super) fn insert(&mut self, now: Millis, hash: u128) {
         if self.hashes.insert(hash).is_none() {
             self.since.push_back((now, hash));

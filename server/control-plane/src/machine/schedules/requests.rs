@@ -1,7 +1,7 @@
-//! Changes that are made once, however often they are asked for.
+//! Idempotent schedule changes, which are applied at most once per request id.
 //!
-//! A caller whose answer was lost asks again under the same request id, maybe long after the first attempt was applied:
-//! the schedule may have fired or been deleted since, and its name may stand for another one.
+//! A caller whose reply was lost retries with the same request id, possibly long after the first attempt was applied.
+//! By then the schedule may have fired or been deleted, and its name may belong to another schedule.
 
 use callboard_types::{CallError, ErrorKind, Millis};
 use serde::{Deserialize, Serialize};
@@ -12,26 +12,26 @@ use super::{
     change::{ChangeResult, Create, Named, Update},
 };
 
-/// The command version from which on requests are known.
+/// The command version that adds request ids to schedule changes.
 pub(crate) const REQUESTS_VERSION: u32 = 4;
-/// The command version from which on a request may replace a schedule.
+/// The command version that allows a request to replace a schedule.
 pub(crate) const SETTING_VERSION: u32 = 6;
 
-/// A change that is made once for its request. Part of commands.
+/// A change that is applied at most once per request id. This type is encoded in commands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct For<T> {
-    /// A hash of the id that names the request.
+    /// A hash of the request id.
     pub request: u128,
     /// The change.
     pub change: T,
 }
 
-/// What a request has to be about to be the same. Part of hashes in snapshots.
+/// Tags that distinguish create requests from delete requests. They are part of hashes that are stored in snapshots.
 const MADE: u8 = 1;
 const DELETED: u8 = 2;
 
 impl Schedules {
-    /// True if a schedule was made for the request, whether or not it is there still.
+    /// Returns true if the request created a schedule, whether or not the schedule still exists.
     #[must_use]
     pub fn was_made(&self, system: &str, name: &str, request: u128) -> bool {
         self.requests.contains(hash(MADE, system, name, request))
@@ -39,8 +39,8 @@ impl Schedules {
 }
 
 impl For<Create> {
-    /// A repetition is answered with the schedule that has the name, or with None if there is none any more. Otherwise one
-    /// that has the name is replaced, if `replace` says so.
+    /// Creates the schedule. If `replace` is true, an existing schedule with the same name is replaced. A retry changes
+    /// nothing and returns the schedule that currently has the name, if there is one.
     pub(super) fn run(self, all: &mut Schedules, now: Millis, replace: bool) -> ChangeResult {
         let Self { request, change } = self;
         let hash = hash(MADE, &change.system, &change.name, request);
@@ -58,7 +58,8 @@ impl For<Create> {
 }
 
 impl Create {
-    /// Gives the schedule that has the name this spec. It fires or is paused as a new one would be.
+    /// Replaces the spec of the existing schedule with this name. The schedule is then active or paused as a new one
+    /// would be.
     fn replace(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         let Self { system, name, spec, first, paused, .. } = self;
         let of = Named { system, name };
@@ -88,8 +89,9 @@ fn hash(what: u8, system: &str, name: &str, request: u128) -> u128 {
     xxh3_128(&[&[what], &request[..], system.as_bytes(), &[0], name.as_bytes()].concat())
 }
 
-/// Whoever proposed the schedule found no time for it, and asked only whether it was made before.
+/// Returns the error for a schedule that would never fire. The proposer still submits such a schedule, to find out
+/// whether the request is a retry.
 pub fn no_time() -> CallError {
-    let text = "the schedule has no time at which it would fire; nothing was done";
+    let text = "the schedule would never fire; nothing was done";
     CallError::new(ErrorKind::InvalidArgument, text)
 }

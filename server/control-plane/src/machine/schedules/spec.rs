@@ -1,12 +1,14 @@
-//! What a schedule is told to do. Part of commands and snapshots: changing a field needs a new command version.
+//! The spec of a schedule: its target, argument and timing. Specs are encoded in commands and snapshots, so changing a
+//! field needs a new command version.
 
 use callboard_types::{Millis, json_hash};
 use serde::{Deserialize, Serialize};
 
-/// When, whom and how a schedule calls. Checked by whoever proposes it; the machine only keeps it.
+/// The call that a schedule makes and the times at which it makes it. The proposer validates the spec; the state
+/// machine only stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spec {
-    /// The target's system; empty stands for the schedule's own.
+    /// The target's system. An empty string means the schedule's own system.
     pub system: String,
     /// The target's type.
     pub actor_type: String,
@@ -18,27 +20,28 @@ pub struct Spec {
     pub argument: Argument,
     /// Metadata of the call, sorted by name.
     pub metadata: Vec<(String, String)>,
-    /// The times.
+    /// The times at which the schedule fires.
     pub when: When,
-    /// How far an occurrence may be put off, in milliseconds.
+    /// The maximum delay added to an occurrence, in milliseconds.
     pub jitter_ms: u32,
-    /// What happens to an occurrence that is due while the one before it runs.
+    /// The policy for an occurrence that becomes due while the previous one is still running.
     pub overlap: Overlap,
-    /// Occurrences that are later than this are missed, in milliseconds; or [`UNTIL_NEXT`].
+    /// How late an occurrence may fire before it counts as missed, in milliseconds, or [`UNTIL_NEXT`].
     pub window_ms: u64,
-    /// No occurrence before.
+    /// The earliest time of an occurrence.
     pub starts_at: Option<Millis>,
-    /// No occurrence after.
+    /// The latest time of an occurrence.
     pub ends_at: Option<Millis>,
-    /// Ends after so many firings.
+    /// The number of firings after which the schedule ends.
     pub max_firings: Option<u64>,
 }
 
-/// A window that ends when the next occurrence is due. That of a single one never ends.
+/// The `window_ms` value that lets a late occurrence fire until the next one is due. For a one-shot schedule, the
+/// window never ends.
 pub const UNTIL_NEXT: u64 = 0;
 
-/// The shortest window of occurrences that are made up for until the next one, in milliseconds: of intervals of seconds,
-/// more than the latest may be in time.
+/// The minimum window for [`UNTIL_NEXT`], in milliseconds. With an interval of a few seconds, several late occurrences
+/// can therefore still fire.
 const WINDOW_LEAST_MS: u64 = 60_000;
 
 /// The argument of a scheduled call.
@@ -46,9 +49,9 @@ const WINDOW_LEAST_MS: u64 = 60_000;
 pub struct Argument {
     /// The media type; empty if there is no argument.
     pub content_type: String,
-    /// The message's full name, if it is one.
+    /// The full name of the protobuf message type, if the argument is a protobuf message.
     pub type_url: String,
-    /// The bytes.
+    /// The encoded argument.
     pub data: Vec<u8>,
 }
 
@@ -57,62 +60,62 @@ pub struct Argument {
 pub enum When {
     /// Once, at this time.
     At(Millis),
-    /// Once, so many milliseconds after it was made.
+    /// Once, this many milliseconds after the schedule was created.
     After(u64),
-    /// Every so many milliseconds.
+    /// Repeatedly, at this interval in milliseconds.
     Every(u64),
-    /// By a cron line in a time zone.
+    /// According to a cron expression in a time zone.
     Cron {
-        /// Five or six fields, or a nickname.
+        /// The cron expression: five or six fields, or a nickname such as `@daily`.
         line: String,
-        /// The zone's name.
+        /// The name of the time zone.
         zone: String,
     },
 
-    // From here on: command version 8.
-    /// Every so many calendar months, at the day and time at which it was made or starts.
+    // The following variants need command version 8.
+    /// Every `count` calendar months, on the day and at the time when the schedule was created or starts.
     Months {
-        /// How many months.
+        /// The interval, in months.
         count: u32,
-        /// The name of the zone whose clocks count.
+        /// The name of the time zone in which the day and time are interpreted.
         zone: String,
     },
 }
 
-/// What happens to an occurrence that is due while the one before it runs.
+/// The policy for an occurrence that becomes due while the previous one is still running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Overlap {
-    /// It is missed.
+    /// The occurrence is skipped and counts as missed.
     Skip,
-    /// It waits; of several that wait, one is made up for.
+    /// The occurrence waits. If several occurrences are waiting, only one of them fires.
     Queue,
-    /// It is handed to its actor at once.
+    /// The occurrence is sent to its actor immediately.
     Allow,
 }
 
-/// The command version from which on schedules go by calendar months, and late occurrences are made up for until the next.
+/// The command version that adds calendar-month schedules and the [`UNTIL_NEXT`] window.
 pub(crate) const CALENDAR_VERSION: u32 = 8;
 
 impl Spec {
-    /// The command version that nodes must know to hold it and to fire by it.
+    /// Returns the command version that nodes must support to store and fire this spec.
     pub(super) fn needs_version(&self) -> u32 {
         let is_newer = matches!(self.when, When::Months { .. }) || self.window_ms == UNTIL_NEXT;
         if is_newer { CALENDAR_VERSION } else { 3 }
     }
 
-    /// How late an occurrence may be in any case, in milliseconds.
+    /// Returns how late an occurrence may always fire, in milliseconds. For [`UNTIL_NEXT`], this is the minimum window.
     #[must_use]
     pub fn window(&self) -> i64 {
         i64::try_from(self.window_ms()).unwrap_or(i64::MAX)
     }
 
-    /// The same as versions before [`CALENDAR_VERSION`] understand it.
+    /// Returns a copy with [`UNTIL_NEXT`] replaced by a fixed window, for versions before [`CALENDAR_VERSION`].
     pub(crate) fn with_fixed_window(&self) -> Self {
         Self { window_ms: self.window_ms(), ..self.clone() }
     }
 
-    /// Takes the bytes of another spec's argument if both are equal JSON, so that a retry with other spacing is the same
-    /// call.
+    /// Copies the argument bytes from `other` if both arguments are equal as JSON, so that a retry with different
+    /// whitespace counts as the same call.
     pub(crate) fn with_equal_argument_of(mut self, other: &Self) -> Self {
         let (own, theirs) = (&mut self.argument, &other.argument);
         if own.content_type == theirs.content_type
@@ -127,20 +130,20 @@ impl Spec {
         if self.window_ms == UNTIL_NEXT { WINDOW_LEAST_MS } else { self.window_ms }
     }
 
-    /// True if it has one time only.
+    /// Returns true if the schedule fires only once.
     #[must_use]
     pub fn is_one_shot(&self) -> bool {
         matches!(self.when, When::At(_) | When::After(_))
     }
 
-    /// True if both ask for the same call, whenever that is to be.
+    /// Returns true if both specs are equal except for `when`.
     #[must_use]
     pub fn is_same_call(&self, other: &Self) -> bool {
         let other = Self { when: self.when.clone(), ..other.clone() };
         *self == other
     }
 
-    /// What its texts and its argument take.
+    /// Returns the total size of the spec's strings and argument, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let metadata = self.metadata.iter().map(|(name, value)| name.len() + value.len());
         let argument = &self.argument;
@@ -154,12 +157,12 @@ impl Spec {
         metadata.sum::<usize>() + argument + target + line
     }
 
-    /// The stored form. Machines that hold a million schedules keep them so.
+    /// Encodes the spec. The state machine stores specs in this compact form because it may hold a million schedules.
     pub(super) fn encode(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("values in memory always encode")
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Self {
-        postcard::from_bytes(bytes).expect("the machine encoded it itself")
+        postcard::from_bytes(bytes).expect("the state machine encoded this spec")
     }
 }

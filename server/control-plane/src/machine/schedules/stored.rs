@@ -1,4 +1,4 @@
-//! Schedules as they stand in snapshots of format 3. Format 4 has the requests beside them.
+//! The representation of schedules in snapshots of format 3. Format 4 also stores the request hashes.
 
 use std::sync::Arc;
 
@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use super::{Memory, Schedule, Schedules};
 
-/// Everything that the indices can be made of again.
+/// The schedule data from which all indices can be rebuilt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredSchedules {
     last_number: u64,
-    /// Shared with the machine, so that a snapshot copies none of them.
+    /// The schedules. They are shared with the state machine, so taking a snapshot does not copy them.
     schedules: Vec<Arc<Schedule>>,
     memory: Memory,
 }
 
 impl StoredSchedules {
-    /// True if a machine that never had a schedule is meant.
+    /// Returns true if this is the state of a cluster that never had a schedule.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -25,7 +25,7 @@ impl StoredSchedules {
 }
 
 impl Schedules {
-    /// The requests that were done, for [`with_requests`](Self::with_requests).
+    /// Returns the hashes of applied requests, in the form that [`with_requests`](Self::with_requests) takes.
     pub(in crate::machine) fn requests(&self) -> Vec<(Millis, u128)> {
         self.requests.iter().collect()
     }
@@ -61,7 +61,7 @@ impl From<StoredSchedules> for Schedules {
         let mut system: Arc<str> = "".into();
         for schedule in stored.schedules {
             let mut schedule = Arc::unwrap_or_clone(schedule);
-            // One copy per system, as it was before.
+            // Share one copy of each system name, as the original state did.
             if schedule.system != system {
                 let known = all.names.get_key_value(&schedule.system);
                 system = known

@@ -60,7 +60,7 @@ fn of(name: &str) -> Named {
     Named { system: "default".into(), name: name.into() }
 }
 
-/// A machine with batches of one change each.
+/// A state machine to which tests apply batches of one change each.
 struct Cluster {
     machine: Machine,
     batch: u128,
@@ -91,7 +91,7 @@ impl Cluster {
         due.map(|one| (one.due.due.0, one.schedule.number(), one.due.number)).collect()
     }
 
-    /// Has many others go, as many as are remembered whatever the time.
+    /// Fills the dedup sets with the minimum number of entries that they always keep, so that older entries can expire.
     fn crowd(&mut self, now: i64) {
         for other in 0..REMEMBERED_MIN as u128 {
             self.machine.schedules.gone.insert(Millis(now), other);
@@ -117,7 +117,7 @@ fn a_schedule_is_made_once_and_another_one_under_its_name_is_refused() {
     let made = cluster.change(5, Change::Create(create("a", 100))).expect("made").expect("there");
     assert_eq!((made.number(), made.generation(), made.made()), (1, 1, Millis(5)));
     let again = cluster.change(9, Change::Create(create("a", 900))).expect("the same");
-    assert_eq!(again, Some(made), "nothing moved");
+    assert_eq!(again, Some(made), "the schedule is unchanged");
     let other = Create { spec: spec(When::Every(2_000)), ..create("a", 100) };
     assert_eq!(refusal(cluster.change(9, Change::Create(other))).kind, ErrorKind::ScheduleConflict);
     let nowhere = Create { system: "nowhere".into(), ..create("a", 100) };
@@ -135,7 +135,7 @@ fn a_firing_ends_once_and_the_next_takes_its_place() {
     cluster.end(160, (1, 1, 1), at(5_000), 7);
     cluster.end(160, (1, 2, 2), at(5_000), 7);
     cluster.end(160, (9, 1, 1), at(5_000), 7);
-    assert_eq!(cluster.due(9_999), [(1_100, 1, 2)], "known ends and other generations do nothing");
+    assert_eq!(cluster.due(9_999), [(1_100, 1, 2)], "repeated completions and other generations have no effect");
     let known = cluster.get("a").expect("there");
     assert_eq!(known.counters(), Counters { fired: 1, missed: 0, failed: 0 });
     assert_eq!(known.last(), (Some(Millis(150)), "".into()));
@@ -149,7 +149,7 @@ fn a_firing_ends_once_and_the_next_takes_its_place() {
         missed: 3,
     };
     cluster.change(1_200, Change::Ended(failed)).expect("taken");
-    let known = cluster.get("a").expect("an ended one stays");
+    let known = cluster.get("a").expect("an ended schedule is kept");
     assert_eq!(known.counters(), Counters { fired: 2, missed: 3, failed: 1 });
     assert_eq!((known.next(), &*known.last().1), (None, "NO_HOST: none"));
 }
@@ -165,9 +165,9 @@ fn a_delayed_call_goes_when_it_is_made_and_is_known_for_the_outcome_window() {
     assert_eq!(refusal(cluster.change(0, Change::Create(other))).kind, ErrorKind::ScheduleConflict);
     cluster.end(100, (1, 1, 1), None, 0);
     assert!(cluster.machine.schedules().is_empty());
-    assert_eq!(cluster.change(101, Change::Create(once("call", 300))), Ok(None), "made already");
+    assert_eq!(cluster.change(101, Change::Create(once("call", 300))), Ok(None), "the call has already run");
     assert!(cluster.machine.schedules().is_empty());
-    // One clock that is ahead does not empty the memory; many others that go later do.
+    // One clock that is ahead does not evict the entry. Many newer entries do.
     let later = limits::OUTCOME_WINDOW_MS + 200;
     cluster.change(later, Change::Create(once("other", later))).expect("made");
     cluster.end(later, (2, 1, 1), None, 0);
@@ -187,7 +187,7 @@ fn a_batch_that_is_proposed_again_is_answered_and_not_applied() {
     assert_eq!(first[1].as_ref().expect_err("full").kind, ErrorKind::QuotaExceeded);
     cluster.end(100, (1, 1, 1), None, 0);
     let second = cluster.again(77, 200, batch);
-    assert_eq!(second[0], Ok(None), "it has fired and is not made again");
+    assert_eq!(second[0], Ok(None), "it has fired and is not created again");
     assert_eq!(second[1], first[1]);
     assert!(cluster.machine.schedules().is_empty());
 }
@@ -209,7 +209,7 @@ fn refusals_are_remembered_up_to_a_bound_and_the_newest_batch_in_any_case() {
     cluster.again(4, 0, refused(REFUSALS_KNOWN + 1));
     assert_eq!(known(&cluster), (vec![4], REFUSALS_KNOWN + 1));
     let back = Machine::from(Stored::from(&cluster.machine));
-    assert_eq!(back, cluster.machine, "a snapshot counts the same");
+    assert_eq!(back, cluster.machine, "a snapshot restores the same count");
 }
 
 #[test]
@@ -251,10 +251,10 @@ fn an_update_raises_the_generation_and_keeps_the_counters() {
     let updated = updated.expect("there");
     assert_eq!((updated.generation(), updated.counters().fired), (2, 1));
     assert_eq!((updated.made(), updated.since()), (Millis(0), Millis(200)));
-    let again = cluster.change(900, Change::Update(update(1, 5_000))).expect("it is so already");
+    let again = cluster.change(900, Change::Update(update(1, 5_000))).expect("the update is a retry");
     assert_eq!(again, Some(updated));
     cluster.end(1_200, (1, 1, 2), at(9_000), 0);
-    assert_eq!(cluster.due(9_999), [(5_000, 1, 3)], "the old occurrence is nobody's any more");
+    assert_eq!(cluster.due(9_999), [(5_000, 1, 3)], "the completion of the old generation is ignored");
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn a_pause_holds_back_what_was_not_due_and_what_passes_meanwhile_is_missed() {
     cluster.change(3_500, resume(1, at(4_100), 4)).expect("resumed");
     assert_eq!(cluster.due(9_999), [(4_100, 1, 2)]);
     assert_eq!(cluster.get("a").expect("there").counters().missed, 4);
-    // One that was due when the pause began is as it was.
+    // An occurrence that was due when the pause began is unaffected.
     cluster.change(4_200, Change::Pause(of("a"))).expect("paused");
     assert_eq!(cluster.due(9_999), [(4_100, 1, 2)]);
     cluster.change(6_000, resume(2, at(6_100), 2)).expect("resumed");
@@ -301,7 +301,7 @@ fn a_trigger_fires_a_paused_schedule_once_per_request_id() {
     }
     let error = refusal(cluster.change(800, trigger(99)));
     assert_eq!(error.kind, ErrorKind::QuotaExceeded);
-    // Of several at one instant one after the other is handed out.
+    // Triggers that are due at the same instant are returned one at a time.
     let mut fired = Vec::new();
     while let Some((_, schedule, number)) = cluster.due(9_999).first().copied() {
         fired.push(number);
@@ -333,11 +333,11 @@ fn a_system_has_as_many_schedules_as_it_may_and_others_are_not_in_its_way() {
     }
     let error = refusal(cluster.change(0, Change::Create(few("c"))));
     assert_eq!((error.kind, error.metadata["limit"].as_str()), (ErrorKind::QuotaExceeded, "2"));
-    cluster.change(0, Change::Create(few("a"))).expect("it is there");
+    cluster.change(0, Change::Create(few("a"))).expect("the schedule already exists");
     let shop = Create { system: "shop".into(), ..few("c") };
     cluster.change(0, Change::Create(shop)).expect("another system");
     cluster.change(0, Change::Delete(of("a"))).expect("deleted");
-    cluster.change(0, Change::Create(few("c"))).expect("there is room again");
+    cluster.change(0, Change::Create(few("c"))).expect("the system is below its limit again");
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn bytes_of_all_schedules_are_bounded() {
     let before = cluster.get("s1");
     let error = refusal(cluster.change(0, grow(8 * 1024 * 1024)));
     assert_eq!((error.kind, cluster.get("s1")), (ErrorKind::QuotaExceeded, before));
-    cluster.change(0, grow(1)).expect("there is room for as much");
+    cluster.change(0, grow(1)).expect("a small increase fits");
     cluster.change(0, Change::Delete(of("s0"))).expect("deleted");
     cluster.change(0, large(fit)).expect("fits again");
 }
@@ -384,7 +384,7 @@ fn lists_are_by_name_within_a_prefix_and_from_where_the_last_page_ended() {
     assert_eq!(list("", "x"), [""; 0]);
 }
 
-/// What can happen to a few schedules.
+/// Generates random sequences of changes to a few schedules.
 fn changes() -> impl Strategy<Value = Vec<(i64, Change)>> {
     let name = || prop::sample::select(vec!["a", "b", "c"]);
     let next = || prop::option::of((0_i64..5_000).prop_map(|it| at(it).expect("some")));
@@ -444,7 +444,7 @@ proptest! {
             }
             let _ = cluster.change(now, change);
             let all = cluster.machine.schedules();
-            // The index has exactly what is pending, and never before its time.
+            // The index contains exactly the pending occurrences, and returns none before it is due.
             let pending: std::collections::BTreeSet<(Millis, u64)> = all
                 .by_number
                 .values()
@@ -460,7 +460,7 @@ proptest! {
         }
         prop_assert!(fired.values().all(|times| *times == 1), "{:?}", fired);
         let back = Machine::from(Stored::from(&cluster.machine));
-        prop_assert_eq!(back, cluster.machine, "a snapshot holds all of it");
+        prop_assert_eq!(back, cluster.machine, "a snapshot contains the whole state");
     }
 }
 
@@ -470,10 +470,10 @@ fn a_single_time_that_has_fired_is_not_made_again_by_an_attempt_whose_answer_was
     let once = |at| Create { spec: spec(When::At(Millis(at))), ..create("a", at) };
     cluster.change(0, Change::Create(once(100))).expect("made");
     cluster.end(150, (1, 1, 1), None, 0);
-    let again = cluster.change(160, Change::Create(once(100))).expect("made").expect("as it was");
+    let again = cluster.change(160, Change::Create(once(100))).expect("made").expect("the fired schedule is returned");
     assert_eq!((again.next(), again.counters().fired), (None, 1));
     assert!(cluster.get("a").is_none() && cluster.due(9_999).is_empty());
-    // Another time is another schedule.
+    // A different time makes it a different schedule.
     cluster.change(170, Change::Create(once(200))).expect("made");
     assert_eq!(cluster.due(200), [(200, 2, 1)]);
     cluster.end(210, (2, 1, 1), None, 0);
@@ -482,5 +482,5 @@ fn a_single_time_that_has_fired_is_not_made_again_by_an_attempt_whose_answer_was
     cluster.end(late + 1, (3, 1, 1), None, 0);
     cluster.crowd(late + 1);
     cluster.change(late + 2, Change::Create(once(100))).expect("made");
-    assert_eq!(cluster.due(200), [(100, 4, 1)], "by then nobody tries again");
+    assert_eq!(cluster.due(200), [(100, 4, 1)], "the dedup entry has expired");
 }

@@ -1,4 +1,4 @@
-//! What a registration must be like to be taken.
+//! Validates a registration of actor types.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,13 +12,14 @@ use crate::machine::{
     DEFINITION_BYTES_MAX, Machine, REGISTERED_BYTES_MAX, TYPES_MAX, TypeRecord, exhausted,
 };
 
-/// Bytes that a shard's owner takes in a snapshot, at most.
+/// The maximum size of one shard's owner record in a snapshot, in bytes.
 const SHARD_BYTES: usize = 20;
-/// Bytes that a definition takes besides its names, at most.
+/// The maximum size of a definition excluding its names, in bytes.
 const FIXED_BYTES: usize = 64;
 
 impl RegisterTypes {
-    /// Refuses the whole registration if any part of it is wrong. Returns the definitions as they will be kept.
+    /// Validates the registration and returns the definitions as they will be stored. Any invalid part rejects the
+    /// whole registration.
     pub(super) fn check(&self, machine: &Machine) -> Result<Vec<TypeDefinition>, CallError> {
         let Some(known) = machine.systems.get(self.system.as_str()) else {
             return Err(CallError::new(
@@ -33,7 +34,7 @@ impl RegisterTypes {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
                 format!(
-                    "a registration names 1 to {} types; this one has {}",
+                    "a registration must contain 1 to {} types; this one has {}",
                     limits::REGISTER_TYPES_MAX,
                     self.types.len()
                 ),
@@ -46,7 +47,7 @@ impl RegisterTypes {
             if !seen.insert(definition.name.as_str()) {
                 return Err(CallError::new(
                     ErrorKind::InvalidArgument,
-                    format!("type {} stands twice in one registration", definition.name),
+                    format!("type {} appears twice in one registration", definition.name),
                 ));
             }
             kept.push(check_type(known, definition)?);
@@ -68,25 +69,26 @@ impl RegisterTypes {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
                 format!(
-                    "a descriptor set has at most {} bytes; this one has {}. Register only the files \
-                     that the types need",
+                    "a descriptor set may have at most {} bytes; this one has {}. Register only the files \
+                         that the types need",
                     limits::DESCRIPTOR_SET_BYTES_MAX,
                     set.bytes.len()
                 ),
             ));
         }
-        // Otherwise whoever finds a collision could lend another system's types his own descriptors.
+        // Without this check, a hash collision could attach one host's descriptors to another system's types.
         if machine.descriptors.get(set.hash.as_str()).is_some_and(|known| **known != *set.bytes) {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
-                "another descriptor set has the same hash; change a comment in a file and register again",
+                "a different descriptor set has the same hash; change a comment in one of the .proto files \
+                     and register again",
             ));
         }
         Ok(())
     }
 
-    /// What is registered must fit the memory of every node. What this registration would take the place of is counted
-    /// as well: a cluster this full is not the place for subtleties.
+    /// Checks the total size of all registrations, which must fit in every node's memory. For simplicity, data that
+    /// this registration would replace still counts toward the total.
     fn check_budget(
         &self,
         machine: &Machine,
@@ -99,7 +101,7 @@ impl RegisterTypes {
         let set = set.filter(|set| !machine.descriptors.contains_key(set.hash.as_str()));
         let asked = new + set.map_or(0, |set| set.bytes.len());
         if asked == 0 {
-            // Nearly every registration is one of many hosts with the same types.
+            // The common case: another host has already registered the same types.
             return Ok(());
         }
         let sets: usize = machine.descriptors.values().map(|set| set.len()).sum();
@@ -111,7 +113,7 @@ impl RegisterTypes {
     }
 }
 
-/// Checks one definition against the rules and against what is registered under its name.
+/// Validates one definition and checks that it is compatible with the type registered under the same name.
 fn check_type(
     known: &BTreeMap<Arc<str>, TypeRecord>,
     definition: &TypeDefinition,
@@ -119,18 +121,18 @@ fn check_type(
     let mut kept = definition.clone();
     let registered = known.get(definition.name.as_str()).map(|record| &record.view);
     if let Some(view) = registered {
-        // Stored actors would be looked for in the wrong shard under any other count.
+        // The shard count cannot change, or lookups of stored actors would go to the wrong shard.
         kept.shards = view.definition.shards;
     } else if kept.kind == Kind::Named {
         kept.shards = 1;
     } else if let Some(pool) = kept.settings.pool {
-        // Each instance is its own shard, so that they spread over the nodes.
+        // Each pool instance gets its own shard, so that the instances spread across the nodes.
         kept.shards = pool.max;
     }
     kept.validate()?;
     if definition_bytes(&kept) > DEFINITION_BYTES_MAX {
         let text = format!(
-            "the definition of type {} takes {} bytes, and {DEFINITION_BYTES_MAX} is the limit",
+            "the definition of type {} takes {} bytes, which exceeds the limit of {DEFINITION_BYTES_MAX}",
             kept.name,
             definition_bytes(&kept)
         );
@@ -151,12 +153,12 @@ fn check_type(
     }
 }
 
-/// About what a type takes in a snapshot.
+/// Estimates the size of a type in a snapshot.
 fn stored_bytes(definition: &TypeDefinition) -> usize {
     definition_bytes(definition) + definition.annotations.size()
 }
 
-/// The same without its annotations, which have their own limit.
+/// Estimates the size of a type excluding its annotations, which have their own limit.
 fn definition_bytes(definition: &TypeDefinition) -> usize {
     let actions = definition
         .actions

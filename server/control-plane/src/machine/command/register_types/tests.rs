@@ -80,7 +80,7 @@ fn a_second_node_registers_without_moving_a_shard() {
     assert!(machine.apply(register(2, vec![counter(4)])).changed);
     assert_eq!(owners(&machine), [1, 1, 1, 1]);
     let (_, hosts) = machine.eligibility().next().expect("registered");
-    assert!(hosts.contains(&NodeId(2)), "but it can take them over");
+    assert!(hosts.contains(&NodeId(2)), "node 2 is eligible to take them over");
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn an_unchanged_type_keeps_its_view() {
     machine.apply(register(1, vec![newer, named("Clock")]));
     let after: Vec<_> = machine.types().cloned().collect();
     assert!(Arc::ptr_eq(&before[0], &after[0]), "Clock is the same object");
-    assert!(!Arc::ptr_eq(&before[1], &after[1]), "Counter is another one");
+    assert!(!Arc::ptr_eq(&before[1], &after[1]), "Counter is a new object");
 }
 
 #[test]
@@ -160,11 +160,11 @@ fn registrations_end_where_the_memory_of_every_node_would() {
         let types = vec![named(&format!("T{number}"))];
         machine.apply(with_descriptors(types, &format!("h{number}"), &set))
     };
-    // The definitions take a little, so that one set less fits than would alone.
+    // The definitions also take some space, so one descriptor set fewer fits.
     let fit = crate::machine::REGISTERED_BYTES_MAX / limits::DESCRIPTOR_SET_BYTES_MAX - 1;
     for number in 0..fit {
         assert!(register(number).changed, "{number} of {fit}");
     }
-    register(fit).outcome.expect_err("there is no room");
-    assert!(!register(0).changed, "who is registered may still come back");
+    register(fit).outcome.expect_err("the size limit is reached");
+    assert!(!register(0).changed, "a registered type can still be registered again");
 }

@@ -2,7 +2,7 @@ use callboard_types::LATER_ENTRY;
 
 use super::*;
 
-/// A delayed call under the request id `r-1`.
+/// Returns a delayed call with the request id `r-1`.
 fn call(due: i64, argument: &str) -> Change {
     let mut create = once("call", due);
     create.spec.argument.data = argument.into();
@@ -31,7 +31,7 @@ fn a_request_id_stands_for_one_call_while_that_waits_and_once_it_was_made() {
     let Change::Later(mut traced) = call(900, "1") else { unreachable!() };
     traced.spec.metadata.push(("traceparent".into(), "00-2".into()));
     let again = cluster.change(0, Change::Later(traced.clone()));
-    assert_eq!(again, Ok(made), "the time and the trace of an attempt make no other call");
+    assert_eq!(again, Ok(made), "a retry with a different time and trace is the same call");
     let check_refused = |cluster: &mut Cluster| {
         let other = refusal(cluster.change(0, call(900, "2")));
         assert_eq!(other.kind, ErrorKind::RequestIdReused);
@@ -41,9 +41,9 @@ fn a_request_id_stands_for_one_call_while_that_waits_and_once_it_was_made() {
     cluster.change(100, ended(1)).expect("agreed");
     assert!(cluster.machine.schedules().is_empty());
     check_refused(&mut cluster);
-    assert_eq!(cluster.change(101, Change::Later(traced)), Ok(None), "made already");
+    assert_eq!(cluster.change(101, Change::Later(traced)), Ok(None), "the call has already run");
     let back = Machine::from(Stored::from(&cluster.machine));
-    assert_eq!(back, cluster.machine, "snapshots hold it");
+    assert_eq!(back, cluster.machine, "a snapshot contains the dedup entry");
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_delayed_call_that_an_older_version_ended_is_not_made_again() {
     assert!(cluster.machine.schedules().is_empty());
 }
 
-/// Stands in snapshots.
+/// These hashes are stored in snapshots, so they must never change.
 #[test]
 fn the_hash_of_a_delayed_call_is_frozen() {
     let mut cluster = Cluster::new();
@@ -77,7 +77,7 @@ fn a_backup_that_is_rewound_has_what_fired_meanwhile_and_what_was_made_meanwhile
     cluster.change(100, Change::Create(once("next", 200))).expect("made");
     cluster.machine.rewind_schedules(&earlier);
     let back = Machine::from(Stored::from(&cluster.machine));
-    assert_eq!(back, cluster.machine, "snapshots hold it");
+    assert_eq!(back, cluster.machine, "a snapshot contains the rewound state");
     let due = [0, 100].map(|after| back.schedules().next_due(Millis(after)));
     assert_eq!(due, [Some(Millis(100)), Some(Millis(200))]);
 }

@@ -1,4 +1,4 @@
-//! Requests whose answers were lost and that come again.
+//! Tests of schedule requests that are retried after a lost reply.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn delete(name: &str, request: u128) -> Change {
     Change::DeleteFor(For { request, change: of(name) })
 }
 
-/// A schedule that fires once, a second after it is made.
+/// Returns a schedule that fires once, one second after it is created.
 fn delayed(now: i64) -> Create {
     Create { spec: spec(When::After(1_000)), ..create("a", now + 1_000) }
 }
@@ -19,9 +19,9 @@ fn delayed(now: i64) -> Create {
 fn a_late_repetition_does_not_bring_back_a_schedule_that_somebody_deleted() {
     let mut cluster = Cluster::new();
     let made = cluster.change(0, make(create("a", 100), 7)).expect("made");
-    assert_eq!(cluster.change(10, make(create("a", 900), 7)), Ok(made), "there, and unmoved");
+    assert_eq!(cluster.change(10, make(create("a", 900), 7)), Ok(made), "the schedule is unchanged");
     cluster.change(20, Change::Delete(of("a"))).expect("deleted");
-    assert_eq!(cluster.change(30, make(create("a", 900), 7)), Ok(None), "made, and gone");
+    assert_eq!(cluster.change(30, make(create("a", 900), 7)), Ok(None), "the schedule was created and then deleted");
     assert_eq!(cluster.due(9_999), []);
     let another = cluster.change(40, make(create("a", 900), 8)).expect("another request");
     assert_eq!(another.map(|schedule| schedule.number()), Some(2));
@@ -34,7 +34,7 @@ fn a_delay_is_counted_once_and_a_late_repetition_does_not_fire_it_again() {
     let mut cluster = Cluster::new();
     cluster.change(0, make(delayed(0), 7)).expect("made");
     cluster.change(500, make(delayed(500), 7)).expect("known");
-    assert_eq!(cluster.due(9_999), [(1_000, 1, 1)], "from the attempt that made it");
+    assert_eq!(cluster.due(9_999), [(1_000, 1, 1)], "the delay counts from the first attempt");
     cluster.end(1_010, (1, 1, 1), None, 0);
     assert_eq!(cluster.change(1_100, make(delayed(1_100), 7)), Ok(None), "it has fired");
     assert_eq!(cluster.due(9_999), []);
@@ -63,7 +63,7 @@ fn a_request_that_was_refused_is_not_known() {
     assert_eq!(refusal(cluster.change(0, make(nowhere, 7))).kind, ErrorKind::UnknownSystem);
     cluster.change(1, make(create("a", 100), 7)).expect("made").expect("there");
     cluster.change(2, Change::Delete(of("a"))).expect("deleted");
-    assert_eq!(cluster.change(3, make(never, 7)), Ok(None), "its time may have passed by then");
+    assert_eq!(cluster.change(3, make(never, 7)), Ok(None), "a retry succeeds even if its time has passed");
 }
 
 #[test]
@@ -86,16 +86,16 @@ fn requests_are_forgotten_after_the_outcome_window_and_beyond_their_number() {
     cluster.change(0, Change::Delete(of("a"))).expect("deleted");
     let late = limits::OUTCOME_WINDOW_MS + 1;
     cluster.change(late, make(create("b", 100), 8)).expect("made");
-    assert_eq!(cluster.change(late, make(create("a", 100), 7)), Ok(None), "there is room for it");
+    assert_eq!(cluster.change(late, make(create("a", 100), 7)), Ok(None), "the entry is kept while the set is small");
     let all = |cluster: &Cluster| cluster.machine.schedules().requests.iter().count();
     cluster.crowd(late);
-    assert_eq!(all(&cluster), REMEMBERED_MIN + 1, "the older one went");
-    cluster.change(late, make(create("a", 100), 7)).expect("made").expect("by then nobody asks");
-    // At one instant, so that only their number counts.
+    assert_eq!(all(&cluster), REMEMBERED_MIN + 1, "the expired entry was evicted");
+    cluster.change(late, make(create("a", 100), 7)).expect("made").expect("the request id has expired");
+    // Insert all entries at the same time, so that only the size limit evicts any.
     for other in 0..REMEMBERED_MAX as u128 {
         cluster.machine.schedules.requests.insert(Millis(late), other << 64);
     }
     assert_eq!(all(&cluster), REMEMBERED_MAX);
     let back = Machine::from(Stored::from(&cluster.machine));
-    assert!(back == cluster.machine, "a snapshot holds all of it");
+    assert!(back == cluster.machine, "a snapshot contains the whole state");
 }
