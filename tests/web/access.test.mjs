@@ -1,4 +1,4 @@
-// The door stands before every protocol.
+// Tests that authentication and authorization apply to every protocol.
 import assert from "node:assert/strict";
 import { generateKeyPairSync, sign } from "node:crypto";
 import { once } from "node:events";
@@ -54,7 +54,7 @@ test("strangers and callers of another system get nothing, and do not learn what
   assert.doesNotMatch(await run("grpcurl", "-plaintext", "-H", `authorization: ${other.authorization}`, address, "list"), /Shelf/);
 });
 
-test("a rule about keys holds wherever the key stands, and states are for viewers", async () => {
+test("a key rule applies wherever the request has the key, and reading state needs the viewer role", async () => {
   const ann = await key("ann --role caller --on Shelf/ann-*");
   for (const [line, body] of CALLS) {
     await answered(403, line, body, { ...ann, "callboard-actor-key": "ann-1" });
@@ -68,33 +68,33 @@ test("a rule about keys holds wherever the key stands, and states are for viewer
 test("a subscription to several channels needs the right to each of them", async () => {
   const bidder = await key("bidder --role caller --on #lot-*");
   await refused(403, /secret/, "GET /v1/channels?channel=lot-1&channel=secret", undefined, bidder);
-  const heard = events(await send("GET /v1/channels?channel=lot-1&channel=lot-2", undefined, bidder));
-  assert.equal((await heard.next()).value.event, "subscribed");
-  await heard.return();
+  const received = events(await send("GET /v1/channels?channel=lot-1&channel=lot-2", undefined, bidder));
+  assert.equal((await received.next()).value.event, "subscribed");
+  await received.return();
 });
 
-test("a listener whose key is revoked hears that, and no more", async () => {
-  const heard = events(await send("GET /v1/channels/news", undefined, await key("web --role caller")));
-  await heard.next();
+test("a subscriber whose key is revoked gets an error and no more messages", async () => {
+  const received = events(await send("GET /v1/channels/news", undefined, await key("web --role caller")));
+  await received.next();
   await callboard("keys revoke web");
-  const { event, data } = (await heard.next()).value;
-  assert.deepEqual([event, data.code, (await heard.next()).done], ["error", 16, true]);
+  const { event, data } = (await received.next()).value;
+  assert.deepEqual([event, data.code, (await received.next()).done], ["error", 16, true]);
 });
 
 test("EventSource may have a token in its URL, but no key", async () => {
   const parts = [{ alg: "RS256", kid: "k" }, { iss, aud: "callboard", sub: "ben", exp: Math.floor(Date.now() / 1_000) + 3_600 }];
-  const said = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-  const token = `${said}.${sign("sha256", Buffer.from(said), privateKey).toString("base64url")}`;
+  const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  const token = `${signed}.${sign("sha256", Buffer.from(signed), privateKey).toString("base64url")}`;
   await callboard("access allow jwt:ben caller #news");
   const accept = { accept: "text/event-stream" };
-  const heard = events(await send(`GET /v1/channels/news?access_token=${token}`, undefined, accept));
-  assert.equal((await heard.next()).value.event, "subscribed");
-  await heard.return();
-  await refused(400, /end up in logs/, `GET /v1/channels/news?access_token=${ADMIN}`, undefined, accept);
-  await refused(401, /read only with `Accept: text\/event-stream`/, `GET /v1/channels/news?access_token=${token}`);
+  const received = events(await send(`GET /v1/channels/news?access_token=${token}`, undefined, accept));
+  assert.equal((await received.next()).value.event, "subscribed");
+  await received.return();
+  await refused(400, /URLs are often logged/, `GET /v1/channels/news?access_token=${ADMIN}`, undefined, accept);
+  await refused(401, /accepted only with `Accept: text\/event-stream`/, `GET /v1/channels/news?access_token=${token}`);
 });
 
-test("listed pages may ask without a key, and read why they are refused", async () => {
+test("allowed origins can send a preflight without a key, and can read authentication errors", async () => {
   const origin = "https://shop.example";
   const asking = { "access-control-request-method": "PUT", "access-control-request-headers": "authorization" };
   const allowed = await send("OPTIONS /v1/shelves/s/books/A", undefined, { origin, ...asking });

@@ -1,4 +1,4 @@
-// The actors that the tests call: some of protos, and two of JSON.
+// The actor types that the tests call: several protobuf types and two JSON types.
 import { once } from "node:events";
 
 import { anyPack } from "@bufbuild/protobuf/wkt";
@@ -94,7 +94,7 @@ export class Kiosk extends KioskActor {
   }
 }
 
-/** How many messages `flood` has made. */
+/** The number of messages that `flood` has yielded. */
 export const flooded = { count: 0 };
 
 const counting = {

@@ -1,4 +1,5 @@
-// What people and their tools really send: it has the result of clean input, or a message that names the cause.
+// Tests untidy and invalid HTTP requests. Each must give the same result as clean input, or an error that names the
+// cause.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
@@ -30,7 +31,7 @@ test("JSON is read however it was saved, packed or labelled", async () => {
   assert.equal((await ok(PLAIN)).shelf, "s", "no body is the empty message");
 });
 
-test("JSON that does not fit is refused with the place", async () => {
+test("invalid JSON is rejected with the location of the error", async () => {
   for (const path of [PLAIN, CONNECT]) {
     for (const [body, why] of [
       ['{"pth": 1}', /unrecognized field name 'pth'/],
@@ -56,36 +57,36 @@ test("other encodings and forms are named", async () => {
     await refused(415, /UTF-16/, PLAIN, body, JSON_TYPE);
     await refused(400, /UTF-16/, CONNECT, body, JSON_TYPE);
   }
-  await refused(415, /not in UTF-8/, PLAIN, Buffer.from('{"path": "ä"}', "latin1"), JSON_TYPE);
-  await refused(415, /to be JSON.*form-urlencoded/, PLAIN, "path=a", FORM);
+  await refused(415, /not valid UTF-8/, PLAIN, Buffer.from('{"path": "ä"}', "latin1"), JSON_TYPE);
+  await refused(415, /must be JSON.*form-urlencoded/, PLAIN, "path=a", FORM);
   const form = new FormData();
   form.set("path", "a");
-  await refused(415, /to be JSON.*multipart/, PLAIN, form);
-  await refused(415, /gzip, but not in "br"/, PLAIN, "{}", { "content-encoding": "br" });
-  await refused(400, /not in gzip/, PLAIN, "{}", GZIP);
+  await refused(415, /must be JSON.*multipart/, PLAIN, form);
+  await refused(415, /"br"; only gzip/, PLAIN, "{}", { "content-encoding": "br" });
+  await refused(400, /not valid gzip/, PLAIN, "{}", GZIP);
 });
 
-test("what is too large is refused, also when it comes small", async () => {
+test("an oversized body is rejected, even if it is small when compressed", async () => {
   const bomb = gzipSync(Buffer.alloc(100_000_000, " "));
-  await refused(413, /at most/, PLAIN, bomb, GZIP);
+  await refused(413, /exceeds the limit/, PLAIN, bomb, GZIP);
   await refused(429, /limit/, CONNECT, bomb, GZIP);
   await refused(413, /bytes/, PLAIN, { path: "x".repeat(2_000_000) });
-  await refused(413, /at most/, PLAIN, " ".repeat(4 * 1024 * 1024 + 1));
+  await refused(413, /exceeds the limit/, PLAIN, " ".repeat(4 * 1024 * 1024 + 1));
   await refused(431, /metadata/, PLAIN, {}, { "x-long": "x".repeat(9_000) });
 });
 
 test("a query that does not fit is refused", async () => {
   const echo = "GET /v1/default/Shelf/s/Echo";
   await refused(400, /no field "pth"/, `${echo}?pth=1`);
-  await refused(400, /path twice/, `${echo}?path=1&path=2`);
+  await refused(400, /path more than once/, `${echo}?path=1&path=2`);
   await refused(400, /"lent"/, `${echo}?lent=maybe`);
-  await refused(400, /no single message/, `${echo}?ids.a=1`);
+  await refused(400, /not a singular message/, `${echo}?ids.a=1`);
   await refused(400, /32 messages deep/, `${echo}?${"or.".repeat(3_000)}path=1`);
   await refused(400, /belongs in the body/, `${PLAIN}?path=1`);
   await refused(400, /not in the query/, "POST /v1/default/Counter/a/add?amount=1");
 });
 
-test("a key in a path is the key, whatever it holds", async () => {
+test("a key in a path can contain any character", async () => {
   for (const key of ["a/b", "100%", "%2F", "a.b", "a b+c", "?#:", "Zoë 🎭"]) {
     const encoded = encodeURIComponent(key);
     assert.equal((await ok(`GET /v1/default/Counter/${encoded}/about`)).key, key);
@@ -96,30 +97,30 @@ test("a key in a path is the key, whatever it holds", async () => {
   for (const key of ["..", "100%", "Zoë"]) {
     assert.ok((await raw(`GET /v1/default/Counter/${key}/about HTTP/1.0\r\n\r\n`)).includes(`"key":"${key}"`), key);
   }
-  await refused(400, /not in UTF-8/, "GET /v1/default/Counter/%FF/about");
+  await refused(400, /not valid UTF-8/, "GET /v1/default/Counter/%FF/about");
   await refused(400, /NUL/, "GET /v1/default/Counter/%00/about");
 });
 
-test("a call without a key, or with an empty id, is told where that goes", async () => {
+test("the error for a missing key or an empty request id explains where to set it", async () => {
   await refused(400, /field shelf or the header callboard-actor-key/, CONNECT, {});
-  await refused(400, /names none/, CONNECT, { shelf: "" }, { "callboard-actor-key": "" });
-  await refused(400, /names none/, "POST /v1/default/Counter//add");
+  await refused(400, /has no key/, CONNECT, { shelf: "" }, { "callboard-actor-key": "" });
+  await refused(400, /specifies no key/, "POST /v1/default/Counter//add");
   await refused(405, /KEY\/ACTION/, "POST /v1/default/Counter/add");
-  await refused(400, /Idempotency-Key is empty/, PLAIN, {}, { "idempotency-key": "" });
+  await refused(400, /Idempotency-Key header is empty/, PLAIN, {}, { "idempotency-key": "" });
 });
 
-test("what is not there is a 404 in JSON, also for a browser", async () => {
+test("an unknown path is a 404 in JSON, even for a browser", async () => {
   await refused(404, /openapi\.json/, "GET /");
   await refused(404, /openapi\.json/, "GET /nothing", undefined, { accept: "text/html" });
   await refused(404, /type "Countr"/, "POST /v1/default/Countr/a/add");
   await refused(404, /sub/, "POST /v1/default/Counter/a/sub");
   await refused(404, /Burn/, "POST /library.v1.Shelf/Burn", {});
-  await refused(404, /rule of library.v1.Shelf.Echo is not served.*"nothing"/, "GET /v1/broken/1");
-  await refused(400, /say Accept/, "POST /v1/default/Counter/a/flood", undefined, { accept: "application/json" });
-  await refused(400, /answers a stream/, "POST /library.v1.Shelf/Clear", { shelf: "s" });
+  await refused(404, /rule of library.v1.Shelf.Echo is invalid and is not served.*"nothing"/, "GET /v1/broken/1");
+  await refused(400, /set the Accept header/, "POST /v1/default/Counter/a/flood", undefined, { accept: "application/json" });
+  await refused(400, /returns a stream/, "POST /library.v1.Shelf/Clear", { shelf: "s" });
 });
 
-test("HEAD and OPTIONS tell about a path, and a GET changes nothing", async () => {
+test("HEAD and OPTIONS describe a path, and a GET changes nothing", async () => {
   const head = await send("HEAD /v1/shelves/none/books");
   assert.deepEqual([head.status, head.headers.get("content-length"), await head.text()], [200, "3", ""]);
   for (const [method, status] of [["OPTIONS", 204], ["PATCH", 405]]) {
@@ -144,7 +145,7 @@ test("a connection goes on after a request that was refused before its body was 
   assert.deepEqual(answers.match(/(?<=HTTP\/1\.1 )\d+/g), ["404", "413", "200"]);
 });
 
-test("a client that never reads holds its own action back, and ends it when it goes", async () => {
+test("a client that never reads pauses its own action, and cancels it by disconnecting", async () => {
   const socket = open("POST /v1/default/Counter/deaf/flood HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n");
   await once(socket, "readable");
   for (let before = -1, still = 0; still < 50; before = flooded.count) {
@@ -156,7 +157,7 @@ test("a client that never reads holds its own action back, and ends it when it g
   assert.deepEqual(await ok("POST /v1/default/Counter/deaf/add", { amount: 1 }), { total: 1 });
 });
 
-test("a node that asks nobody is not open to the pages of strangers", async () => {
+test("a node without authentication rejects requests from foreign origins", async () => {
   for (const origin of ["https://other.example", "null", "http://localhost.other.example"]) {
     await refused(403, /cors_origins/, "POST /v1/default/Counter/forged/add", '{"amount": 1}', { origin });
   }

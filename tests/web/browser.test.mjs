@@ -1,4 +1,4 @@
-// Pages in Chromium, of another origin than the node.
+// Tests calls from pages in Chromium that have a different origin from the node.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -98,7 +98,7 @@ test("a page follows more channels than it may open connections, and can still c
   assert.deepEqual(await blank.evaluate(story, url), { channel: "h", message: 7 });
 });
 
-test("the page of the README adds, and another tab hears it", async () => {
+test("the README's page adds, and another tab receives the update", async () => {
   await host({ actors: [Incrementor] });
   const listener = await browser.newPage();
   await Promise.all([visit("/readme", listener), listener.waitForResponse(/channels/)]);

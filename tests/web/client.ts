@@ -1,4 +1,4 @@
-// A client that knows nothing but the node's OpenAPI document.
+// A client that is typed only by the node's OpenAPI document.
 import createClient from "openapi-fetch";
 
 import type { paths } from "./build/openapi.js";

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Generates the actors by `callboard gen`, and the browser's clients by protobuf-es's own tool, from the same proto.
+# Generates the actors with `callboard gen`, and the browser clients with protobuf-es, from the same protos.
 set -euo pipefail
 cd "$(dirname "$0")"
 rm -rf build

@@ -1,4 +1,4 @@
-// A user's service for a gRPC client that has no protos, and learns all from reflection.
+// Tests a user-defined service with a gRPC client that has no proto files and relies on server reflection.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -26,7 +26,7 @@ test("the key is the marked field, or else the header", async () => {
   assert.match(await call("library.v1.Shelf/Clear", { shelf: "a" }), /"A"\s*\}\s*\{\s*"title": "B"/);
 });
 
-test("a retry is known again in whatever order its client writes a map", async () => {
+test("a retry is deduplicated regardless of the order of map entries", async () => {
   const book = { title: "A", notes: Object.fromEntries([..."abcdefghij"].map((name) => [name, name])) };
   for (let attempt = 0; attempt < 3; attempt += 1) {
     const added = await call("library.v1.Shelf/Add", { shelf: "again", book }, "-H", "idempotency-key: order-1");
@@ -40,7 +40,7 @@ test("metadata goes both ways, and an error has its details", async () => {
   await assert.rejects(add(), /AlreadyExists.*HAVE_IT.*library\.v1\.Book.*"title": "A"/s);
 });
 
-test("gRPC-Web may be in base64, and tells what is no message or no method", async () => {
+test("gRPC-Web accepts base64, and reports malformed messages and unknown methods", async () => {
   const type = "application/grpc-web-text";
   const ask = async (method, ...message) => {
     const body = Buffer.from([0, 0, 0, 0, message.length, ...message]).toString("base64");

@@ -1,4 +1,4 @@
-// HTTP/JSON: the paths that every actor has, the rules of a proto, streams and channels.
+// Tests the HTTP/JSON API: the default actor routes, `google.api.http` rules, streams and channels.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -31,13 +31,13 @@ test("a call is applied once per Idempotency-Key, also with a map in its request
   await refused(400, /another action or argument/, "POST /v1/shelves/once/books", { title: "B" }, { "idempotency-key": "order-1" });
 });
 
-test("a caller need not wait, or may say for how long", async () => {
+test("a caller can make an async call or set a timeout", async () => {
   assert.equal((await answered(202, "POST /v1/default/Counter/later/add", { amount: 1 }, { prefer: "respond-async" })).durable, true);
   assert.deepEqual(await ok("POST /v1/default/Counter/later/add", { amount: 1 }), { total: 2 });
   await answered(504, "POST /v1/default/Counter/later/hang", {}, { "callboard-timeout": "1s" });
 });
 
-test("each binding of a rule fills the request, and the path counts before the body", async () => {
+test("each binding of a rule fills the request, and the path takes precedence over the body", async () => {
   await ok("POST /v1/shelves/s/books", { title: "A", page_count: 7 });
   await ok("PUT /v1/shelves/s/books/B", { title: "other" });
   await ok("POST /v1/shelves/s:add", { shelf: "other", book: { title: "C" } });
@@ -48,7 +48,7 @@ test("each binding of a rule fills the request, and the path counts before the b
   assert.deepEqual(await ok("GET /v1/shelves/other/books"), []);
   assert.equal((await ok("REPORT /v1/shelves/s", { path: "p" })).path, "p");
   await refused(405, /POST/, "REPORT /v1/shelves/s:add");
-  assert.equal((await ok("PATCH /v1/rooms/7", { shelf: "other" })).path, "rooms/7", "the key may stand in an inner message");
+  assert.equal((await ok("PATCH /v1/rooms/7", { shelf: "other" })).path, "rooms/7", "the key may be in a nested message");
 });
 
 test("wildcards and the query reach fields of every kind", async () => {
@@ -75,7 +75,7 @@ test("an HttpBody carries any bytes, both ways and in a stream", async () => {
   assert.deepEqual([exported.headers.get("content-type"), await exported.text()], ["text/csv", "A\nB\n"]);
 });
 
-test("an error is a google.rpc.Status with its details, and says when to come again", async () => {
+test("an error is a google.rpc.Status with its details, and has Retry-After", async () => {
   await fill("twice", "A");
   const { code, details } = await answered(409, "POST /v1/shelves/twice/books", { title: "A" });
   assert.deepEqual([code, details[0].reason, details[1].title], [6, "HAVE_IT", "A"]);
@@ -97,11 +97,11 @@ test("headers are metadata both ways, but for credentials and those of the proto
 
 test("a stream is JSON lines or events, and its state commits at its end", async () => {
   await fill("lines", "A", "B");
-  const heard = [];
+  const received = [];
   for await (const { event, data } of events(await send("GET /v1/default/Shelf/lines/Browse", undefined, EVENTS))) {
-    heard.push(event ?? data.title);
+    received.push(event ?? data.title);
   }
-  assert.deepEqual(heard, ["A", "B", "end"]);
+  assert.deepEqual(received, ["A", "B", "end"]);
   const clear = async () => {
     const lines = (await (await send("DELETE /v1/shelves/lines/books")).text()).trim().split("\n");
     return lines.map((line) => JSON.parse(line)).map(({ result, error }) => result?.title ?? error.message);
@@ -114,7 +114,7 @@ test("a stream is JSON lines or events, and its state commits at its end", async
   await refused(400, /That one stays/, "DELETE /v1/shelves/at-once/books");
 });
 
-test("a listener that comes back hears what was said meanwhile", async () => {
+test("a subscriber that reconnects receives the messages that it missed", async () => {
   const first = events(await send("GET /v1/channels/news", undefined, EVENTS));
   assert.equal((await first.next()).value.event, "subscribed");
   await ok("POST /v1/channels/news", '{\r\n\n  "text": "one\\n\\ndata: two"\n}', { "idempotency-key": "m/1" });
@@ -162,7 +162,7 @@ test("one connection carries several channels, names the channel of each message
   await again.next();
   assert.deepEqual([(await again.next()).value.data.channel, (await again.next()).value.data.channel], ["lot,1", "lot-2"]);
   await again.return();
-  await refused(400, /name the channels/, "GET /v1/channels");
+  await refused(400, /no channel was specified/, "GET /v1/channels");
   await refused(400, /both the path and the query/, "GET /v1/channels/a?channel=b");
   await refused(400, /without brackets/, "GET /v1/channels?channel=a&channel[]=b");
   await refused(400, /64/, `GET /v1/channels?${Array.from({ length: 65 }, (_, at) => `channel=${at}`).join("&")}`);
@@ -175,7 +175,7 @@ test("another system has its own services and channels, as soon as its host is t
   const arrivals = events(await send("GET /v1/channels/arrivals?system=branch"));
   await arrivals.next();
   await ok("POST /v1/shelves/far/books", { title: "A" }, branch);
-  assert.equal((await arrivals.next()).value.data.title, "A", "a protobuf message is heard as JSON");
+  assert.equal((await arrivals.next()).value.data.title, "A", "a protobuf message is received as JSON");
   await arrivals.return();
   assert.deepEqual(await ok("GET /v1/shelves/far/books"), []);
   assert.deepEqual(titles((await ok("GET /v1/branch/Shelf/far")).books), ["A"]);

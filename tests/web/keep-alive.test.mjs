@@ -1,4 +1,4 @@
-// A stream that is silent from the start sends keep-alives, so that no proxy cuts it off.
+// Tests that a stream sends keep-alives before its first message, so that proxies do not close it.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";

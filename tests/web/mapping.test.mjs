@@ -1,4 +1,5 @@
-// HTTP/JSON changes nothing silently: a request sets exactly the fields that it names, or is refused with the cause.
+// Tests the HTTP/JSON field mapping. A request must set exactly the fields that it names, or be rejected with the
+// cause.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -31,7 +32,7 @@ test("brackets in the query address a map or the next item of a list, and nothin
 
 test("a field that is given twice is refused, under whichever names", async () => {
   for (const query of ["page_size=1&page[size]=2", "flags[1]=true&flags[01]=false", "wait=1s&wait.nanos=5", "wait.nanos=5&wait=1s"]) {
-    await refused(400, /twice/, `${ORDERS}?${query}`);
+    await refused(400, /more than once/, `${ORDERS}?${query}`);
   }
   await refused(400, /twice/, "POST /shops/s/orders", { updateMask: "a", update_mask: "b" });
   await refused(400, /path and the query/, `${ORDERS}?shop=other`);
@@ -127,5 +128,5 @@ test("the reply has the media type that Accept prefers", async () => {
     assert.deepEqual(types, [unary, unary, streaming, streaming], accept);
   }
   await ok(ORDERS, undefined, { accept: "text/html" });
-  await refused(406, /Accept allows none/, ORDERS, undefined, { accept: `${JSON_TYPE};q=0` });
+  await refused(406, /Accept header allows none/, ORDERS, undefined, { accept: `${JSON_TYPE};q=0` });
 });

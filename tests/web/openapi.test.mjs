@@ -1,4 +1,4 @@
-// The OpenAPI document, as a validator and a generator of clients take it.
+// Tests the OpenAPI document with a validator and a client generator.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
@@ -84,13 +84,13 @@ test("every request that the document describes is accepted, and its reply fits 
     const what = `${method} ${target} ${JSON.stringify(headers)} ${body}: ${response.status} ${text}`;
     assert.equal(response.status, headers.prefer ? 202 : 200, what);
     if (response.status === 200) {
-      // A stream of JSON lines has one line here.
+      // The JSON Lines streams in this test have a single line, so they parse as JSON.
       const { schema } = responses[200].content[type];
       assert.ok(text === undefined || requests.allows(schema, JSON.parse(text)), what);
     }
   };
   for (const [template, item] of Object.entries(shop.paths)) {
-    // One action always fails, and a state may not exist yet.
+    // Skip `Fail`, which always fails, and the state routes, whose state may not exist yet.
     for (const [method, operation] of Object.entries(item).filter(([, { operationId }]) => !/_(Fail|state)$/.test(operationId))) {
       const derived = [...requests.of(template, operation, isNew)];
       while (derived.length > 0) {
@@ -108,7 +108,7 @@ test("a JSON actor has its declared schemas, and no path for an internal action"
   };
   const part = { type: "object", properties: { parts: { type: "array", items: { $ref: "#/$defs/Part" } } } };
   const argument = schema({ $defs: { Part: part }, type: "array", items: { $ref: "#/$defs/Part" } });
-  // As Pydantic writes a discriminated union.
+  // This is the schema that Pydantic generates for a discriminated union.
   const discriminator = { propertyName: "kind", mapping: { gift: "#/$defs/Gift" } };
   const gift = { type: "object", properties: { kind: { const: "gift" } } };
   const state = schema({ $defs: { Gift: gift }, type: "object", oneOf: [{ $ref: "#/$defs/Gift" }], discriminator });

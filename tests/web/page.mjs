@@ -1,4 +1,4 @@
-// What a page has that was built with protobuf-es and connect-web, and nothing of Callboard's.
+// The modules that test pages import. They use only protobuf-es and connect-web, not the Callboard SDK.
 export { createClient } from "@connectrpc/connect";
 export { createConnectTransport, createGrpcWebTransport } from "@connectrpc/connect-web";
 

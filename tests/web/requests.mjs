@@ -1,4 +1,5 @@
-// Derives requests from an OpenAPI document: every one of many awkward values that a schema allows is tried in its place.
+// Generates requests from an OpenAPI document. Each parameter and field is tried with every awkward value that its
+// schema allows.
 import Ajv from "ajv/dist/2020.js";
 import addFormats from "ajv-formats";
 
@@ -25,7 +26,7 @@ export class Requests {
     return this.#validators.get(text)(value);
   }
 
-  /** Values that a schema allows, the simplest first. */
+  /** Returns the candidate values that a schema allows, simplest first. */
   values(schema) {
     return this.#candidates(schema).filter((value) => this.allows(schema, value));
   }
@@ -54,13 +55,15 @@ export class Requests {
     return objects.map((object) => ({ ...Object.fromEntries(required.map((name) => [name, "a"])), ...object }));
   }
 
-  /** For one operation: the smallest request, and one more for each value of each parameter and of the body. */
+  /**
+   * Yields the minimal request for an operation, and then one request for each value of each parameter and of the body.
+   */
   *of(template, { parameters, requestBody }, isNew) {
     const bodies = requestBody ? this.values(requestBody.content["application/json"].schema) : [];
     const smallest = new Map(parameters.filter(({ required }) => required).map((one) => [one, this.values(one.schema)[0]]));
     yield serialize(template, smallest, bodies[0]);
     for (const parameter of parameters) {
-      // Many operations have the same parameter: one value is enough after the first of them.
+      // Many operations share a parameter. Try all its values the first time, and only one value after that.
       for (const value of this.values(parameter.schema).slice(0, isNew(parameter) ? undefined : 1)) {
         yield serialize(template, new Map([...smallest, [parameter, value]]), bodies[0]);
       }
@@ -71,7 +74,7 @@ export class Requests {
   }
 }
 
-/** Follows OpenAPI's default styles, and `deepObject`. */
+/** Serializes a request using OpenAPI's default parameter styles and `deepObject`. */
 function serialize(template, values, body) {
   const [query, headers] = [new URLSearchParams(), {}];
   let path = template;

@@ -1,4 +1,4 @@
-// A node of its own for a file of tests, with a host of the actors.
+// Starts a separate node for each test file, with a host of the test actors.
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -13,12 +13,14 @@ import { serve, silentLogger } from "@callboard/sdk";
 
 import { actors } from "./build/actors.js";
 
-/** Runs a program; what it printed. */
+/** Runs a program and returns its stdout. */
 export const run = async (program, ...words) => (await promisify(execFile)(program, words)).stdout;
 
-/** `settings` are the node's environment, `access` is what its hosts need to get in. */
+/**
+ * Starts a node and a host. `settings` are the node's environment variables, and `access` has the hosts' token or CA.
+ */
 export async function stage(settings = {}, access = {}) {
-  // The node ends with `cat`, and that with this process.
+  // The node exits when `cat` does, and `cat` exits when this process closes its stdin.
   const words = "-q -o jsonl dev --ephemeral --port 0 --admin-port 0 -- cat".split(" ");
   const node = spawn("callboard", words, { env: { ...process.env, ...settings }, stdio: ["pipe", "pipe", "inherit"] });
   const { address } = JSON.parse((await once(createInterface(node.stdout), "line"))[0]);
@@ -29,11 +31,11 @@ export async function stage(settings = {}, access = {}) {
   after(async () => {
     await Promise.all(hosts.map((one) => one.stop({ permanent: true })));
     node.stdin.end();
-    assert.deepEqual(await once(node, "exit"), [0, null], "the node has lived to the end");
+    assert.deepEqual(await once(node, "exit"), [0, null], "the node exits cleanly");
   });
   await host({ actors });
 
-  /** Makes a request like "POST /path"; a plain object goes as JSON. */
+  /** Sends a request given as "POST /path". A plain object body is sent as JSON. */
   const send = (line, body, headers = {}) => {
     const [method, path] = line.split(" ");
     if (body?.constructor === Object) {
@@ -43,12 +45,12 @@ export async function stage(settings = {}, access = {}) {
   };
   const answered = async (status, ...request) => {
     const response = await send(...request);
-    const said = await response.text();
-    assert.equal(response.status, status, `${request[0]}: ${said}`);
+    const json = await response.text();
+    assert.equal(response.status, status, `${request[0]}: ${json}`);
     assert.equal(response.headers.get("content-type"), "application/json");
-    return JSON.parse(said);
+    return JSON.parse(json);
   };
-  /** Sends text as it is, where fetch would tidy it. */
+  /** Sends a raw request on a socket, for input that fetch would normalize. */
   const open = (request) => {
     const socket = connect(new URL(url).port, "127.0.0.1");
     socket.write(request);
@@ -67,7 +69,7 @@ export async function stage(settings = {}, access = {}) {
   };
 }
 
-/** The server-sent events of a response. */
+/** Yields the server-sent events of a response. */
 export async function* events(response) {
   assert.equal(response.headers.get("content-type"), "text/event-stream");
   const body = Readable.fromWeb(response.body);

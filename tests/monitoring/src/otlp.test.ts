@@ -117,8 +117,8 @@ test("a span has the service name, identifies the actor and reports failure", as
   assert.deepEqual([bad.name, bad.failed, bad.attributes["error.type"]], ["Counter/crash", true, "ACTION_ERROR"]);
   const thrown = collector.trace(bad.traceId).find(({ name }) => name === "host")?.exception;
   assert.match(thrown?.["exception.stacktrace"] ?? "", /a bug.*stage\.js/s);
-  const said = ["system", "actor.type", "actor.key", "action", "attempt"].map((name) => good.attributes[`callboard.${name}`]);
-  assert.deepEqual(said, ["default", "Counter", key, "add", "1"]);
+  const values = ["system", "actor.type", "actor.key", "action", "attempt"].map((name) => good.attributes[`callboard.${name}`]);
+  assert.deepEqual(values, ["default", "Counter", key, "add", "1"]);
   assert.ok(good.attributes["callboard.request_id"]);
 });
 

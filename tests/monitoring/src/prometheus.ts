@@ -48,9 +48,9 @@ export async function startPrometheus(target: string): Promise<Prometheus> {
 
   const ask = async <T>(path: string, parameters: Environment = {}): Promise<T> => {
     const response = await fetch(`http://${address}/api/v1/${path}?${new URLSearchParams(parameters)}`);
-    const said = await response.text();
-    assert.ok(response.ok, `${JSON.stringify(parameters)}: ${said}`);
-    return (JSON.parse(said) as { data: T }).data;
+    const body = await response.text();
+    assert.ok(response.ok, `${JSON.stringify(parameters)}: ${body}`);
+    return (JSON.parse(body) as { data: T }).data;
   };
   return {
     ask,

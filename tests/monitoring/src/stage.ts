@@ -10,7 +10,7 @@ import { ActorError, Code, defineActor, serve, silentLogger } from "@callboard/s
 
 export type Environment = Readonly<Record<string, string>>;
 
-const PATIENCE_MS = 180_000;
+const TIMEOUT_MS = 180_000;
 const POLL_MS = 250;
 
 /** The environment without variables that would point a program at the developer's own collector or cluster. */
@@ -26,7 +26,7 @@ export const TIED = ["--pdeathsig", "KILL"];
 
 /** Retries `check` until it stops throwing. Scrapes and exports are periodic, so there is no event to wait for. */
 export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
-  const end = performance.now() + PATIENCE_MS;
+  const end = performance.now() + TIMEOUT_MS;
   for (;;) {
     try {
       return await check();
@@ -74,9 +74,9 @@ export async function startNode(settings: Environment = {}): Promise<Node> {
     send,
     async call(...request) {
       const response = await send(...request);
-      const said = await response.text();
-      assert.ok(response.ok, `${request[0]}: ${said}`);
-      return JSON.parse(said);
+      const body = await response.text();
+      assert.ok(response.ok, `${request[0]}: ${body}`);
+      return JSON.parse(body);
     },
     metrics: async () => (await fetch(`http://${adminAddress}/metrics`, { headers: { connection: "close" } })).text(),
     async stop() {

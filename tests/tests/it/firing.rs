@@ -26,8 +26,8 @@ async fn counters(mesh: &Mesh, nodes: u64, durability: Durability) {
 }
 
 async fn ends(mesh: &Mesh, count: usize) -> Vec<OccurrenceEnd> {
-    let ends = tokio::time::timeout(PATIENCE, mesh.schedules().ends(count)).await;
-    ends.unwrap_or_else(|_| panic!("{count} occurrences did not complete"))
+    let results = tokio::time::timeout(PATIENCE, mesh.schedules().ends(count)).await;
+    results.unwrap_or_else(|_| panic!("{count} occurrences did not complete"))
 }
 
 async fn total(mesh: &Mesh, key: &str) -> String {

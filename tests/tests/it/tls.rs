@@ -1,4 +1,5 @@
-//! TLS as people meet it: certificates from `callboard certs`, a node that has them, and clients that do or do not fit.
+//! Tests TLS end to end: certificates from `callboard certs`, a node that uses them, and correctly and incorrectly
+//! configured clients.
 
 use std::{
     fs,
@@ -18,7 +19,7 @@ use crate::{
     node::{Node, callboard, path_for, succeeds},
 };
 
-/// A folder of certificates.
+/// A directory of certificates created by `callboard certs`.
 struct Certs(TempDir);
 
 impl Certs {
@@ -36,7 +37,7 @@ impl Certs {
         fs::read_to_string(self.file(name)).expect(name)
     }
 
-    /// A node with the certificate; clients may show one of the same CA.
+    /// Starts a node with the server certificate. It accepts optional client certificates from the same CA.
     fn node(&self) -> Node {
         Node::with(|command| {
             command
@@ -46,7 +47,7 @@ impl Certs {
         })
     }
 
-    /// Where the node is, for programs that trust these CAs.
+    /// Returns the node's endpoint for a client that trusts the CAs in `ca`.
     fn endpoint(node: &Node, ca: &str) -> Endpoint {
         let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca));
         let endpoint = Endpoint::from_shared(format!("https://{}", node.address()));
@@ -54,7 +55,7 @@ impl Certs {
     }
 }
 
-/// Runs a client command whose environment says how to reach the node.
+/// Runs a client command with its TLS settings in environment variables.
 fn client(node: &Node, arguments: &[&str], environment: &[(&str, PathBuf)]) -> Output {
     Command::new(callboard())
         .args(arguments)
@@ -93,7 +94,7 @@ fn hosts_the_command_line_and_grpcurl_call_over_tls() {
     let twin = String::from_utf8(twin.stdout).expect("a command is text");
     let output = succeeds(Command::new("sh").args(["-c", &twin]).env("PATH", path_for(&twin)));
     assert!(String::from_utf8_lossy(&output.stdout).contains("\"total\": 3"), "{output:?}");
-    // Beside the node, as in its container, nothing more need be said.
+    // A client that shares the node's environment, as in its container, needs no other TLS settings.
     let own = [("CALLBOARD__LISTEN__TLS_CERT", certs.file("server.pem"))];
     assert!(client(&node, &["health"], &own).status.success());
 }
@@ -119,7 +120,7 @@ fn who_speaks_something_else_than_the_port_is_told_what_to_write() {
     refused(&client(&secure, &["health"], &unknown), 4, "listen.tls_client_ca");
     let missing = [("CALLBOARD_CA", certs.file("nothing.pem"))];
     refused(&client(&secure, &["health"], &missing), 2, "nothing.pem");
-    // It ends although it never says the rest. A reset is as good as an orderly end.
+    // The node must close the connection with the incomplete handshake. A reset or a clean close is acceptable.
     let _ = slow.read_to_end(&mut Vec::new());
 }
 
@@ -132,7 +133,7 @@ async fn certificates_are_replaced_while_calls_run() {
         async |ca: &str| Certs::endpoint(&node, ca).connect().await.map(HealthClient::new);
     let check = HealthCheckRequest::default;
     let mut held = connect(&both).await.expect("the old certificate");
-    // One file after the other, as people copy them.
+    // Copy the files one at a time, as an operator would, so that they briefly do not match.
     for name in ["server.pem", "server.key"] {
         fs::copy(new.file(name), old.file(name)).expect("copied");
         held.check(check()).await.expect("the connection stays");

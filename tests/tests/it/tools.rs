@@ -1,4 +1,5 @@
-//! What operators do with single actors, from any node: save, drop, delete, look back, restore; and with dead letters.
+//! Tests the operator API from any node: checkpointing, deactivating, deleting and restoring an actor, reading its
+//! history, and handling unknown dead letters.
 
 use callboard_proto::{
     control::v1::{
@@ -116,7 +117,7 @@ async fn a_letter_that_nobody_knows_is_neither_retried_nor_dropped() {
         letters.list_dead_letters(list()).await.expect("listed").into_inner().letters.is_empty()
     );
     let unknown = letters.retry_dead_letter(RetryDeadLetterRequest { id: "no".into() }).await;
-    let unknown = from_status(&unknown.expect_err("no such letter")).kind;
+    let unknown = from_status(&unknown.expect_err("no such dead letter")).kind;
     assert_eq!(unknown, ErrorKind::UnknownDeadLetter);
     let unknown = letters.drop_dead_letter(DropDeadLetterRequest { id: "no".into() }).await;
     assert_eq!(from_status(&unknown.expect_err("none")).kind, ErrorKind::UnknownDeadLetter);

@@ -1,4 +1,4 @@
-//! A store that is full, a folder that is taken, a node that is told to stop under load.
+//! Tests a single node under failures: a locked data directory, a full or unavailable store, and a shutdown under load.
 
 use std::sync::Arc;
 
@@ -41,10 +41,11 @@ async fn a_full_store_refuses_loses_nothing_and_goes_on_once_there_is_room() {
     node.host(hoarder.clone()).await.answer_all(keep);
     let caller = node.caller().await;
     let (mut kept, mut refusals) = (0, 0);
-    // A slow commit looks like a refusal too, and its call is repeated.
+    // A slow commit fails in the same way as a full store, so retry each call and stop after three consecutive
+    // failures.
     while refusals < 3 || kept == 0 {
-        assert!(kept < 100, "370 pages are full by now");
-        assert!(refusals < 60, "nothing is kept");
+        assert!(kept < 100, "370 pages should be full by now");
+        assert!(refusals < 60, "no call was committed");
         let mut request = call("Hoarder", &format!("k{kept}"), "keep", "");
         request.timeout_ms = 1_000;
         match caller.invoke(request).await {
@@ -66,7 +67,7 @@ async fn a_full_store_refuses_loses_nothing_and_goes_on_once_there_is_room() {
         let size = caller.invoke(call("Hoarder", &format!("k{n}"), "size", "")).await;
         assert_eq!(text(&size.expect("read")), "50000", "k{n} was acknowledged");
     }
-    caller.invoke(call("Hoarder", "new", "keep", "")).await.expect("there is room again");
+    caller.invoke(call("Hoarder", "new", "keep", "")).await.expect("the store has space again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -85,7 +86,7 @@ async fn calls_wait_for_a_database_that_is_away_and_run_in_order_when_it_is_back
     let error = outcome.expect_err("it cannot wait");
     assert_eq!((id, error.kind), (3, ErrorKind::StoreUnavailable));
     assert!(
-        error.message.contains("no host") && !error.message.contains(database.host()),
+        error.message.contains("no database host") && !error.message.contains(database.host()),
         "{error}"
     );
     database.again();
@@ -109,7 +110,7 @@ async fn a_node_that_is_stopped_under_load_keeps_every_acknowledged_add() {
             loop {
                 match caller.invoke(call("Counter", &format!("k{lane}"), "add", "1")).await {
                     Ok(_) => acknowledged += 1,
-                    // Refused, or cut off when the node was gone: either way the caller was told.
+                    // The call was rejected, or interrupted by the shutdown. In both cases it was not acknowledged.
                     Err(_) => return acknowledged,
                 }
             }
@@ -117,7 +118,7 @@ async fn a_node_that_is_stopped_under_load_keeps_every_acknowledged_add() {
     });
     let callers: Vec<_> = callers.collect();
     while text_total(&caller, "k0").await < 20 {}
-    assert!(node.stop().await, "every call ended in time");
+    assert!(node.stop().await, "every call finished before the shutdown");
     let mut acknowledged = Vec::new();
     for lane in callers {
         acknowledged.push(lane.await.expect("no panic"));
@@ -129,7 +130,7 @@ async fn a_node_that_is_stopped_under_load_keeps_every_acknowledged_add() {
         let total = text_total(&caller, &format!("k{lane}")).await;
         assert!(
             (acknowledged..=acknowledged + 1).contains(&total),
-            "lane {lane}: {acknowledged} acknowledged, {total} stored"
+            "caller {lane}: {acknowledged} acknowledged, {total} stored"
         );
     }
 }

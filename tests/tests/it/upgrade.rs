@@ -1,4 +1,4 @@
-//! Data folders and backups of earlier releases open with all their contents.
+//! Tests that data directories and backups of earlier releases open with all their contents.
 //!
 //! Every archive in `upgrade/` holds counters, an accepted call, a dead letter, a delayed call and three schedules. The
 //! control plane's snapshot has some of that, and its log has the rest. Each node was killed before its folder was packed.
@@ -57,7 +57,7 @@ fn on_postgres(name: &str) -> Shell {
     Shell::on_with(data, &[("CALLBOARD__STORE__URL", &url)])
 }
 
-/// One field of each item that a command lists.
+/// Runs a list command and returns the given field of each item.
 fn listed(shell: &Shell, command: &[&str], field: &str) -> Vec<Value> {
     let items = shell.json(command)["items"].as_array().expect("a list").clone();
     items.into_iter().map(|item| item[field].clone()).collect()
@@ -138,7 +138,7 @@ async fn is_whole(shell: &Shell) {
     assert_eq!(schedules[1..], ["hourly", "nightly", "reminder"]);
     assert_eq!(shell.json(&["schedule", "get", "hourly"])["paused"], true);
     assert_eq!(listed(shell, &["dead-letters", "list"], "action"), ["gone"]);
-    // A host takes up the accepted call first.
+    // Once a host connects, the stored accepted call runs before any new call.
     let counters = definition("Counter", Durability::Durable, &["add", "total?"]);
     shell.host(counters).await.answer_all(counter);
     let total = shell.json(&["invoke", "Counter/a", "total"])["reply"].clone();

@@ -1,4 +1,5 @@
-//! Actors that talk: effects, pipes and forwards over several nodes, whatever moves, dies or breaks meanwhile.
+//! Tests calls between actors (effects, pipes and forwards) on several nodes, while shards move and nodes or
+//! connections fail.
 
 mod chains;
 
@@ -16,20 +17,20 @@ use callboard_tests::{
 };
 use callboard_types::{ErrorKind, ShardId, Tick, shard_of};
 
-/// Actors of a type that talk, with hosts at every node.
+/// Connects a host of a `talker` type to every node.
 async fn talkers(mesh: &Mesh, nodes: u64, name: &str, durability: Durability) {
     for node in 1..=nodes {
         talk(mesh.host(node, talker(name, durability)).await);
     }
 }
 
-/// What an actor has noted.
+/// Returns the notes in an actor's state.
 async fn noted(caller: &Caller, actor_type: &str, key: &str) -> String {
     let state = caller.state(actor(actor_type, key)).await.expect("read").state;
     state.map(|s| String::from_utf8_lossy(&s.data).into_owned()).unwrap_or_default()
 }
 
-/// Waits until an actor has noted exactly this.
+/// Waits until the notes of a `Log` actor equal `expected`.
 async fn until_noted(caller: &Caller, key: &str, expected: &str) {
     let waited = tokio::time::timeout(PATIENCE, async {
         while noted(caller, "Log", key).await != expected {
@@ -45,7 +46,7 @@ fn numbers(until: u64) -> String {
     (1..until).map(|number| format!("{number},")).collect()
 }
 
-/// Waits until no row of an outbox is left.
+/// Waits until the outboxes of all `Log` shards are empty.
 async fn until_delivered(mesh: &Mesh) {
     let rows = || async {
         let mut left = 0;
@@ -63,7 +64,7 @@ async fn until_delivered(mesh: &Mesh) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.expect("every row is let go once it was delivered");
+    waited.await.expect("every outbox row is deleted after its delivery");
 }
 
 #[tokio::test]
@@ -96,12 +97,12 @@ async fn effects_of_a_node_that_died_are_delivered_once_and_in_order_by_the_next
         let (from, to) = (round * 10 + 1, round * 10 + 11);
         let told = call("Log", &source, "tell", &format!("Log/{target}/{from}..{to}"));
         caller.invoke(told).await.expect("told");
-        // Whatever the owner has in memory is gone, at whatever step of the delivery it is.
+        // Reassign the shard, so that the owner loses its in-memory state at an arbitrary step of the delivery.
         mesh.script().give("Log", shard, round % 3 + 1);
     }
     until_noted(&caller, &target, &numbers(61)).await;
     until_delivered(&mesh).await;
-    assert_eq!(noted(&caller, "Log", &target).await, numbers(61), "and none came again");
+    assert_eq!(noted(&caller, "Log", &target).await, numbers(61), "no effect was delivered twice");
 }
 
 #[tokio::test]

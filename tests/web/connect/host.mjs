@@ -1,4 +1,5 @@
-// The service of Connect's conformance suite: each request says what to answer, and the answer says what was asked.
+// Implements the service of Connect's conformance suite. Each request specifies its response, and each response echoes
+// its request.
 import { setTimeout as pause } from "node:timers/promises";
 
 import { create, toBinary } from "@bufbuild/protobuf";
@@ -9,14 +10,14 @@ import { ServerCompatResponseSchema } from "../build/connect/gen/connectrpc/conf
 import { ConformanceServiceActor } from "../build/connect/gen/connectrpc/conformance/v1/service_actor.js";
 import * as pb from "../build/connect/gen/connectrpc/conformance/v1/service_pb.js";
 
-/** Attaches the headers and trailers that are asked for; what the action knows of its request. */
+/** Sets the requested response headers and trailers. Returns a description of the request as the action received it. */
 function begin(ctx, schema, request) {
   const { responseHeaders = [], responseTrailers = [] } = request.responseDefinition ?? {};
   responseHeaders.forEach(({ name, value }) => ctx.setReplyMetadata(name, value.join(", ")));
   responseTrailers.forEach(({ name, value }) => ctx.setReplyMetadata(`trailer-${name}`, value.join(", ")));
   const left = ctx.deadline - Date.now();
   return create(pb.ConformancePayload_RequestInfoSchema, {
-    // A call without a deadline has one of 30 s.
+    // A call without a deadline gets the default of 30 s, which must not be reported as a timeout.
     timeoutMs: left < 20_000 ? BigInt(left) : undefined,
     requestHeaders: Object.entries(ctx.metadata).map(([name, value]) => ({ name, value: [value] })),
     requests: [anyPack(schema, request)],

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs connectrpc/conformance against a node, with the suite's service as a pool of actors. Arguments are the suite's.
+# Runs connectrpc/conformance against a node, with the suite's service as a pool of actors. Arguments go to the suite.
 set -euo pipefail
 
 MODULE=connectrpc.com/conformance

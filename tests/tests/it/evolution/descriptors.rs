@@ -46,7 +46,7 @@ async fn bad_sets_and_reserved_packages_are_refused_and_the_session_goes_on() {
         ("", vec![0; limits::DESCRIPTOR_SET_BYTES_MAX + 1], "too large"),
         ("", set_of(cyclic), "cycle"),
         ("", nested(90), "nesting"),
-        ("", nested(20_000), "cannot be read"),
+        ("", nested(20_000), "invalid descriptor set"),
         ("callboard.gateway.v1.GatewayService", sound.clone(), "reserved"),
         (".grpc.health.v1.Health", sound.clone(), "reserved"),
         ("google.longrunning.Operations", Vec::new(), "reserved"),

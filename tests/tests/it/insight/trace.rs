@@ -134,7 +134,7 @@ async fn a_node_has_a_limit_of_traces_and_a_reader_that_leaves_makes_room() {
     let _host = node.host(counters()).await;
     let channel = node.channel().await;
     let over = begin(channel.clone(), TraceTurnsRequest { rate: 1_001, ..of_counters() }).await;
-    assert!(over.expect_err("refused").message().contains("1000 at most"));
+    assert!(over.expect_err("refused").message().contains("at most 1000"));
     let mut traces = Vec::new();
     for _ in 0..limits::TRACES_MAX {
         traces.push(begin(channel.clone(), of_counters()).await.expect("begun"));

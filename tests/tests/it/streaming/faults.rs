@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use callboard_proto::host::v1::{TurnResult, node_frame::Frame as NodeSays, turn_result::Outcome};
+use callboard_proto::host::v1::{TurnResult, node_frame::Frame as NodeFrame, turn_result::Outcome};
 use callboard_tests::local::host::result;
 use callboard_types::shard_of;
 
@@ -10,7 +10,7 @@ use super::*;
 
 /// Waits until the node cancels the turn, and confirms the cancellation as an SDK does.
 async fn cancelled(host: &mut ScriptedHost, turn: &Turn) {
-    while !matches!(host.next().await.expect("the session goes on"), NodeSays::Cancel(_)) {}
+    while !matches!(host.next().await.expect("the session goes on"), NodeFrame::Cancel(_)) {}
     let outcome = Some(Outcome::Cancelled(Default::default()));
     let result = TurnResult { turn_id: turn.turn_id, outcome, ..TurnResult::default() };
     host.send(vec![Frame::Result(result)]).await;

@@ -1,13 +1,14 @@
-//! The data plane is built in floors, so that whoever reads one of its modules needs to know only what stands below it.
+//! Checks the layers of the data plane. A module may import only from its own layer or lower ones, and imports must not
+//! form a cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{report, rust};
 
-/// Where the floors are listed: groups of modules, the ground floor first.
+/// The file that defines the layers: groups of `pub mod` lines separated by blank lines, with the lowest layer first.
 const LIST: &str = "server/data-plane/src/lib.rs";
 
-/// Every module with its floor.
+/// Returns the layer number of every module.
 fn floors() -> BTreeMap<String, usize> {
     let list = rust().find(|source| source.path == LIST).expect("the data plane has modules");
     let (mut floors, mut floor) = (BTreeMap::new(), 0);
@@ -22,7 +23,7 @@ fn floors() -> BTreeMap<String, usize> {
     floors
 }
 
-/// Which modules the code of a file names, behind each `crate::` and in the braces after it.
+/// Returns the top-level modules that `code` refers to with `crate::name` or `crate::{...}`.
 fn named(code: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let is_name = |letter: char| letter.is_ascii_lowercase() || letter == '_';
@@ -67,7 +68,7 @@ fn no_import_of_the_data_plane_climbs_and_none_goes_in_a_circle() {
         for other in named(&code.join(" ")).iter().filter(|other| *other != module) {
             match floors[module].cmp(&floors[other]) {
                 std::cmp::Ordering::Less => {
-                    violations.push(format!("{} uses {other}, which stands above it", source.path));
+                    violations.push(format!("{} uses {other}, which is in a higher layer", source.path));
                 }
                 std::cmp::Ordering::Equal => {
                     beside.entry(module.to_owned()).or_default().insert(other.clone());
@@ -76,7 +77,8 @@ fn no_import_of_the_data_plane_climbs_and_none_goes_in_a_circle() {
             }
         }
     }
-    // Modules that use none of those that are left cannot be part of a circle.
+    // Repeatedly remove modules that import no remaining module. Any that are left are part of a cycle or depend on
+    // one.
     while let Some(free) =
         beside.keys().find(|module| !beside[*module].iter().any(|used| beside.contains_key(used)))
     {
@@ -84,7 +86,7 @@ fn no_import_of_the_data_plane_climbs_and_none_goes_in_a_circle() {
         beside.remove(&free);
     }
     violations.extend((!beside.is_empty()).then(|| format!("modules use each other: {beside:?}")));
-    report("a module of the data plane uses only floors below its own", &violations);
+    report("a data plane module must not import from a higher layer or in a cycle", &violations);
 }
 
 #[test]

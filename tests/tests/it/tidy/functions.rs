@@ -1,14 +1,14 @@
-//! Functions: their length and their names.
+//! Checks the length of functions and the names of tests.
 
 use super::{Source, report, rust};
 
-/// Lines of one function. 70 is the aim; the rest is room for a `match` that is longer than it is complicated.
+/// The maximum number of lines in a function. Aim for 70; the margin allows for a long but simple `match`.
 const FUNCTION_LINES_MAX: usize = 90;
 
-/// Lines of one test, which may tell a whole story.
+/// The maximum number of lines in a test, which may cover a long scenario.
 const TEST_LINES_MAX: usize = 120;
 
-/// A function as it stands in a file.
+/// A function found in a source file.
 struct Function<'a> {
     name: &'a str,
     begins: usize,
@@ -40,10 +40,11 @@ fn tests_are_named_by_sentences() {
         .filter(|(_, function)| function.is_test && function.name.starts_with("test_"))
         .map(|(source, function)| format!("{}:{}", source.path, function.begins))
         .collect();
-    report("a test's name says what holds, without test_", &violations);
+    report("a test's name states the expected behaviour and has no test_ prefix", &violations);
 }
 
-/// The functions of a file. rustfmt puts the closing brace of a body at the indentation of its `fn`.
+/// Returns the functions in a file. This relies on rustfmt putting a body's closing brace at the indentation of its
+/// `fn`.
 fn functions(source: &Source) -> Vec<Function<'_>> {
     let lines: Vec<&str> = source.text.lines().collect();
     let mut functions = Vec::new();

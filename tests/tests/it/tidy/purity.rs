@@ -1,8 +1,9 @@
-//! Machines are pure: they are handed time and ids, and return effects. The same input gives the same output.
+//! Checks that state machines are pure. They take time and ids as arguments and return effects, so the same input
+//! always gives the same output.
 
 use super::{report, rust};
 
-/// What a machine would need to reach the world, each with the way it gets the same thing.
+/// Names that indicate I/O, clocks or randomness, each with advice on what to do instead.
 const IMPURE: [(&str, &str); 12] = [
     ("tokio", "return an effect; the shell runs it"),
     ("tonic::", "return an effect; the shell sends it"),
@@ -14,7 +15,7 @@ const IMPURE: [(&str, &str); 12] = [
     ("Instant", "take the time as an argument"),
     ("Tick::now", "take the time as an argument"),
     ("Millis::now", "take the time as an argument"),
-    ("rand::", "take what is random as an argument"),
+    ("rand::", "take the random value as an argument"),
     ("Uuid::now", "take the id as an argument"),
 ];
 

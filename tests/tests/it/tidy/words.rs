@@ -1,8 +1,8 @@
-//! Words that have no place in a tracked file.
+//! Checks for text that must not appear in a tracked file.
 
 use super::{Source, report, rust, sources};
 
-/// Work that was left for later. The words are put together here so that this file does not contain them.
+/// Markers of unfinished work. They are built with `concat!` so that this file does not contain them.
 const LEFT_OVER: [&str; 8] = [
     concat!("FIX", "ME"),
     concat!("TO", "DO"),
@@ -14,7 +14,7 @@ const LEFT_OVER: [&str; 8] = [
     concat!("lorem ", "ipsum"),
 ];
 
-/// Folders of one machine.
+/// Path prefixes that are specific to a developer's machine.
 const MACHINE_PATHS: [&str; 4] =
     [concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/tm", "p/")];
 
@@ -31,7 +31,7 @@ fn nothing_is_left_for_later() {
     report("finish it or leave it out", &violations);
 }
 
-/// True if `word` stands in `line` and is not part of a longer word.
+/// Returns true if `line` contains `word` as a whole word.
 fn contains_word(line: &str, word: &str) -> bool {
     let is_letter = |letter: char| letter.is_alphanumeric() || letter == '_';
     line.match_indices(word).any(|(begin, found)| {
@@ -52,7 +52,7 @@ fn no_file_knows_the_machine_it_was_written_on() {
             }
         }
     }
-    report("a path of one machine means nothing on another", &violations);
+    report("tracked files must not contain machine-specific paths", &violations);
 }
 
 fn begins_a_path(line: &str, path: &str) -> bool {
@@ -78,7 +78,7 @@ fn lock_files_do_not_name_a_registry() {
             }
         }
     }
-    report("which registry serves the packages is the machine's business", &violations);
+    report("lock files and package manager settings must not name a registry", &violations);
 }
 
 #[test]

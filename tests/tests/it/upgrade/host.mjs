@@ -1,4 +1,4 @@
-// The host with which write.sh fills a data folder. It exits once it has made the calls that only an SDK can make.
+// The host that write.sh uses to populate a data directory. It makes the calls that need an SDK, and then exits.
 import { connect, defineActor, serve, to } from "../../../../sdks/typescript/dist/index.js";
 
 const Counter = defineActor({

@@ -1,10 +1,11 @@
-//! Pipes and forwards: the last actor answers the caller, wherever it is and whatever became of those before it.
+//! Tests pipes and forwards. The last actor in a chain must reply to the caller, even across nodes and after earlier
+//! actors have moved.
 
 use callboard_proto::gateway::v1::{InvokeMode, InvokeRequest};
 
 use super::*;
 
-/// A call that is piped through the stations.
+/// Returns a call to `first` that is piped through `stations`, each given as `Type/key/action`.
 fn piped(first: &str, stations: &[String]) -> InvokeRequest {
     call("Log", first, "pipe", &stations.join(" "))
 }
@@ -45,7 +46,8 @@ async fn a_chain_whose_middle_and_end_move_answers_its_caller() {
     let mesh = Mesh::start(3).await;
     talkers(&mesh, 3, "Log", Durability::Durable).await;
     let keys: Vec<String> = (1..=3).map(|node| mesh.key_on("Log", node, 0)).collect();
-    // Each group ends before the next begins. Otherwise the first calls' deadlines would cover the work of all groups.
+    // Finish each group before starting the next. Otherwise the first calls' deadlines would have to cover the work of
+    // all groups.
     for group in 0..5_u64 {
         let mut answers = Vec::new();
         for number in 0..8 {
@@ -80,9 +82,9 @@ async fn a_chain_goes_to_its_end_though_its_caller_has_gone() {
     let mut request = piped(&first, &[station(&last, "note")]);
     request.timeout_ms = 300;
     let caller = mesh.caller(1).await;
-    // A call whose time is over before its first station runs begins no chain.
+    // Retry until the first actor has run, because a call that times out before that does not start the chain.
     while noted(&caller, "Log", &first).await.is_empty() {
-        let error = caller.invoke(request.clone()).await.expect_err("nobody serves the last one");
+        let error = caller.invoke(request.clone()).await.expect_err("the last actor's shard has no owner");
         assert!(matches!(error.kind, ErrorKind::DeadlineExceeded | ErrorKind::NotOwner), "{error}");
     }
     mesh.script().give("Log", shard, owner);
