@@ -1,4 +1,4 @@
-// Prometheus, scraping one node by the rules of monitoring/.
+// Runs Prometheus against one node, with the alert rules from monitoring/.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,7 +16,7 @@ export interface Sample {
 }
 
 export interface Prometheus {
-  /** The data of an answer of its HTTP API. */
+  /** Sends a request to the Prometheus HTTP API and returns the `data` field of the response. */
   ask<T>(path: string, parameters?: Environment): Promise<T>;
   query(query: string): Promise<Sample[]>;
   stop(): Promise<void>;
@@ -48,9 +48,9 @@ export async function startPrometheus(target: string): Promise<Prometheus> {
 
   const ask = async <T>(path: string, parameters: Environment = {}): Promise<T> => {
     const response = await fetch(`http://${address}/api/v1/${path}?${new URLSearchParams(parameters)}`);
-    const said = await response.text();
-    assert.ok(response.ok, `${JSON.stringify(parameters)}: ${said}`);
-    return (JSON.parse(said) as { data: T }).data;
+    const body = await response.text();
+    assert.ok(response.ok, `${JSON.stringify(parameters)}: ${body}`);
+    return (JSON.parse(body) as { data: T }).data;
   };
   return {
     ask,
