@@ -6,6 +6,7 @@ pub(crate) mod codec;
 pub(crate) mod file;
 pub(crate) mod log_store;
 pub(crate) mod network;
+mod snapshot_format;
 pub(crate) mod snapshot_store;
 pub(crate) mod state_machine;
 pub(crate) mod types;

@@ -66,7 +66,7 @@ use super::Machine;
 pub enum Retired {}
 
 /// The command version that adds API keys and access rules.
-pub(super) const ACCESS_VERSION: u32 = 9;
+pub(crate) const ACCESS_VERSION: u32 = 9;
 /// The command version that adds quotas.
 pub(super) const QUOTAS_VERSION: u32 = 10;
 /// The command version that adds schema histories, compatibility policies and rollouts.

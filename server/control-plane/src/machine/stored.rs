@@ -1,4 +1,4 @@
-//! The machine as it stands in snapshots: plain data without sharing.
+//! The state machine as plain data without shared parts, ready to be written to a snapshot.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,69 +12,32 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Machine, Member, TypeRecord,
-    command::{ACCESS_VERSION, ANNOTATIONS_VERSION, EVOLUTION_VERSION, QUOTAS_VERSION},
     schedules::{Schedules, stored::StoredSchedules},
 };
 
-/// A machine to be written down, in format 8. Changing a field, here or in a part, needs a new format; the ones before
-/// stay readable.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The parts of a state machine. The encoding of each part is frozen, so new data needs a new part.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
-    evolved: StoredEvolved,
-    /// By type id, for types that have any.
-    annotations: Vec<(u32, Annotations)>,
+    pub(crate) core: StoredCore,
+    /// The settings of the types that have any, by type id. An encoded definition does not include them.
+    pub(crate) settings: Vec<(u32, TypeSettings)>,
+    pub(crate) schedules: StoredSchedules,
+    /// The ids of completed schedule requests, each with its time.
+    pub(crate) requests: Vec<(Millis, u128)>,
+    pub(crate) keys: Vec<ApiKey>,
+    pub(crate) rules: Vec<Rule>,
+    /// The quotas, by system.
+    pub(crate) quotas: Vec<(String, Amounts)>,
+    pub(crate) evolutions: Evolutions,
+    /// The annotations of the types that have any, by type id.
+    pub(crate) annotations: Vec<(u32, Annotations)>,
 }
 
-/// What format 7 holds: a machine in which nothing needs the twelfth command version. Still written as long as nodes that
-/// read nothing newer may be members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredEvolved {
-    limited: StoredLimited,
-    evolutions: Evolutions,
-}
-
-/// What format 6 holds: a machine in which nothing needs the eleventh command version. Still written as long as nodes that
-/// read nothing newer may be members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredLimited {
-    guarded: StoredGuarded,
-    quotas: Vec<(String, Amounts)>,
-}
-
-/// What format 5 holds: a machine in which nothing needs the tenth command version. Still written as long as nodes that
-/// read nothing newer may be members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredGuarded {
-    requested: StoredRequested,
-    keys: Vec<ApiKey>,
-    rules: Vec<Rule>,
-}
-
-/// What format 4 holds: a machine in which nothing needs the ninth command version. Still written as long as nodes that
-/// read nothing newer may be members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredRequested {
-    known: StoredKnown,
-    /// Requests about schedules that were done, and when.
-    requests: Vec<(Millis, u128)>,
-}
-
-/// What format 3 holds: a machine in which nothing needs the fourth command version. Still written as long as nodes that
-/// read nothing newer may be members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredKnown {
-    plain: StoredPlain,
-    /// By type id: the settings of types that have any. The stored form of a definition has no room for them.
-    settings: Vec<(u32, TypeSettings)>,
-    schedules: StoredSchedules,
-}
-
-/// What format 2 holds: a machine in which nothing needs the third command version. Still written as long as nodes that
-/// read nothing newer may be members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredPlain {
+/// The members, systems, types and shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredCore {
     cluster_id: String,
-    cluster_version: u32,
+    pub(crate) cluster_version: u32,
     members: Vec<StoredMember>,
     next_node_id: u64,
     next_type_id: u32,
@@ -106,136 +69,32 @@ struct StoredType {
     definition: TypeDefinition,
     descriptor_hash: String,
     shards: Vec<ShardOwner>,
-    /// (shard, who gets it) of the shards that move. An owner's stored form has no room for it.
+    /// The moving shards, as (shard, destination). An encoded owner does not include the destination.
     moves: Vec<(u32, NodeId)>,
     eligible: Vec<NodeId>,
 }
 
 impl From<&Machine> for Stored {
     fn from(machine: &Machine) -> Self {
-        let requests = machine.schedules.requests();
-        let guarded = StoredGuarded {
-            requested: StoredRequested { known: machine.into(), requests },
+        let default = TypeSettings::default();
+        let configured = machine.types().filter(|view| view.definition.settings != default);
+        let annotated = machine.types().filter(|view| !view.definition.annotations.is_empty());
+        let quotas = machine.quotas.iter();
+        Self {
+            core: machine.into(),
+            settings: configured.map(|it| (it.id, it.definition.settings.clone())).collect(),
+            schedules: (&machine.schedules).into(),
+            requests: machine.schedules.requests(),
             keys: machine.access.keys().cloned().collect(),
             rules: machine.access.rules().map(|rule| Rule::clone(rule)).collect(),
-        };
-        let quotas = machine.quotas.iter();
-        let quotas = quotas.map(|(system, limits)| (system.to_string(), *limits)).collect();
-        let evolutions = Evolutions::clone(&machine.evolutions);
-        let annotated = machine.types().filter(|view| !view.definition.annotations.is_empty());
-        Self {
-            evolved: StoredEvolved { limited: StoredLimited { guarded, quotas }, evolutions },
+            quotas: quotas.map(|(system, limits)| (system.to_string(), *limits)).collect(),
+            evolutions: Evolutions::clone(&machine.evolutions),
             annotations: annotated.map(|it| (it.id, it.definition.annotations.clone())).collect(),
         }
     }
 }
 
-impl From<&Machine> for StoredKnown {
-    fn from(machine: &Machine) -> Self {
-        let plain = TypeSettings::default();
-        let types = machine.types().filter(|view| view.definition.settings != plain);
-        Self {
-            plain: StoredPlain::from(machine),
-            settings: types.map(|view| (view.id, view.definition.settings.clone())).collect(),
-            schedules: (&machine.schedules).into(),
-        }
-    }
-}
-
-impl Stored {
-    /// The machine in format 2, if that format has room for all of it and the cluster may have to read it.
-    #[must_use]
-    pub fn as_plain(&self) -> Option<&StoredPlain> {
-        let known = self.as_known()?;
-        let fits = known.plain.cluster_version <= 2
-            && known.settings.is_empty()
-            && known.schedules.is_empty();
-        fits.then_some(&known.plain)
-    }
-
-    /// The machine in format 3, on the same terms.
-    #[must_use]
-    pub fn as_known(&self) -> Option<&StoredKnown> {
-        let StoredRequested { known, requests } = self.as_requested()?;
-        let fits = known.plain.cluster_version <= 3 && requests.is_empty();
-        fits.then_some(known)
-    }
-
-    /// The machine in format 4, on the same terms.
-    #[must_use]
-    pub fn as_requested(&self) -> Option<&StoredRequested> {
-        let StoredGuarded { requested, keys, rules } = self.as_guarded()?;
-        let fits = requested.known.plain.cluster_version < ACCESS_VERSION
-            && keys.is_empty()
-            && rules.is_empty();
-        fits.then_some(requested)
-    }
-
-    /// The machine in format 5, on the same terms.
-    #[must_use]
-    pub fn as_guarded(&self) -> Option<&StoredGuarded> {
-        let StoredLimited { guarded, quotas } = self.as_limited()?;
-        let fits =
-            guarded.requested.known.plain.cluster_version < QUOTAS_VERSION && quotas.is_empty();
-        fits.then_some(guarded)
-    }
-
-    /// The machine in format 6, on the same terms.
-    #[must_use]
-    pub fn as_limited(&self) -> Option<&StoredLimited> {
-        let StoredEvolved { limited, evolutions } = self.as_evolved()?;
-        let version = limited.guarded.requested.known.plain.cluster_version;
-        (version < EVOLUTION_VERSION && evolutions.is_empty()).then_some(limited)
-    }
-
-    /// The machine in format 7, on the same terms.
-    #[must_use]
-    pub fn as_evolved(&self) -> Option<&StoredEvolved> {
-        let guarded = &self.evolved.limited.guarded;
-        let fits = guarded.requested.known.plain.cluster_version < ANNOTATIONS_VERSION
-            && self.annotations.is_empty()
-            && !guarded.rules.iter().any(Rule::is_extended);
-        fits.then_some(&self.evolved)
-    }
-}
-
-impl From<StoredEvolved> for Stored {
-    fn from(evolved: StoredEvolved) -> Self {
-        Self { evolved, annotations: Vec::new() }
-    }
-}
-
-impl From<StoredLimited> for Stored {
-    fn from(limited: StoredLimited) -> Self {
-        StoredEvolved { limited, evolutions: Evolutions::new() }.into()
-    }
-}
-
-impl From<StoredGuarded> for Stored {
-    fn from(guarded: StoredGuarded) -> Self {
-        StoredLimited { guarded, quotas: Vec::new() }.into()
-    }
-}
-
-impl From<StoredRequested> for Stored {
-    fn from(requested: StoredRequested) -> Self {
-        StoredGuarded { requested, keys: Vec::new(), rules: Vec::new() }.into()
-    }
-}
-
-impl From<StoredKnown> for Stored {
-    fn from(known: StoredKnown) -> Self {
-        StoredRequested { known, requests: Vec::new() }.into()
-    }
-}
-
-impl From<StoredPlain> for Stored {
-    fn from(plain: StoredPlain) -> Self {
-        StoredKnown { plain, settings: Vec::new(), schedules: StoredSchedules::default() }.into()
-    }
-}
-
-impl From<&Machine> for StoredPlain {
+impl From<&Machine> for StoredCore {
     fn from(machine: &Machine) -> Self {
         let systems = machine.systems.iter().map(|(name, types)| StoredSystem {
             name: name.to_string(),
@@ -299,18 +158,14 @@ impl From<&TypeRecord> for StoredType {
 
 impl From<Stored> for Machine {
     fn from(stored: Stored) -> Self {
-        let StoredEvolved { limited: StoredLimited { guarded, quotas }, evolutions } =
-            stored.evolved;
+        let Stored { core, keys, rules, quotas, evolutions, .. } = stored;
         let mut annotations: BTreeMap<u32, Annotations> = stored.annotations.into_iter().collect();
-        let StoredGuarded { requested, keys, rules } = guarded;
-        let StoredRequested { known: stored, requests } = requested;
         let mut settings: BTreeMap<u32, TypeSettings> = stored.settings.into_iter().collect();
-        let schedules = Schedules::from(stored.schedules).with_requests(requests);
-        let stored = stored.plain;
+        let schedules = Schedules::from(stored.schedules).with_requests(stored.requests);
         let descriptors: BTreeMap<Arc<str>, Arc<[u8]>> =
-            stored.descriptors.into_iter().map(|(hash, set)| (hash.into(), set.into())).collect();
+            core.descriptors.into_iter().map(|(hash, set)| (hash.into(), set.into())).collect();
         let mut systems = BTreeMap::new();
-        for system in stored.systems {
+        for system in core.systems {
             let name: Arc<str> = system.name.into();
             let records: BTreeMap<Arc<str>, TypeRecord> = system
                 .types
@@ -326,13 +181,13 @@ impl From<Stored> for Machine {
             systems.insert(name, records);
         }
         Self {
-            cluster_id: stored.cluster_id.into(),
-            cluster_version: stored.cluster_version,
-            members: stored.members.into_iter().map(|one| (one.node, one.into())).collect(),
-            next_node_id: stored.next_node_id,
+            cluster_id: core.cluster_id.into(),
+            cluster_version: core.cluster_version,
+            members: core.members.into_iter().map(|one| (one.node, one.into())).collect(),
+            next_node_id: core.next_node_id,
             systems,
             descriptors,
-            next_type_id: stored.next_type_id,
+            next_type_id: core.next_type_id,
             schedules,
             evolutions: Arc::new(evolutions),
             access: Arc::new(Access::new(keys, rules)),

@@ -11,21 +11,17 @@ use openraft::{
     storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
 };
 use parking_lot::RwLock;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     cadence::Cadence,
-    codec::{self, CodecError},
+    codec::CodecError,
+    snapshot_format::{self, StoredState},
     snapshot_store::{SnapshotBytes, SnapshotStore},
     types::{Entry, LogId, Membership, Reply, Snapshot, SnapshotMeta, TypeConfig},
 };
 use crate::{
     machine::{
         Applied, Command, Machine,
-        stored::{
-            Stored, StoredEvolved, StoredGuarded, StoredKnown, StoredLimited, StoredPlain,
-            StoredRequested,
-        },
     },
     metrics,
     view::Publisher,
@@ -52,30 +48,6 @@ pub(crate) struct StateMachine {
     snapshots: SnapshotStore,
     publisher: Publisher,
     cadence: Cadence,
-}
-
-/// The format number of a [`StoredState`]. Earlier formats store the state machine as another type:
-///
-/// - format 7: [`StoredEvolved`]
-/// - format 6: [`StoredLimited`]
-/// - format 5: [`StoredGuarded`]
-/// - format 4: [`StoredRequested`]
-/// - format 3: [`StoredKnown`]
-/// - format 2: [`StoredPlain`], without a schedules version
-const SNAPSHOT_FORMAT: u8 = 8;
-const EVOLVED_FORMAT: u8 = 7;
-const LIMITED_FORMAT: u8 = 6;
-const GUARDED_FORMAT: u8 = 5;
-const REQUESTED_FORMAT: u8 = 4;
-const KNOWN_FORMAT: u8 = 3;
-const PLAIN_FORMAT: u8 = 2;
-
-/// The serialized form of a [`State`].
-#[derive(Serialize, Deserialize)]
-struct StoredState {
-    version: u64,
-    schedules_version: u64,
-    machine: Stored,
 }
 
 /// Writes a snapshot of the state as it was when the builder was created.
@@ -106,30 +78,9 @@ impl State {
 
     /// Encodes the state in the oldest format that can represent it, and appends a checksum.
     pub(crate) fn sealed(&self) -> Vec<u8> {
-        let machine = Stored::from(&self.machine);
-        if let Some(plain) = machine.as_plain() {
-            return codec::seal_format(PLAIN_FORMAT, &(self.version, plain));
-        }
         let (version, schedules_version) = (self.version, self.schedules_version);
-        if let Some(known) = machine.as_known() {
-            return codec::seal_format(KNOWN_FORMAT, &(version, schedules_version, known));
-        }
-        if let Some(requested) = machine.as_requested() {
-            let state = (version, schedules_version, requested);
-            return codec::seal_format(REQUESTED_FORMAT, &state);
-        }
-        if let Some(guarded) = machine.as_guarded() {
-            let state = (version, schedules_version, guarded);
-            return codec::seal_format(GUARDED_FORMAT, &state);
-        }
-        if let Some(limited) = machine.as_limited() {
-            return codec::seal_format(LIMITED_FORMAT, &(version, schedules_version, limited));
-        }
-        if let Some(evolved) = machine.as_evolved() {
-            return codec::seal_format(EVOLVED_FORMAT, &(version, schedules_version, evolved));
-        }
-        let stored = StoredState { version, schedules_version, machine };
-        codec::seal_format(SNAPSHOT_FORMAT, &stored)
+        let machine = (&self.machine).into();
+        snapshot_format::encode(StoredState { version, schedules_version, machine })
     }
 
     pub(crate) fn meta(&self) -> SnapshotMeta {
@@ -236,7 +187,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: SnapshotBytes,
     ) -> Result<(), io::Error> {
         // Decode the snapshot before saving it, so that a damaged snapshot cannot replace a valid one.
-        let stored = read(&snapshot).map_err(|error| {
+        let stored = snapshot_format::decode(&snapshot).map_err(|error| {
             let text = format!(
                 "the control plane's snapshot cannot be used: {error}. Restore the data directory, or remove \
                      the node and let it join again with an empty data directory"
@@ -296,36 +247,12 @@ async fn blocking<T: Send + 'static>(
 /// Returns true if this version can install the snapshot. Call this before passing a snapshot to openraft, because a
 /// failed installation stops the node.
 pub(crate) fn is_whole(snapshot: &[u8]) -> bool {
-    read(snapshot).is_ok()
+    snapshot_format::decode(snapshot).is_ok()
 }
 
 /// Decodes the output of [`State::sealed`]. Returns the state machine and the view version.
 pub(crate) fn from_sealed(snapshot: &[u8]) -> Result<(Machine, u64), CodecError> {
-    read(snapshot).map(|stored| (stored.machine.into(), stored.version))
-}
-
-/// Decodes a snapshot in the current format or an earlier one.
-fn read(snapshot: &[u8]) -> Result<StoredState, CodecError> {
-    match codec::unseal_format(snapshot)? {
-        (SNAPSHOT_FORMAT, body) => codec::decode_body(body),
-        (EVOLVED_FORMAT, body) => read_earlier::<StoredEvolved>(body),
-        (LIMITED_FORMAT, body) => read_earlier::<StoredLimited>(body),
-        (GUARDED_FORMAT, body) => read_earlier::<StoredGuarded>(body),
-        (REQUESTED_FORMAT, body) => read_earlier::<StoredRequested>(body),
-        (KNOWN_FORMAT, body) => read_earlier::<StoredKnown>(body),
-        (PLAIN_FORMAT, body) => {
-            let (version, machine): (u64, StoredPlain) = codec::decode_body(body)?;
-            Ok(StoredState { version, schedules_version: 0, machine: machine.into() })
-        }
-        (format, _) => Err(CodecError::UnknownFormat(format)),
-    }
-}
-
-fn read_earlier<T: DeserializeOwned + Into<Stored>>(
-    body: &[u8],
-) -> Result<StoredState, CodecError> {
-    let (version, schedules_version, machine): (u64, u64, T) = codec::decode_body(body)?;
-    Ok(StoredState { version, schedules_version, machine: machine.into() })
+    snapshot_format::decode(snapshot).map(|stored| (stored.machine.into(), stored.version))
 }
 
 #[cfg(test)]

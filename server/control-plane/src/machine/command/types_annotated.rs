@@ -75,10 +75,7 @@ mod tests {
         };
         let mut machine = cluster(1);
         assert!(machine.apply(annotated(with_close(true))).changed);
-        let snapshot: Stored =
-            codec::decode(&codec::encode(&Stored::from(&machine))).expect("read");
-        assert!(snapshot.as_evolved().is_none(), "an earlier format would lose the annotations");
-        assert!(is_internal(&snapshot.into()));
+        assert!(is_internal(&Stored::from(&machine).into()));
         assert!(machine.apply(offer(1, vec![counter(1)])).changed);
         assert!(is_internal(&machine), "a host without the action does not make it public");
         assert!(machine.apply(offer(1, vec![with_close(false)])).changed);

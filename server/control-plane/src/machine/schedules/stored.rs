@@ -16,14 +16,6 @@ pub struct StoredSchedules {
     memory: Memory,
 }
 
-impl StoredSchedules {
-    /// Returns true if this is the state of a cluster that never had a schedule.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
 impl Schedules {
     /// Returns the hashes of applied requests, in the form that [`with_requests`](Self::with_requests) takes.
     pub(in crate::machine) fn requests(&self) -> Vec<(Millis, u128)> {

@@ -20,7 +20,7 @@ fn allocate(folder_id: &str) -> Command {
 }
 
 #[test]
-fn a_machine_comes_back_from_a_snapshot_as_it_was() {
+fn a_snapshot_restores_the_same_state() {
     let mut machine = Machine::default();
     let mut pool = TypeDefinition::new("Pool");
     (pool.kind, pool.durability) = (Kind::Pooled, Durability::Volatile);
@@ -70,7 +70,7 @@ fn a_machine_comes_back_from_a_snapshot_as_it_was() {
     }
     let back = Machine::from(Stored::from(&machine));
     assert_eq!(back, machine);
-    assert!(back.types().any(|view| view.shards[3].moving_to == NodeId(2)), "moves as well");
+    assert!(back.types().any(|view| view.shards[3].moving_to == NodeId(2)), "moves are restored");
     let sets: Vec<_> = back.types().map(|view| &view.descriptor_set).collect();
-    assert!(Arc::ptr_eq(sets[0], sets[2]), "still one copy in memory");
+    assert!(Arc::ptr_eq(sets[0], sets[2]), "descriptors are shared again");
 }

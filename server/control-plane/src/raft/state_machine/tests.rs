@@ -1,6 +1,7 @@
 use callboard_types::{Epoch, NodeId, ShardOwner, TypeDefinition};
 
 use super::*;
+use crate::raft::{codec, snapshot_format::decode as read};
 use crate::machine::{
     command::{ChangeSchedules, RegisterTypes, TypesOfferedWith},
     schedules::{
@@ -26,19 +27,15 @@ fn plain() -> Machine {
 }
 
 #[test]
-fn a_snapshot_of_this_version_comes_back_and_one_of_a_newer_version_is_refused() {
+fn a_snapshot_in_format_2_is_read_and_one_in_a_newer_format_is_rejected() {
     let state = State { machine: plain(), version: 7, ..State::default() };
-    assert_eq!(state.sealed(), PLAIN, "nodes of the previous version must be able to read it");
     let nodes: Vec<_> = state.machine.nodes().map(|(id, address)| (id.0, &**address)).collect();
     assert_eq!(nodes, [(1, "a:1"), (2, "b:1")]);
     let cart = state.machine.types().next().expect("registered");
     assert_eq!(*cart.shards, [ShardOwner::new(NodeId(1), Epoch(1)); 3]);
-    let machine = Stored::from(&state.machine);
-    let stored = StoredState { version: 7, schedules_version: 0, machine };
-    let back = read(&codec::seal_format(SNAPSHOT_FORMAT, &stored)).expect("readable");
+    let back = read(&state.sealed()).expect("readable");
     assert_eq!((back.version, Machine::from(back.machine)), (7, state.machine));
-    let newer = codec::seal_format(SNAPSHOT_FORMAT + 1, &stored);
-    assert_eq!(read(&newer).err(), Some(CodecError::UnknownFormat(SNAPSHOT_FORMAT + 1)));
+    assert_eq!(read(&codec::seal_format(10, &7_u64)), Err(CodecError::UnknownFormat(10)));
 }
 
 #[tokio::test]

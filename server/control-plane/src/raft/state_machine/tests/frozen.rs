@@ -70,6 +70,12 @@ const QUOTAS: &[u8] = &[1, 1, 115, 1, 172, 2, 0, 0, 0, 0, 1, 5];
 const EVOLUTIONS: &[u8] =
     &[1, 0, 1, 1, 1, 118, 2, 0, 1, 1, 1, 107, 1, 1, 118, 0, 0, 0, 0, 0, 0, 0, 0];
 
+/// The sizes of parts of [`REQUESTED`] and [`ACCESS`].
+const CORE_BYTES: usize = 120;
+const SETTINGS_BYTES: usize = 10;
+const REQUESTS_BYTES: usize = 21;
+const KEYS_BYTES: usize = 37;
+
 /// A rejected change: its index in the batch, and the error.
 const REFUSAL: &[u8] = &[1, 7, 34, 1, 109, 1, 1, 107, 1, 118, 0, 0];
 
@@ -176,40 +182,50 @@ fn with_quota(mut state: State) -> State {
     state
 }
 
+fn with_checksum(parts: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = parts.concat();
+    bytes.extend(xxh3_64(&bytes).to_le_bytes());
+    bytes
+}
+
+/// Checks that `bytes` decode to the state, and that the state is written in the format `written`. If that is the format of
+/// `bytes`, the encoding must be identical.
 #[track_caller]
-fn check_frozen(state: &State, format: u8, bytes: &[u8]) {
-    assert_eq!(state.sealed(), bytes);
-    assert_eq!(bytes[0], format);
-    let back = read(bytes).expect("readable");
-    assert_eq!((back.version, back.schedules_version), (7, 9));
-    assert_eq!(Machine::from(back.machine), state.machine);
+fn check_frozen(state: &State, bytes: &[u8], written: u8) {
+    let encoded = state.sealed();
+    assert_eq!(encoded[0], written);
+    if written == bytes[0] {
+        assert_eq!(encoded, bytes);
+    }
+    for snapshot in [bytes, &encoded] {
+        let back = read(snapshot).expect("readable");
+        assert_eq!((back.version, back.schedules_version), (7, 9));
+        assert_eq!(Machine::from(back.machine), state.machine);
+    }
 }
 
 #[test]
 fn snapshots_with_schedules_are_frozen() {
-    // Nodes that predate request ids on schedules must be able to read this snapshot.
-    check_frozen(&scheduled(), 3, SCHEDULED);
+    check_frozen(&scheduled(), SCHEDULED, 4);
 }
 
 #[test]
 fn snapshots_with_requests_are_frozen() {
-    check_frozen(&requested(scheduled()), 4, REQUESTED);
+    check_frozen(&requested(scheduled()), REQUESTED, 4);
 }
 
 #[test]
 fn snapshots_with_keys_and_rules_are_frozen() {
     let before = &REQUESTED[1..REQUESTED.len() - 8];
-    let mut bytes = [&[5][..], before, ACCESS].concat();
-    bytes.extend(xxh3_64(&bytes).to_le_bytes());
-    check_frozen(&with_access(requested(scheduled())), 5, &bytes);
+    let bytes = with_checksum(&[&[5], before, ACCESS]);
+    check_frozen(&with_access(requested(scheduled())), &bytes, 7);
 }
 
 #[test]
 fn snapshots_with_quotas_are_frozen() {
     let before = &REQUESTED[1..REQUESTED.len() - 8];
-    let mut bytes = [&[6][..], before, ACCESS, QUOTAS].concat();
-    bytes.extend(xxh3_64(&bytes).to_le_bytes());
-    check_frozen(&with_quota(with_access(requested(scheduled()))), 6, &bytes);
+    let bytes = with_checksum(&[&[6], before, ACCESS, QUOTAS]);
+    check_frozen(&with_quota(with_access(requested(scheduled()))), &bytes, 7);
 }
 
 #[test]
@@ -223,9 +239,8 @@ fn snapshots_with_rollouts_are_frozen() {
         assert!(state.machine.apply(Command::ChangeEvolution(command)).changed);
     }
     let before = &REQUESTED[1..REQUESTED.len() - 8];
-    let mut bytes = [&[7][..], before, ACCESS, QUOTAS, EVOLUTIONS].concat();
-    bytes.extend(xxh3_64(&bytes).to_le_bytes());
-    check_frozen(&state, 7, &bytes);
+    let bytes = with_checksum(&[&[7], before, ACCESS, QUOTAS, EVOLUTIONS]);
+    check_frozen(&state, &bytes, 7);
 }
 
 #[test]
@@ -250,9 +265,30 @@ fn snapshots_with_placeholders_and_annotations_are_frozen() {
     let access = b"\x00\x01\x00\x01*\x06\x01s\x0a#\0subject\0\x01*\x01*";
     let annotations = b"\x01\x01\x01\x01a\x01\x01a\x01i\x01o\x01s";
     let before = &REQUESTED[1..REQUESTED.len() - 8];
-    let mut bytes = [&[8][..], before, access, &[0, 0], annotations].concat();
-    bytes.extend(xxh3_64(&bytes).to_le_bytes());
-    check_frozen(&state, 8, &bytes);
+    let bytes = with_checksum(&[&[8], before, access, &[0, 0], annotations]);
+    check_frozen(&state, &bytes, 9);
+}
+
+#[test]
+fn the_sections_of_format_9_are_frozen_and_an_unknown_one_is_rejected() {
+    // Format 8 with cluster version 12, and the parts of the frozen snapshots above.
+    let mut before = REQUESTED[1..REQUESTED.len() - 8].to_vec();
+    before[4] = 12;
+    let annotations: &[u8] = b"\x01\x01\x01\x01a\x01\x01a\x01i\x01o\x01s";
+    let format_8 = with_checksum(&[&[8], &before, ACCESS, QUOTAS, EVOLUTIONS, annotations]);
+    let machine = Machine::from(read(&format_8).expect("readable").machine);
+    let state = State { machine, version: 7, schedules_version: 9, ..State::default() };
+
+    let (core, rest) = before[2..].split_at(CORE_BYTES);
+    let (settings, rest) = rest.split_at(SETTINGS_BYTES);
+    let (schedules, requests) = rest.split_at(rest.len() - REQUESTS_BYTES);
+    let (keys, rules) = ACCESS.split_at(KEYS_BYTES);
+    let parts = [core, settings, schedules, requests, keys, rules, QUOTAS, EVOLUTIONS, annotations];
+    let sections: Vec<u8> = (0..).zip(parts).flat_map(|(tag, part)| [&[tag], part].concat()).collect();
+    check_frozen(&state, &with_checksum(&[&[9, 7, 9, 9], &sections]), 9);
+
+    let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[9, 0]]);
+    assert!(matches!(read(&newer), Err(CodecError::Malformed(_))));
 }
 
 /// Snapshots store the error of a rejected change with its batch. This is a separate test, because the state machine's

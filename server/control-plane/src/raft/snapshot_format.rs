@@ -1,0 +1,104 @@
+//! The encoding of control-plane snapshots.
+//!
+//! A snapshot is a list of tagged sections. To store something new, append a variant to [`Section`]; the format number
+//! stays the same. Empty sections are omitted. An older node can therefore read the snapshots of a newer one until a new
+//! command is used, which the cluster version prevents while that node is a member. An unknown section is an error.
+
+mod legacy;
+
+use callboard_types::{
+    Amounts, Millis, TypeSettings,
+    access::{ApiKey, Rule},
+    annotations::Annotations,
+    evolution::Evolutions,
+};
+use serde::{Deserialize, Serialize};
+
+use super::codec::{self, CodecError};
+use crate::machine::{
+    schedules::stored::StoredSchedules,
+    stored::{Stored, StoredCore},
+};
+
+const FORMAT: u8 = 9;
+
+/// The content of a snapshot.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct StoredState {
+    /// The version of the cluster view.
+    pub(super) version: u64,
+    pub(super) schedules_version: u64,
+    pub(super) machine: Stored,
+}
+
+/// One part of a snapshot. The position of a variant is its stored tag, so never reorder, change or remove one.
+#[derive(Debug, Serialize, Deserialize)]
+enum Section {
+    Core(StoredCore),
+    TypeSettings(Vec<(u32, TypeSettings)>),
+    Schedules(StoredSchedules),
+    ScheduleRequests(Vec<(Millis, u128)>),
+    ApiKeys(Vec<ApiKey>),
+    Rules(Vec<Rule>),
+    Quotas(Vec<(String, Amounts)>),
+    Evolutions(Evolutions),
+    Annotations(Vec<(u32, Annotations)>),
+}
+
+/// Encodes a snapshot, with a checksum. While a node of an earlier release may be a member, this uses that release's format.
+pub(super) fn encode(state: StoredState) -> Vec<u8> {
+    legacy::encode(&state).unwrap_or_else(|| {
+        let sections = into_sections(state.machine);
+        codec::seal_format(FORMAT, &(state.version, state.schedules_version, sections))
+    })
+}
+
+/// Decodes a snapshot in the current format or any earlier one.
+pub(super) fn decode(snapshot: &[u8]) -> Result<StoredState, CodecError> {
+    match codec::unseal_format(snapshot)? {
+        (FORMAT, body) => {
+            let (version, schedules_version, sections) = codec::decode_body(body)?;
+            Ok(StoredState { version, schedules_version, machine: from_sections(sections) })
+        }
+        (format, body) => legacy::decode(format, body),
+    }
+}
+
+fn into_sections(machine: Stored) -> Vec<Section> {
+    fn unless_empty<T: Default + PartialEq>(part: T, tag: fn(T) -> Section) -> Option<Section> {
+        (part != T::default()).then(|| tag(part))
+    }
+    // No `..` here, so that a new field cannot be forgotten.
+    let Stored { core, settings, schedules, requests, keys, rules, quotas, evolutions, annotations } =
+        machine;
+    let sections = [
+        Some(Section::Core(core)),
+        unless_empty(settings, Section::TypeSettings),
+        unless_empty(schedules, Section::Schedules),
+        unless_empty(requests, Section::ScheduleRequests),
+        unless_empty(keys, Section::ApiKeys),
+        unless_empty(rules, Section::Rules),
+        unless_empty(quotas, Section::Quotas),
+        unless_empty(evolutions, Section::Evolutions),
+        unless_empty(annotations, Section::Annotations),
+    ];
+    sections.into_iter().flatten().collect()
+}
+
+fn from_sections(sections: Vec<Section>) -> Stored {
+    let mut machine = Stored::default();
+    for section in sections {
+        match section {
+            Section::Core(part) => machine.core = part,
+            Section::TypeSettings(part) => machine.settings = part,
+            Section::Schedules(part) => machine.schedules = part,
+            Section::ScheduleRequests(part) => machine.requests = part,
+            Section::ApiKeys(part) => machine.keys = part,
+            Section::Rules(part) => machine.rules = part,
+            Section::Quotas(part) => machine.quotas = part,
+            Section::Evolutions(part) => machine.evolutions = part,
+            Section::Annotations(part) => machine.annotations = part,
+        }
+    }
+    machine
+}
