@@ -135,8 +135,6 @@ pub const FORWARDS_IN_FLIGHT_MAX: usize = 16 * 1024;
 pub const FORWARD_STREAMS_MAX: usize = 8;
 /// Number of batches that a worker's inbox holds before senders have to wait.
 pub const WORKER_INBOX_BATCHES: usize = 4_096;
-/// Number of stream messages buffered for a slow caller before its calls are rejected.
-pub const STREAM_OUTBOX_BATCHES: usize = 1_024;
 /// Number of stream messages buffered for a slow host. The host's credits also bound this buffer.
 pub const SESSION_OUTBOX_BATCHES: usize = 4_096;
 

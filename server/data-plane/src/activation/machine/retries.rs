@@ -160,11 +160,6 @@ impl Activation {
         self.avoided
     }
 
-    /// Stops avoiding a session, because the set of connected hosts has changed.
-    pub fn avoid_nobody(&mut self) {
-        self.avoided = SessionId::default();
-    }
-
     // === cancellation by an operator ===
 
     /// Permanently cancels the call with this request id, or the running call if the id is empty. Returns false if
