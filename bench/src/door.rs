@@ -3,13 +3,12 @@
 
 use std::{convert::Infallible, future::ready, sync::Arc};
 
-use callboard_transport::door::{Door, Keys, Visitor, secret};
+use callboard_transport::door::{AccessRules, Door, Keys, Visitor, secret};
 use callboard_types::{
-    Access, ClusterView, Lease, Millis, Target,
+    Access, Lease, Millis, Target,
     access::{ApiKey, Effect, Role, Rule},
 };
 use futures::FutureExt as _;
-use tokio::sync::watch;
 use tonic::{
     body::Body,
     codegen::{
@@ -41,20 +40,19 @@ pub(crate) fn check_us() -> Result<f64, Error> {
         let hash = secret::hash_of(shown);
         keys.push(ApiKey { name, hash, created_at: Millis(1), expires_at: Millis(0) });
     }
-    let access = Arc::new(Access::new(keys, rules));
-    let view = ClusterView { access: Arc::clone(&access), ..ClusterView::default() };
-    let (_view, views) = watch::channel(Arc::new(view));
-    let asking = Door::asking(Keys::default(), views.clone(), Lease::unlimited());
-    let open = Door::open(views);
+    let access_rules = AccessRules::default();
+    access_rules.set(0, Arc::new(Access::new(keys, rules)));
+    let asking = Door::asking(Keys::default(), access_rules, Lease::unlimited());
+    let open = Door::open();
     let authorization = format!("Bearer {secret}");
-    Ok(per_call(&asking, &access, &authorization)? - per_call(&open, &access, &authorization)?)
+    Ok(per_call(&asking, &authorization)? - per_call(&open, &authorization)?)
 }
 
-fn per_call(door: &Door, access: &Access, authorization: &str) -> Result<f64, Error> {
+fn per_call(door: &Door, authorization: &str) -> Result<f64, Error> {
     let mut service = door.layer(service_fn(|request: Request<Body>| {
         let target = Target::actor("default", "Bench", "k1").action("Echo");
         let visitor = request.extensions().get::<Visitor>();
-        let may = visitor.is_some_and(|visitor| visitor.check(access, &target).is_ok());
+        let may = visitor.is_some_and(|visitor| visitor.check(&target).is_ok());
         let mut answer = Response::new(Body::empty());
         *answer.status_mut() = if may { StatusCode::OK } else { StatusCode::FORBIDDEN };
         ready(Ok::<_, Infallible>(answer))

@@ -186,7 +186,7 @@ impl Node {
         observers.open(&data, &control_handle, cluster, store, background).await;
         forwarding.open(data.forward_service());
 
-        let process = process::Process::new(&config.log.filter, control_handle.view(), identity);
+        let process = process::Process::new(&config.log.filter, identity);
         let door = access::door_of(config, &control_handle, background).await?;
         let (health, routes) = gateway::routes(&data, &control_handle, &door, store, process).await;
         let origins = config.origins().map_err(|error| settings(&error))?;

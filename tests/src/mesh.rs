@@ -241,7 +241,7 @@ fn start_node(
         peers: Some(PeerDialer::new(identity.clone())),
     };
     let directory = Arc::new(ScriptedDirectory::new(node, script));
-    let door = Door::open(directory.view());
+    let door = Door::open();
     let plane = DataPlane::new(&options, node, store, directory);
     let handle = plane.handle.clone();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

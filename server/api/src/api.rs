@@ -43,13 +43,12 @@ impl Api {
     /// Rejects a caller that has no permission at all in `system`. Call this first, so that a response cannot reveal
     /// what the system contains.
     pub(crate) fn enter(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
-        visitor.check_within(&self.gateway.router().catalog().view.access, system)
+        visitor.check_within(system)
     }
 
     /// Returns true if the caller may see which services `system` has.
     pub(crate) fn describes(&self, visitor: &Visitor, system: &str) -> bool {
-        let access = &self.gateway.router().catalog().view.access;
-        Permission::ALL.into_iter().any(|any| access.has_within(&visitor.caller, any, system))
+        Permission::ALL.into_iter().any(|any| visitor.may_within(any, system))
     }
 
     /// Reads a request body, enforcing the limits on size, time and memory.

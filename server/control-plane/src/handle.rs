@@ -8,6 +8,7 @@ mod tolerance;
 
 use std::{fmt, future::Future, sync::Arc};
 
+use callboard_transport::door::AccessRules;
 use callboard_types::{
     CallError, Cipher, ClusterView, Epoch, Lease, NodeId, ShardId, TypeDefinition,
     annotations::Annotations,
@@ -64,6 +65,12 @@ impl Handle {
     #[must_use]
     pub fn view(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.proposer.publisher.subscribe()
+    }
+
+    /// Returns the API keys and access rules. They are updated before the corresponding cluster view is published.
+    #[must_use]
+    pub fn access_rules(&self) -> &AccessRules {
+        self.proposer.publisher.access_rules()
     }
 
     /// Returns the node's lease.

@@ -8,6 +8,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use callboard_transport::door::AccessRules;
 use callboard_types::{ClusterView, NodeId, NodeView};
 use tokio::sync::watch;
 
@@ -24,6 +25,7 @@ pub(crate) struct Publisher {
     view: watch::Sender<Arc<ClusterView>>,
     /// The version of the schedules on this node.
     schedules: watch::Sender<u64>,
+    access_rules: AccessRules,
     /// The number of views published so far.
     count: Arc<AtomicU64>,
 }
@@ -32,7 +34,7 @@ impl Publisher {
     pub(crate) fn new(node: NodeId) -> Self {
         let view = ClusterView { node, ..ClusterView::default() };
         let (view, schedules) = (watch::Sender::new(Arc::new(view)), watch::Sender::new(0));
-        Self { node, view, schedules, count: Arc::default() }
+        Self { node, view, schedules, access_rules: AccessRules::default(), count: Arc::default() }
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<ClusterView>> {
@@ -42,6 +44,10 @@ impl Publisher {
     /// Subscribes to the version of the schedules. Views do not contain schedules.
     pub(crate) fn schedules(&self) -> watch::Receiver<u64> {
         self.schedules.subscribe()
+    }
+
+    pub(crate) fn access_rules(&self) -> &AccessRules {
+        &self.access_rules
     }
 
     /// Returns the latest view.
@@ -69,6 +75,7 @@ impl Publisher {
             if view.version == state.version && !view.cluster_id.is_empty() {
                 return false;
             }
+            self.access_rules.set(state.version, Arc::clone(state.machine.access()));
             let next = build(state, view);
             count_moves(view, &next);
             *view = Arc::new(next);
@@ -118,7 +125,6 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
         term: before.term,
         nodes: nodes.collect(),
         systems: state.machine.systems().cloned().collect(),
-        access: Arc::clone(state.machine.access()),
         quotas: Arc::clone(state.machine.quotas()),
         evolutions: Arc::clone(state.machine.evolutions()),
         keeps_schemas: state.machine.admits_version(EVOLUTION_VERSION),

@@ -130,7 +130,7 @@ impl Gateway {
         };
         let target = convert::target_of(&actor).action(&request.action);
         let is_delayed = request.delay_ms > 0 || request.due_at_ms != 0;
-        let sees_failures = self.authorize(visitor, catalog, &target, is_delayed, tick)?;
+        let sees_failures = self.authorize(visitor, &target, is_delayed, tick)?;
         convert::check_not_internal(&request.action)?;
         self.router.budget().admit()?;
         let mode = InvokeMode::try_from(request.mode).unwrap_or(InvokeMode::Unspecified);
@@ -204,17 +204,15 @@ impl Gateway {
     fn authorize(
         &self,
         visitor: &Visitor,
-        catalog: &Catalog,
         target: &Target<'_>,
         is_delayed: bool,
         now: Tick,
     ) -> Result<bool, CallError> {
         // A stream of calls was authenticated when it was opened, which may be long ago.
-        self.router.check_rules_current(visitor, catalog, now)?;
-        let access = &catalog.view.access;
+        visitor.check_rules_current(self.router.lease(), now)?;
         let needs = if is_delayed { Permission::Schedule } else { Permission::Call };
-        visitor.check_for(needs, access, target)?;
-        Ok(visitor.may(Permission::View, access, target))
+        visitor.check_for(needs, target)?;
+        Ok(visitor.may(Permission::View, target))
     }
 
     /// Returns the current monotonic time and cluster time.

@@ -6,7 +6,7 @@ use callboard_proto::types::v1 as pb;
 use callboard_transport::door::Visitor;
 use callboard_types::{
     ActorId, CallError, Caller, ClusterClock, ErrorKind, Kind, Lease, NodeId, ShardOwner, Target,
-    Tick, access::stale_rules, actor_id::check_key, shard::key_hash,
+    Tick, actor_id::check_key, shard::key_hash,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -132,39 +132,17 @@ impl Router {
     /// # Errors
     /// Returns `PermissionDenied` or `Unauthenticated`, or `LeaseLost` if the rules may be out of date.
     pub fn admit(&self, visitor: &Visitor, target: &Target<'_>) -> Result<(), CallError> {
-        match visitor.caller {
-            Caller::Trusted => Ok(()),
-            Caller::Known(_) => {
-                let catalog = self.catalog();
-                self.check_rules_current(visitor, &catalog, Tick::now())?;
-                visitor.check(&catalog.view.access, target)
-            }
+        if matches!(visitor.caller, Caller::Trusted) {
+            return Ok(());
         }
+        visitor.check_rules_current(&self.lease, Tick::now())?;
+        visitor.check(target)
     }
 
-    /// Checks that the access rules in this catalog are recent enough to authorise a caller.
-    ///
-    /// # Errors
-    /// Returns `LeaseLost` if the node's lease does not cover them.
-    pub fn check_rules_current(
-        &self,
-        visitor: &Visitor,
-        catalog: &Catalog,
-        now: Tick,
-    ) -> Result<(), CallError> {
-        if visitor.caller.is_subject_to_rules() && !self.lease.holds_for(now, catalog.view.version)
-        {
-            return Err(stale_rules());
-        }
-        Ok(())
-    }
-
-    /// Like [`admit`](Self::admit), for a target that the caller must have access to for as long as its stream is open.
-    ///
-    /// # Errors
-    /// Returns `PermissionDenied` or `Unauthenticated`.
-    pub fn admit_for_good(&self, visitor: &Visitor, target: &Target<'_>) -> Result<(), CallError> {
-        visitor.hold(&self.catalog().view.access, target)
+    /// Returns the node's lease.
+    #[must_use]
+    pub fn lease(&self) -> &Lease {
+        &self.lease
     }
 
     /// Waits until the catalog has reached this version of the cluster view.

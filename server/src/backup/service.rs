@@ -128,9 +128,8 @@ impl BackupService for Backups {
         &self,
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Self::CreateBackupStream>, Status> {
-        let access = Arc::clone(&self.control.view().borrow().access);
         Visitor::of(&request)
-            .check(&access, &Target::CLUSTER)
+            .check(&Target::CLUSTER)
             .map_err(|error| to_status(&error))?;
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
             let text = "the node is already sending the maximum number of backups; wait for one to finish";

@@ -14,18 +14,18 @@ pub(super) async fn door_of(
     control: &ControlHandle,
     background: &mut Background,
 ) -> Result<Door, Error> {
-    let view = control.view();
+    let rules = control.access_rules().clone();
     if !config.access.required {
-        if view.borrow().access.keys().next().is_some() {
+        if rules.get().keys().next().is_some() {
             tracing::warn!(
                 "the cluster has API keys, but authentication is off on this node, so anyone who can reach \
                      it has full access; set access.required or access.admin_key_file"
             );
         }
-        return Ok(Door::open(view));
+        return Ok(Door::open());
     }
     let root = config.access.read_admin_key().map_err(|error| settings(&error))?;
-    if root.is_none() && view.borrow().access.rules().next().is_none() {
+    if root.is_none() && rules.get().rules().next().is_none() {
         tracing::warn!(
             "no access rule exists, and there is no admin key to create one with; set access.admin_key_file"
         );
@@ -38,7 +38,7 @@ pub(super) async fn door_of(
         background.spawn(issuer.follow());
     }
     let door =
-        Door::asking(Keys { root: root.map(|key| hash_of(&key)), tokens }, view, control.lease());
+        Door::asking(Keys { root: root.map(|key| hash_of(&key)), tokens }, rules, control.lease());
     background.spawn(door.clone().follow());
     Ok(door)
 }

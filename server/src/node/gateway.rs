@@ -175,12 +175,7 @@ pub(super) async fn routes(
     };
     let hosts = data.hosts.clone();
     let prune = Arc::new(move |system, name| hosts.clone().prune(system, name));
-    let (door, catalog) = (door.clone(), data.gateway.router().catalog_reader());
-    let access = AccessControl::new(control.clone()).waiting_for(Arc::new(move |version| {
-        door.catch_up();
-        let mut catalog = catalog.clone();
-        Box::pin(async move { catalog.wait_for(version).await })
-    }));
+    let access = AccessControl::new(control.clone());
     let most = limits::MESSAGE_BYTES_MAX;
     let routes = Routes::new(health)
         .add_service(

@@ -10,8 +10,8 @@ use callboard_proto::control::v1::{
     SetLogFilterRequest, SetLogFilterResponse, node_service_server::NodeService,
 };
 use callboard_transport::{door::Visitor, peer::PeerIdentity, status::to_status};
-use callboard_types::{CallError, ClusterView, ErrorKind, Target};
-use tokio::{sync::watch, task::AbortHandle};
+use callboard_types::{CallError, ErrorKind, Target};
+use tokio::task::AbortHandle;
 use tonic::{Request, Response, Status};
 
 use crate::telemetry;
@@ -27,7 +27,6 @@ struct Filter {
 /// The `NodeService` implementation.
 #[derive(Clone, Debug)]
 pub(super) struct Process {
-    view: watch::Receiver<Arc<ClusterView>>,
     settings: Arc<str>,
     filter: Arc<Mutex<Filter>>,
     /// `None` on a standalone node.
@@ -40,17 +39,15 @@ impl Process {
     /// Creates the service. `filter` is the configured `log.filter`.
     pub(super) fn new(
         filter: &str,
-        view: watch::Receiver<Arc<ClusterView>>,
         identity: Option<PeerIdentity>,
     ) -> Self {
         let now = Filter { now: filter.to_owned(), end: None };
-        Self { view, settings: filter.into(), filter: Arc::new(Mutex::new(now)), identity }
+        Self { settings: filter.into(), filter: Arc::new(Mutex::new(now)), identity }
     }
 
     /// Checks that the caller has the method's permission for the whole cluster.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let access = Arc::clone(&self.view.borrow().access);
-        let admitted = Visitor::of(request).check(&access, &Target::CLUSTER);
+        let admitted = Visitor::of(request).check(&Target::CLUSTER);
         admitted.map_err(|error| to_status(&error))
     }
 

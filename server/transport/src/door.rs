@@ -7,15 +7,15 @@
 mod guarded;
 mod methods;
 mod revoked;
+mod rules;
 pub mod secret;
 pub mod tokens;
 mod visitor;
 
 use std::{sync::Arc, time::Duration};
 
-use arc_swap::ArcSwap;
 use callboard_types::{
-    Access, CallError, Caller, ClusterView, ErrorKind, Lease, Millis, Permission, Tick,
+    Access, CallError, Caller, ErrorKind, Lease, Millis, Permission, Tick,
     access::{KeyHash, Principal, stale_rules, unknown},
     limits,
 };
@@ -27,6 +27,7 @@ use tonic::transport::server::TcpConnectInfo;
 use crate::{accept::ConnectInfo, certificates::PeerCertificate, metrics::REQUESTS_DENIED};
 pub use guarded::Guarded;
 use methods::{Method, Needs};
+pub use rules::AccessRules;
 use tokens::Tokens;
 pub use visitor::Visitor;
 
@@ -48,10 +49,8 @@ struct Inner {
     /// False if authentication is off and every caller has full access.
     asks: bool,
     keys: Keys,
-    /// The latest cluster view, readable without a lock.
-    latest: ArcSwap<ClusterView>,
-    view: watch::Receiver<Arc<ClusterView>>,
-    /// The node's lease. While it is valid, the cluster view includes every change to keys and rules that is older than
+    rules: AccessRules,
+    /// The node's lease. While it is valid, `rules` includes every change that is older than
     /// one lease period.
     lease: Lease,
     /// True once the lease has been expired for [`limits::STALE_RULES_GRACE_MS`].
@@ -72,54 +71,34 @@ pub struct Keys {
 impl Door {
     /// Creates an authenticator that trusts every caller.
     #[must_use]
-    pub fn open(view: watch::Receiver<Arc<ClusterView>>) -> Self {
-        Self::new(false, Keys::default(), view, Lease::unlimited())
+    pub fn open() -> Self {
+        Self::new(false, Keys::default(), AccessRules::default(), Lease::unlimited())
     }
 
     /// Creates an authenticator that requires authentication.
     #[must_use]
-    pub fn asking(keys: Keys, view: watch::Receiver<Arc<ClusterView>>, lease: Lease) -> Self {
-        Self::new(true, keys, view, lease)
+    pub fn asking(keys: Keys, rules: AccessRules, lease: Lease) -> Self {
+        Self::new(true, keys, rules, lease)
     }
 
-    fn new(asks: bool, keys: Keys, view: watch::Receiver<Arc<ClusterView>>, lease: Lease) -> Self {
-        let latest = ArcSwap::new(Arc::clone(&view.borrow()));
-        Self(Arc::new(Inner { asks, keys, latest, view, lease, stale: watch::Sender::new(false) }))
+    fn new(asks: bool, keys: Keys, rules: AccessRules, lease: Lease) -> Self {
+        Self(Arc::new(Inner { asks, keys, rules, lease, stale: watch::Sender::new(false) }))
     }
 
-    /// Keeps the authenticator up to date with the cluster's keys and rules and the node's lease. It can run on any
-    /// runtime.
+    /// Watches the node's lease, so that open streams end when the rules may be out of date. It can run on any runtime.
     pub async fn follow(self) {
-        let mut view = self.0.view.clone();
         loop {
-            self.catch_up();
             let stale_at = self.0.lease.ends_at().plus_millis(limits::STALE_RULES_GRACE_MS);
             let left = stale_at.duration_after(Tick::now());
             let is_stale = left.is_zero();
             self.0.stale.send_if_modified(|stale| std::mem::replace(stale, is_stale) != is_stale);
-            let changed = tokio::time::timeout(left.max(LEASE_POLL), view.changed()).await;
-            if matches!(changed, Ok(Err(_))) {
-                return;
-            }
-        }
-    }
-
-    /// Loads the keys and rules of the latest cluster view, without waiting for [`follow`](Self::follow).
-    pub fn catch_up(&self) {
-        // No view is published while this borrow is held, so an older view cannot overwrite a newer one.
-        let view = self.0.view.borrow();
-        if !Arc::ptr_eq(&view, &self.0.latest.load()) {
-            self.0.latest.store(Arc::clone(&view));
+            tokio::time::sleep(left.max(LEASE_POLL)).await;
         }
     }
 
     /// Returns false if this node may have missed a change to keys or rules.
     fn is_current(&self) -> bool {
-        let holds = || self.0.lease.holds_for(Tick::now(), self.0.latest.load().version);
-        holds() || {
-            self.catch_up();
-            holds()
-        }
+        self.0.lease.holds_for(Tick::now(), self.0.rules.view_version())
     }
 
     /// Authenticates a request for a user's service or the HTTP API, and checks that the caller has at least one role.
@@ -157,11 +136,11 @@ impl Door {
         let caller = self.caller(request.headers(), certificate);
         let needs_rules = caller.as_ref().ok().is_none_or(Caller::is_subject_to_rules);
         if !is_current && needs_rules {
-            let anybody = || Visitor::of_method(Caller::anonymous(), Permission::Admin, method);
+            let anybody = || Visitor::of_method(Caller::anonymous(), Permission::Admin, method, &self.0.rules);
             return method.is_health_check().then(anybody).ok_or_else(stale_rules);
         }
         let admitted = caller.and_then(|caller| {
-            self.admit(&self.0.latest.load().access, &caller, method)?;
+            self.0.rules.with(|access| self.admit(access, &caller, method))?;
             Ok(caller)
         });
         let caller = admitted.inspect_err(|error| deny(request, error))?;
@@ -169,7 +148,7 @@ impl Door {
             Needs::One(permission) => permission,
             Needs::Nothing | Needs::Anything => Permission::Admin,
         };
-        Ok(Visitor::of_method(caller, needs, method))
+        Ok(Visitor::of_method(caller, needs, method, &self.0.rules))
     }
 
     fn now(&self) -> Millis {
@@ -208,7 +187,7 @@ impl Door {
             let root = Principal { name: ROOT.into(), is_root: true, ..Principal::default() };
             return Ok(Caller::Known(Arc::new(root)));
         }
-        if let Some(holder) = self.0.latest.load().access.holder(&hash) {
+        if let Some(holder) = self.0.rules.with(|access| access.holder(&hash)) {
             return Ok(Caller::Known(holder));
         }
         match &self.0.keys.tokens {

@@ -6,7 +6,6 @@
 use std::{collections::HashMap, sync::Arc};
 
 use crate::{
-    access::Access,
     actor_id::ActorId,
     definition::{Kind, TypeDefinition},
     evolution::Evolutions,
@@ -36,8 +35,6 @@ pub struct ClusterView {
     pub types: Vec<Arc<TypeView>>,
     /// The position in `types` of each (system, type).
     pub index: TypeIndex,
-    /// The API keys and access rules.
-    pub access: Arc<Access>,
     /// The quotas of the systems.
     pub quotas: Arc<Quotas>,
     /// Schemas, compatibility policies and rollouts of the types.

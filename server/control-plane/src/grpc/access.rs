@@ -2,7 +2,7 @@
 
 mod convert;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use callboard_proto::control::v1::{
     self as pb, AddRuleRequest, AddRuleResponse, CreateApiKeyRequest, CreateApiKeyResponse,
@@ -21,59 +21,35 @@ use callboard_types::{
     actor_id::check_name,
     limits,
 };
-use futures::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use crate::{Handle, machine::command::AccessChange};
 
-/// How long a response waits for its committed change to take effect on this node.
-const IN_FORCE_MAX: Duration = Duration::from_secs(5);
-
-/// Waits until the other components that check rules on this node have applied a view version.
-pub type InForce = dyn Fn(u64) -> BoxFuture<'static, ()> + Send + Sync;
-
 /// The service that manages API keys and access rules.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct AccessControl {
     handle: Handle,
-    in_force: Option<Arc<InForce>>,
-}
-
-impl fmt::Debug for AccessControl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AccessControl").finish_non_exhaustive()
-    }
 }
 
 impl AccessControl {
     /// Creates the service.
     #[must_use]
     pub fn new(handle: Handle) -> Self {
-        Self { handle, in_force: None }
+        Self { handle }
     }
 
-    /// Makes the service respond only after a change has taken effect, so that a new key works immediately.
-    #[must_use]
-    pub fn waiting_for(self, in_force: Arc<InForce>) -> Self {
-        Self { in_force: Some(in_force), ..self }
-    }
-
+    /// Commits a change. It applies on this node when this returns, so that a new key works immediately.
     async fn change(&self, change: AccessChange) -> Result<(), CallError> {
-        self.handle.change_access(vec![change]).await?;
-        if let Some(in_force) = &self.in_force {
-            let version = self.handle.view().borrow().version;
-            let _ = tokio::time::timeout(IN_FORCE_MAX, in_force(version)).await;
-        }
-        Ok(())
+        self.handle.change_access(vec![change]).await
     }
 
     fn known(&self) -> Arc<Access> {
-        Arc::clone(&self.handle.view().borrow().access)
+        self.handle.access_rules().get()
     }
 
     /// Checks that the caller may manage access. `about` names the subject in the audit log.
     fn admit(&self, visitor: &Visitor, about: &str) -> Result<(), CallError> {
-        visitor.check_cluster(&self.known(), about)
+        visitor.check_cluster(about)
     }
 
     async fn create(
@@ -153,14 +129,15 @@ impl AccessControl {
         let caller = convert::caller(request)?;
         let view = Arc::clone(&self.handle.view().borrow());
         let target = convert::target(request, &view)?;
-        let Decision { allowed, by } = view.access.decide(&caller, permission, &target);
+        let access = self.known();
+        let Decision { allowed, by } = access.decide(&caller, permission, &target);
         let rule = by.map(|rule| convert::rule(&rule));
         let is_internal = view.is_internal(&request.system, &request.r#type, &request.action);
         if is_internal && permission == Permission::Call {
             let cause = format!("the action {} is internal", request.action);
             return Ok(ExplainAccessResponse { allowed: false, rule, cause });
         }
-        let cause = view.access.unresolved(&caller, permission, &target).filter(|_| !allowed);
+        let cause = access.unresolved(&caller, permission, &target).filter(|_| !allowed);
         Ok(ExplainAccessResponse { allowed, rule, cause: cause.unwrap_or_default() })
     }
 }
@@ -238,7 +215,7 @@ impl AccessService for AccessControl {
         request: Request<ListApiKeysRequest>,
     ) -> Result<Response<ListApiKeysResponse>, Status> {
         let known = self.known();
-        Visitor::of(&request).check(&known, &Target::CLUSTER).map_err(status)?;
+        Visitor::of(&request).check(&Target::CLUSTER).map_err(status)?;
         let keys = known.keys().map(convert::key).collect();
         Ok(Response::new(ListApiKeysResponse { keys }))
     }
@@ -275,7 +252,7 @@ impl AccessService for AccessControl {
         request: Request<ListRulesRequest>,
     ) -> Result<Response<ListRulesResponse>, Status> {
         let known = self.known();
-        Visitor::of(&request).check(&known, &Target::CLUSTER).map_err(status)?;
+        Visitor::of(&request).check(&Target::CLUSTER).map_err(status)?;
         let rules = known.rules().map(|rule| convert::rule(rule)).collect();
         Ok(Response::new(ListRulesResponse { rules }))
     }
@@ -284,7 +261,7 @@ impl AccessService for AccessControl {
         &self,
         request: Request<ExplainAccessRequest>,
     ) -> Result<Response<ExplainAccessResponse>, Status> {
-        Visitor::of(&request).check(&self.known(), &Target::CLUSTER).map_err(status)?;
+        Visitor::of(&request).check(&Target::CLUSTER).map_err(status)?;
         self.explain(request.get_ref()).map(Response::new).map_err(status)
     }
 }

@@ -69,13 +69,13 @@ impl ActorTypes {
         system: &str,
     ) -> Result<ListActorTypesResponse, CallError> {
         // Only callers that may view a system learn that it does not exist.
-        let sees = || visitor.sees(&view.access, &Target::system(system));
+        let sees = || visitor.sees(&Target::system(system));
         if !system.is_empty() && !view.has_system(system) && sees() {
             return Err(unknown_system(system));
         }
         let wanted = |found: &&Arc<TypeView>| {
             (system.is_empty() || *found.system == *system)
-                && visitor.sees(&view.access, &Target::of_type(&found.system, &found.name))
+                && visitor.sees(&Target::of_type(&found.system, &found.name))
         };
         let types = view.types.iter().filter(wanted).map(|found| self.encode(view, found));
         Ok(ListActorTypesResponse { types: types.collect() })
@@ -91,7 +91,7 @@ impl ActorTypes {
             "" => DEFAULT_SYSTEM,
             system => system,
         };
-        visitor.check(&view.access, &Target::of_type(system, &request.r#type))?;
+        visitor.check(&Target::of_type(system, &request.r#type))?;
         let (cluster, view) = (view, require_type(view, system, &request.r#type)?);
         let shards = (0_u32..).zip(view.shards.iter()).map(|(shard, owner)| ShardOwner {
             shard,
@@ -232,7 +232,7 @@ impl ActorTypesService for ActorTypes {
         let RemoveActorTypeRequest { system, r#type } = request.into_inner();
         let system = if system.is_empty() { DEFAULT_SYSTEM.to_owned() } else { system };
         let admitted =
-            visitor.check(&current(&self.view).access, &Target::of_type(&system, &r#type));
+            visitor.check(&Target::of_type(&system, &r#type));
         admitted.map_err(|error| to_status(&error))?;
         let removed = (self.remove)(system, r#type).await;
         removed.map_err(|error| to_status(&error))?;

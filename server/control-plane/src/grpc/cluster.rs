@@ -58,14 +58,12 @@ impl Cluster {
 
     /// Checks that the caller has the method's permission for the whole cluster.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let access = Arc::clone(&self.handle.view().borrow().access);
-        Visitor::of(request).check(&access, &Target::CLUSTER).map_err(refused)
+        Visitor::of(request).check(&Target::CLUSTER).map_err(refused)
     }
 
     /// Like `admit`, and names the affected node in the audit log.
     fn admit_for<T>(&self, request: &Request<T>, node: NodeId) -> Result<(), Status> {
-        let access = Arc::clone(&self.handle.view().borrow().access);
-        Visitor::of(request).check_cluster(&access, &format!("node {node}")).map_err(refused)
+        Visitor::of(request).check_cluster(&format!("node {node}")).map_err(refused)
     }
 
     /// Converts a requested node id. 0 means this node.

@@ -52,7 +52,7 @@ impl Evolutions {
     fn admit(&self, visitor: &Visitor, system: &str, name: &str) -> Result<(), CallError> {
         check_name("system", system)?;
         check_name("type", name)?;
-        visitor.check(&current(&self.control.view()).access, &Target::of_type(system, name))
+        visitor.check(&Target::of_type(system, name))
     }
 
     fn one(&self, system: &str, name: &str) -> Result<pb::Evolution, CallError> {
@@ -75,7 +75,7 @@ impl Evolutions {
         let types = view.types.iter().filter(|found| {
             *found.system == *system
                 && view.evolutions.get(&found.id).is_some_and(is_set)
-                && visitor.sees(&view.access, &Target::of_type(system, &found.name))
+                && visitor.sees(&Target::of_type(system, &found.name))
         });
         Ok(types
             .map(|found| pb::Evolution { removed: Vec::new(), ..shown(&view, found) })

@@ -41,7 +41,7 @@ impl Quotas {
     /// other systems.
     fn admit(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
         check_name("system", system)?;
-        visitor.check_cluster(&current(&self.control.view()).access, &format!("quota of {system}"))
+        visitor.check_cluster(&format!("quota of {system}"))
     }
 
     async fn set(
@@ -141,7 +141,7 @@ impl QuotasService for Quotas {
         let seen = view
             .quotas
             .iter()
-            .filter(|(system, _)| visitor.sees(&view.access, &Target::system(system)));
+            .filter(|(system, _)| visitor.sees(&Target::system(system)));
         let quotas = seen.map(|(system, limits)| self.shown(system, limits, &usage)).collect();
         Ok(Response::new(ListQuotasResponse { quotas }))
     }

@@ -3,8 +3,6 @@
 mod access;
 mod convert;
 
-use std::sync::Arc;
-
 use callboard_proto::control::v1::{
     CreateScheduleRequest, CreateScheduleResponse, DeleteScheduleRequest, DeleteScheduleResponse,
     GetScheduleRequest, GetScheduleResponse, ListSchedulesRequest, ListSchedulesResponse,
@@ -78,18 +76,12 @@ impl Schedules {
         access::check(visitor, &super::current(&self.0.view()), own, spec)
     }
 
-    /// Builds the schedule for the response to a change.
-    fn changed(&self, visitor: &Visitor, schedule: &Stored, sent: Option<&Spec>) -> Schedule {
-        access::response(visitor, &super::current(&self.0.view()), schedule, sent)
-    }
-
     /// Authorizes the caller for the named schedule's target, if the schedule exists.
     async fn admit_named(&self, visitor: &Visitor, of: &str, name: &str) -> Result<(), CallError> {
         let own = system(of)?;
-        let access = Arc::clone(&self.0.view().borrow().access);
         let mut found = self.all().get(own, name);
-        if found.is_none() && !visitor.sees(&access, &Target::system(own)) {
-            visitor.check_within(&access, own)?;
+        if found.is_none() && !visitor.sees(&Target::system(own)) {
+            visitor.check_within(own)?;
             // The schedule may have just been created through another node, with a target that the caller may not
             // access.
             self.all().catch_up().await?;
@@ -121,7 +113,7 @@ impl Schedules {
         };
         let gone = made.is_none();
         let schedule = match made {
-            Some(made) => self.changed(visitor, &made, Some(&asked)),
+            Some(made) => access::response(visitor, &made, Some(&asked)),
             None => convert::gone(system, name, Some(asked)),
         };
         Ok(CreateScheduleResponse { schedule: Some(schedule), gone })
@@ -135,7 +127,7 @@ impl Schedules {
         let (system, name) = (system(&request.system)?, &request.name);
         let spec = self.spec(visitor, system, name, request.spec)?;
         let updated = self.all().update(system, name, spec.clone(), request.if_generation).await?;
-        Ok(self.changed(visitor, &updated, Some(&spec)))
+        Ok(access::response(visitor, &updated, Some(&spec)))
     }
 
     fn list(
@@ -148,7 +140,7 @@ impl Schedules {
             asked => usize::try_from(asked).unwrap_or(usize::MAX),
         };
         let system = system(&request.system)?;
-        visitor.check(&self.0.view().borrow().access, &Target::system(system))?;
+        visitor.check(&Target::system(system))?;
         let page = self.all().list(system, &request.name_prefix, &request.page_token, size);
         Ok(ListSchedulesResponse {
             schedules: page.schedules.iter().map(|one| convert::schedule(one)).collect(),
@@ -253,7 +245,7 @@ impl SchedulesService for Schedules {
         let system = system(&request.system).map_err(status)?;
         let paused = self.all().pause(system, &request.name).await.map_err(status)?;
         Ok(Response::new(PauseScheduleResponse {
-            schedule: Some(self.changed(&visitor, &paused, None)),
+            schedule: Some(access::response(&visitor, &paused, None)),
         }))
     }
 
@@ -268,7 +260,7 @@ impl SchedulesService for Schedules {
         let system = system(&request.system).map_err(status)?;
         let resumed = self.all().resume(system, &request.name).await.map_err(status)?;
         Ok(Response::new(ResumeScheduleResponse {
-            schedule: Some(self.changed(&visitor, &resumed, None)),
+            schedule: Some(access::response(&visitor, &resumed, None)),
         }))
     }
 
@@ -283,7 +275,7 @@ impl SchedulesService for Schedules {
         let system = system(&request.system).map_err(status)?;
         let triggered = self.all().trigger(system, &request.name, &request.request_id).await;
         let triggered = triggered.map_err(status)?;
-        let schedule = Some(self.changed(&visitor, &triggered, None));
+        let schedule = Some(access::response(&visitor, &triggered, None));
         Ok(Response::new(TriggerScheduleResponse { schedule }))
     }
 

@@ -28,7 +28,7 @@ impl Systems {
 
 /// Lists the systems that the caller may view.
 fn list(view: &ClusterView, visitor: &Visitor) -> ListSystemsResponse {
-    let seen = view.systems.iter().filter(|name| visitor.sees(&view.access, &Target::system(name)));
+    let seen = view.systems.iter().filter(|name| visitor.sees(&Target::system(name)));
     let systems = seen.map(|name| {
         let types = view.types.iter().filter(|view| view.system == *name).count();
         System { name: name.to_string(), types: u32::try_from(types).unwrap_or(u32::MAX) }

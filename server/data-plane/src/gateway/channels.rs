@@ -157,8 +157,7 @@ impl Channels {
         }
         let subscriber = visitor.needing(Permission::Subscribe);
         request.channels.iter().try_for_each(|channel| {
-            self.router
-                .admit_for_good(&subscriber, &Target::of_type(system, &format!("#{channel}")))?;
+            subscriber.hold(&Target::of_type(system, &format!("#{channel}")))?;
             check_channel(channel)
         })?;
         self.router.require_system(&self.router.catalog(), system)?;

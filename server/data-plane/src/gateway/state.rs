@@ -43,8 +43,7 @@ impl Gateway {
             let (error, revision) = match outcome {
                 Ok(reply) => (None, reply.revision.0),
                 Err(error) => {
-                    let access = &self.router.catalog().view.access;
-                    let sees = visitor.may(Permission::View, access, &convert::target_of(&actor));
+                    let sees = visitor.may(Permission::View, &convert::target_of(&actor));
                     let request_id = draw_id(self.router.clock().now());
                     let concealed = (!sees).then_some(Concealed { request_id });
                     (Some(convert::error_to_proto(&Concealed::apply(concealed.as_ref(), error))), 0)

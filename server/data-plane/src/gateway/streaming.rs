@@ -36,7 +36,7 @@ impl Gateway {
         request: InvokeRequest,
     ) -> Result<Items<Item>, CallError> {
         if let Some(actor) = &request.actor {
-            self.router.admit_for_good(visitor, &target_of(actor).action(&request.action))?;
+            visitor.hold(&target_of(actor).action(&request.action))?;
         }
         let checked = self.check(visitor, &self.router.catalog(), request, self.now())?;
         let Checked { queue, worker, mut routed, json_for, due, concealed } = checked;

@@ -233,17 +233,16 @@ impl HostsService for Actors {
             true => self.surveyor.everywhere(About::Hosts(asked)).await,
             false => (self.surveyor.here(About::Hosts(asked)).await, Vec::new()),
         };
-        let access = Arc::clone(&self.router.catalog().view.access);
         let sees = |offered: &String| {
             let (system, name) = offered.split_once('/').unwrap_or_default();
-            visitor.sees(&access, &Target::of_type(system, name))
+            visitor.sees(&Target::of_type(system, name))
         };
         // A host is visible to callers that may view all of its types. A host without types is visible to callers that
         // may view the cluster.
         let mut hosts = all.hosts;
         hosts.retain(|host| {
             host.types.iter().all(sees)
-                && (!host.types.is_empty() || visitor.sees(&access, &Target::CLUSTER))
+                && (!host.types.is_empty() || visitor.sees(&Target::CLUSTER))
         });
         hosts.sort_by_key(|host| (host.node_id, host.session_id));
         Ok(Response::new(ListHostsResponse { hosts, silent_nodes }))

@@ -3,7 +3,7 @@
 
 mod trace;
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse};
 
 use callboard_proto::{
     control::v1::{
@@ -35,7 +35,7 @@ impl Surveyor {
     fn admit(&self, visitor: &Visitor, [system, name, key]: [&str; 3]) -> Result<(), CallError> {
         let catalog = self.router.catalog();
         match (name, key) {
-            ("", "") => return visitor.check_within(&catalog.view.access, system),
+            ("", "") => return visitor.check_within(system),
             (_, "") => self.router.admit(visitor, &Target::of_type(system, name))?,
             _ => self.router.admit(visitor, &Target::actor(system, name, key))?,
         }
@@ -45,8 +45,7 @@ impl Surveyor {
 
     /// Returns true if the current access rules let the caller see a turn.
     fn shows(&self, visitor: &Visitor, turn: &EndedTurn) -> bool {
-        let access = &self.router.catalog().view.access;
-        turn.actor.as_ref().is_some_and(|actor| visitor.sees(access, &convert::target_of(actor)))
+        turn.actor.as_ref().is_some_and(|actor| visitor.sees(&convert::target_of(actor)))
     }
 }
 
@@ -64,9 +63,8 @@ impl InsightService for Surveyor {
             self.admit(&visitor, named).map_err(|error| to_status(&error))?;
         }
         let (all, silent_nodes) = self.everywhere(About::Activity(asked)).await;
-        let access = Arc::clone(&self.router.catalog().view.access);
         let mut types = insight::add_up(all.types);
-        types.retain(|it| visitor.sees(&access, &Target::of_type(&it.system, &it.r#type)));
+        types.retain(|it| visitor.sees(&Target::of_type(&it.system, &it.r#type)));
         let (bounds_micros, at_ms) = (BOUNDS_MICROS.to_vec(), self.router.clock().now().0);
         Ok(Response::new(GetActivityResponse { types, bounds_micros, at_ms, silent_nodes }))
     }

@@ -43,7 +43,7 @@ pub(super) fn watch(
 }
 
 pub(super) async fn until_unwelcome(door: Door, visitor: Visitor, method: Method) -> CallError {
-    let mut view = door.0.view.clone();
+    let mut changes = door.0.rules.changes();
     let expires_at = match &visitor.caller {
         Caller::Known(who) if who.expires_at.0 != 0 => Some(who.expires_at),
         _ => None,
@@ -59,11 +59,12 @@ pub(super) async fn until_unwelcome(door: Door, visitor: Visitor, method: Method
             return stale_rules();
         }
         // Check on the first iteration too, because the rules may have changed since the request was admitted.
-        let access = Arc::clone(&view.borrow_and_update().access);
+        changes.mark_unchanged();
+        let access = door.0.rules.get();
         let is_same = seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &access));
         if !is_same || expires_at.is_some() {
             let admitted = door.admit(&access, &visitor.caller, method);
-            if let Err(error) = admitted.and_then(|()| visitor.check_held(&access)) {
+            if let Err(error) = admitted.and_then(|()| visitor.check_held()) {
                 return error;
             }
         }
@@ -74,12 +75,7 @@ pub(super) async fn until_unwelcome(door: Door, visitor: Visitor, method: Method
             tokio::time::sleep(Duration::from_millis(left.unsigned_abs())).await;
         };
         tokio::select! {
-            changed = view.changed() => {
-                if changed.is_err() {
-                    // The node is stopping, and its streams end by themselves.
-                    return std::future::pending().await;
-                }
-            }
+            _ = changes.changed() => {}
             () = expired => {}
             _ = stale.changed(), if needs_rules => {}
         }

@@ -12,15 +12,16 @@ fn rule(who: &str, role: Role) -> Rule {
     Rule::parse(Effect::Allow, who, role, ["", "", "", ""]).expect("a rule")
 }
 
-/// Returns a cluster view in which the key `web` may call, and that key.
-fn cluster() -> (watch::Sender<Arc<ClusterView>>, String) {
+/// Returns rules under which the key `web` may call, and that key.
+fn cluster() -> (AccessRules, String) {
     let secret = secret::draw();
     let hash = secret::hash_of(&secret);
     let (created_at, expires_at) = (Millis(1), Millis(0));
     let web = ApiKey { name: "web".into(), hash, created_at, expires_at };
     let access = Access::new(vec![web], vec![rule("key:web", Role::Caller)]);
-    let view = ClusterView { access: Arc::new(access), ..ClusterView::default() };
-    (watch::Sender::new(Arc::new(view)), secret)
+    let rules = AccessRules::default();
+    rules.set(0, Arc::new(access));
+    (rules, secret)
 }
 
 fn admit(door: &Door, path: &str, tokens: &[&str]) -> Result<String, ErrorKind> {
@@ -29,15 +30,15 @@ fn admit(door: &Door, path: &str, tokens: &[&str]) -> Result<String, ErrorKind> 
         headers.append(AUTHORIZATION, HeaderValue::from_str(token).expect("a header"));
     }
     let caller = door.caller(&headers, None).map_err(|error| error.kind)?;
-    door.admit(&door.0.latest.load().access, &caller, methods::of(path))
+    door.admit(&door.0.rules.get(), &caller, methods::of(path))
         .map_err(|error| error.kind)?;
     Ok(caller.name().to_owned())
 }
 
 #[test]
 fn strangers_get_no_further_than_the_health_check() {
-    let (view, secret) = cluster();
-    let door = Door::asking(Keys::default(), view.subscribe(), Lease::unlimited());
+    let (rules, secret) = cluster();
+    let door = Door::asking(Keys::default(), rules.clone(), Lease::unlimited());
     assert_eq!(admit(&door, HEALTH, &[]), Ok(String::new()));
     let good = format!("Bearer {secret}");
     let spaced = format!("bearer   {secret} ");
@@ -53,22 +54,22 @@ fn strangers_get_no_further_than_the_health_check() {
 
 #[test]
 fn the_key_of_the_settings_opens_everything_and_a_door_that_asks_nobody_does_too() {
-    let (view, _) = cluster();
+    let (rules, _) = cluster();
     let root = secret::hash_of("a key of the operator's own");
     let door =
-        Door::asking(Keys { root: Some(root), tokens: None }, view.subscribe(), Lease::unlimited());
+        Door::asking(Keys { root: Some(root), tokens: None }, rules.clone(), Lease::unlimited());
     let tokens = ["Bearer a key of the operator's own"];
     for path in [CALL, DRAIN] {
         assert_eq!(admit(&door, path, &tokens), Ok(ROOT.into()));
     }
-    let door = Door::open(view.subscribe());
+    let door = Door::open();
     assert_eq!(admit(&door, DRAIN, &["Basic whatever"]), Ok(String::new()));
 }
 
 #[test]
 fn a_certificate_names_its_holder_unless_a_token_does() {
-    let (view, secret) = cluster();
-    let door = Door::asking(Keys::default(), view.subscribe(), Lease::unlimited());
+    let (rules, secret) = cluster();
+    let door = Door::asking(Keys::default(), rules.clone(), Lease::unlimited());
     let shown = PeerCertificate { name: "spiffe://shop/cart".into(), expires_at: Millis(0) };
     let mut headers = HeaderMap::new();
     let name = |headers: &HeaderMap| {
@@ -81,10 +82,10 @@ fn a_certificate_names_its_holder_unless_a_token_does() {
 
 #[tokio::test]
 async fn a_stream_ends_when_its_callers_key_is_revoked() {
-    let (view, secret) = cluster();
-    let door = Door::asking(Keys::default(), view.subscribe(), Lease::unlimited());
+    let (rules, secret) = cluster();
+    let door = Door::asking(Keys::default(), rules.clone(), Lease::unlimited());
     let hash = secret::hash_of(&secret);
-    let holder = Caller::Known(view.borrow().access.holder(&hash).expect("a key"));
+    let holder = Caller::Known(rules.get().holder(&hash).expect("a key"));
     let (frames, body) = tokio::sync::mpsc::channel::<bytes::Bytes>(1);
     let body = tokio_stream::wrappers::ReceiverStream::new(body);
     let body = http_body_util::StreamBody::new(futures::StreamExt::map(body, |bytes| {
@@ -92,15 +93,15 @@ async fn a_stream_ends_when_its_callers_key_is_revoked() {
     }));
     let answer = Response::new(Body::new(body));
     let method = methods::of("/callboard.gateway.v1.GatewayService/Subscribe");
-    let auth = Visitor::new(holder, Permission::Subscribe);
+    let auth = Visitor::new(holder, Permission::Subscribe, rules.clone());
     let mut answer = revoked::watch(answer, door, auth, method).into_body();
     let mut next = async || http_body_util::BodyExt::frame(&mut answer).await;
     frames.send("heard".into()).await.expect("the stream is open");
     assert!(next().await.expect("open").expect("a message").is_data());
 
-    let mut access = Access::clone(&view.borrow().access);
+    let mut access = Access::clone(&rules.get());
     assert!(access.remove_key("web"));
-    view.send_replace(Arc::new(ClusterView { access: Arc::new(access), ..ClusterView::default() }));
+    rules.set(1, Arc::new(access));
     let trailers = next().await.expect("an end").expect("trailers").into_trailers();
     let status = Status::from_header_map(&trailers.expect("trailers")).expect("a status");
     assert_eq!(status.code(), tonic::Code::Unauthenticated);
@@ -110,10 +111,10 @@ async fn a_stream_ends_when_its_callers_key_is_revoked() {
 
 #[tokio::test]
 async fn a_node_without_a_lease_neither_accepts_nor_rejects_a_key() {
-    let (view, secret) = cluster();
+    let (rules, secret) = cluster();
     let keys = Keys { root: Some(secret::hash_of("root")), tokens: None };
     let lease = Lease::lapsed();
-    let door = Door::asking(keys, view.subscribe(), lease.clone());
+    let door = Door::asking(keys, rules.clone(), lease.clone());
     let enter = |path: &str, token: &str| {
         let request = Request::builder().header(AUTHORIZATION, format!("Bearer {token}"));
         let request = request.body(()).expect("a request");
@@ -128,7 +129,7 @@ async fn a_node_without_a_lease_neither_accepts_nor_rejects_a_key() {
     let now = Tick::now();
     lease.grant(now.plus_millis(60_000), now, 5);
     assert_eq!(enter(CALL, &secret).err(), Some(ErrorKind::LeaseLost), "its view is still older");
-    view.send_modify(|view| Arc::make_mut(view).version = 5);
+    rules.set(5, rules.get());
     let auth = enter(CALL, &secret).expect("the node is current");
     assert_eq!(enter(CALL, "cb_unknown").err(), Some(ErrorKind::Unauthenticated));
 

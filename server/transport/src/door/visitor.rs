@@ -1,11 +1,11 @@
 //! The authenticated caller of one request, and the permission checks that its handler makes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::{Arc, LazyLock}};
 
-use callboard_types::{Access, CallError, Caller, Permission, Target, access::OwnedTarget};
+use callboard_types::{Lease, Tick, access::stale_rules, Access, CallError, Caller, Permission, Target, access::OwnedTarget};
 use parking_lot::Mutex;
 
-use super::{AUDIT, methods::Method};
+use super::{AccessRules, AUDIT, methods::Method};
 use crate::metrics::REQUESTS_DENIED;
 
 /// The maximum number of targets named in one audit record. Further targets are only counted.
@@ -22,6 +22,8 @@ pub struct Visitor {
     pub(super) method: &'static str,
     /// Present for streams and for administrative methods.
     checked: Option<Arc<Mutex<Checked>>>,
+    /// The rules that apply to the caller. `None` counts as having no rules, which denies all but trusted callers.
+    rules: Option<AccessRules>,
 }
 
 /// The targets that a request's handler has checked.
@@ -38,24 +40,25 @@ struct Checked {
 impl Visitor {
     /// The node itself, or any caller if authentication is off.
     pub const TRUSTED: Self =
-        Self { caller: Caller::Trusted, needs: Permission::Admin, method: "", checked: None };
+        Self { caller: Caller::Trusted, needs: Permission::Admin, method: "", checked: None, rules: None };
 
     /// Creates the context of a caller that was authenticated elsewhere.
     #[must_use]
-    pub fn new(caller: Caller, needs: Permission) -> Self {
-        Self { caller, needs, method: "", checked: Some(Arc::default()) }
+    pub fn new(caller: Caller, needs: Permission, rules: AccessRules) -> Self {
+        Self { caller, needs, method: "", checked: Some(Arc::default()), rules: Some(rules) }
     }
 
-    pub(super) fn of_method(caller: Caller, needs: Permission, method: Method) -> Self {
+    pub(super) fn of_method(caller: Caller, needs: Permission, method: Method, rules: &AccessRules) -> Self {
         let checked = (method.streams || method.is_administrative()).then(Arc::default);
-        Self { caller, needs, method: method.path, checked }
+        let rules = matches!(caller, Caller::Known(_)).then(|| rules.clone());
+        Self { caller, needs, method: method.path, checked, rules }
     }
 
-    /// Returns the context of a request. If no auth layer has processed the request, the caller is anonymous.
+    /// Returns the context of a request. If no auth layer has processed the request, every check fails.
     #[must_use]
     pub fn of<T>(request: &tonic::Request<T>) -> Self {
         let found = request.extensions().get::<Self>().cloned();
-        found.unwrap_or_else(|| Self::new(Caller::anonymous(), Permission::Admin))
+        found.unwrap_or_else(|| Self { caller: Caller::anonymous(), ..Self::TRUSTED })
     }
 
     /// Returns a copy of the context that checks a different permission.
@@ -68,8 +71,8 @@ impl Visitor {
     ///
     /// # Errors
     /// `PermissionDenied`, or `Unauthenticated` for an anonymous caller.
-    pub fn check(&self, access: &Access, target: &Target<'_>) -> Result<(), CallError> {
-        self.check_for(self.needs, access, target)
+    pub fn check(&self, target: &Target<'_>) -> Result<(), CallError> {
+        self.check_for(self.needs, target)
     }
 
     /// Checks that the caller has a permission for this target.
@@ -79,28 +82,26 @@ impl Visitor {
     pub fn check_for(
         &self,
         needs: Permission,
-        access: &Access,
         target: &Target<'_>,
     ) -> Result<(), CallError> {
-        self.check_as(needs, access, target, || target.to_string())
+        self.check_as(needs, target, || target.to_string())
     }
 
     /// Checks the method's permission for the whole cluster. The audit log names `subject`, such as a key or a node.
     ///
     /// # Errors
     /// As [`check`](Self::check).
-    pub fn check_cluster(&self, access: &Access, subject: &str) -> Result<(), CallError> {
-        self.check_as(self.needs, access, &Target::CLUSTER, || subject.to_owned())
+    pub fn check_cluster(&self, subject: &str) -> Result<(), CallError> {
+        self.check_as(self.needs, &Target::CLUSTER, || subject.to_owned())
     }
 
     fn check_as(
         &self,
         needs: Permission,
-        access: &Access,
         target: &Target<'_>,
         about: impl Fn() -> String,
     ) -> Result<(), CallError> {
-        let checked = access.check(&self.caller, needs, target);
+        let checked = self.with_rules(|access| access.check(&self.caller, needs, target));
         match &checked {
             Ok(()) if matches!(needs, Permission::Operate | Permission::Admin) => self.note(about),
             Ok(()) => {}
@@ -145,19 +146,19 @@ impl Visitor {
     ///
     /// # Errors
     /// As [`check`](Self::check).
-    pub fn check_within(&self, access: &Access, system: &str) -> Result<(), CallError> {
-        if access.has_within(&self.caller, self.needs, system) {
+    pub fn check_within(&self, system: &str) -> Result<(), CallError> {
+        if self.may_within(self.needs, system) {
             return Ok(());
         }
-        self.check(access, &Target::system(system))
+        self.check(&Target::system(system))
     }
 
     /// Checks the method's permission for a target, and ends the request's stream when the caller loses it.
     ///
     /// # Errors
     /// As [`check`](Self::check).
-    pub fn hold(&self, access: &Access, target: &Target<'_>) -> Result<(), CallError> {
-        self.check(access, target)?;
+    pub fn hold(&self, target: &Target<'_>) -> Result<(), CallError> {
+        self.check(target)?;
         if let Some(checked) = &self.checked {
             checked.lock().held.insert((self.needs, target.into()));
         }
@@ -165,21 +166,47 @@ impl Visitor {
     }
 
     /// Repeats the checks that [`hold`](Self::hold) recorded.
-    pub(super) fn check_held(&self, access: &Access) -> Result<(), CallError> {
+    pub(super) fn check_held(&self) -> Result<(), CallError> {
         let held = self.checked.as_ref().map(|checked| checked.lock().held.clone());
         let mut held = held.iter().flatten();
-        held.try_for_each(|(needs, target)| self.check_for(*needs, access, &target.get()))
+        held.try_for_each(|(needs, target)| self.check_for(*needs, &target.get()))
     }
 
     /// Returns true if the caller has the method's permission for this target. Listings use it to filter their results.
     #[must_use]
-    pub fn sees(&self, access: &Access, target: &Target<'_>) -> bool {
-        self.may(self.needs, access, target)
+    pub fn sees(&self, target: &Target<'_>) -> bool {
+        self.may(self.needs, target)
     }
 
     /// Returns true if the caller has a permission for this target. Nothing is logged.
     #[must_use]
-    pub fn may(&self, permission: Permission, access: &Access, target: &Target<'_>) -> bool {
-        access.decide(&self.caller, permission, target).allowed
+    pub fn may(&self, permission: Permission, target: &Target<'_>) -> bool {
+        self.with_rules(|access| access.decide(&self.caller, permission, target).allowed)
+    }
+
+    /// Returns true if the caller has a permission for anything in the system. Nothing is logged.
+    #[must_use]
+    pub fn may_within(&self, permission: Permission, system: &str) -> bool {
+        self.with_rules(|access| access.has_within(&self.caller, permission, system))
+    }
+
+    /// Checks that the rules are recent enough to authorise the caller.
+    ///
+    /// # Errors
+    /// `LeaseLost` if the node's lease does not cover them.
+    pub fn check_rules_current(&self, lease: &Lease, now: Tick) -> Result<(), CallError> {
+        let view_version = || self.rules.as_ref().map_or(0, AccessRules::view_version);
+        if self.caller.is_subject_to_rules() && !lease.holds_for(now, view_version()) {
+            return Err(stale_rules());
+        }
+        Ok(())
+    }
+
+    fn with_rules<T>(&self, check: impl FnOnce(&Access) -> T) -> T {
+        static NO_RULES: LazyLock<Access> = LazyLock::new(Access::default);
+        match &self.rules {
+            Some(rules) => rules.with(|access| check(access)),
+            None => check(&NO_RULES),
+        }
     }
 }

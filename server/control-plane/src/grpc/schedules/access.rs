@@ -24,13 +24,13 @@ pub(super) fn check(
     spec: &Spec,
 ) -> Result<(), CallError> {
     let target = target(own, spec);
-    visitor.check(&view.access, &target)?;
+    visitor.check(&target)?;
     // A schedule uses a name and quota in its own system, and may even create that system.
-    visitor.check_within(&view.access, own)?;
+    visitor.check_within(own)?;
 
     // Otherwise a schedule would let any caller run an internal action.
     let is_internal = view.is_internal(system_of(own, spec), &spec.actor_type, &spec.action);
-    let may = |permission| visitor.may(permission, &view.access, &target);
+    let may = |permission| visitor.may(permission, &target);
     let manages = visitor.needs == Permission::Schedule;
     if !manages || !is_internal || may(Permission::Host) || may(Permission::Operate) {
         return Ok(());
@@ -60,16 +60,15 @@ pub(super) fn without_target(refusal: CallError, name: &str) -> CallError {
 /// The argument and metadata are included only if they equal those in the request (`sent`).
 pub(super) fn response(
     visitor: &Visitor,
-    view: &ClusterView,
     schedule: &Schedule,
     sent: Option<&Spec>,
 ) -> pb::Schedule {
     let (spec, mut shown) = (schedule.spec(), convert::schedule(schedule));
     let target = target(schedule.system(), &spec);
-    if visitor.may(Permission::View, &view.access, &target) {
+    if visitor.may(Permission::View, &target) {
         return shown;
     }
-    if !visitor.sees(&view.access, &target) {
+    if !visitor.sees(&target) {
         // A retried request returns the schedule that currently has the name, which may belong to another caller.
         return convert::gone(&shown.system, shown.name, sent.cloned());
     }

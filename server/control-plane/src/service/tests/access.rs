@@ -27,9 +27,9 @@ fn ended<T>(answer: Result<Response<T>, Status>) -> Result<T, CallError> {
 }
 
 /// Builds a request that is authenticated as `caller`.
-fn by<T>(caller: &Caller, message: T) -> Request<T> {
+fn by<T>(node: &Node, caller: &Caller, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs);
+    let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs, node.handle.access_rules().clone());
     request.extensions_mut().insert(visitor);
     request
 }
@@ -74,8 +74,7 @@ fn may_call(node: &Node, actor_type: &str, key: &str) -> ExplainAccessResponse {
 }
 
 fn holder(node: &Node, secret: &str) -> Option<String> {
-    let view = node.handle.view().borrow().clone();
-    view.access.holder(&hash_of(secret)).map(|holder| holder.name.clone())
+    node.handle.access_rules().get().holder(&hash_of(secret)).map(|holder| holder.name.clone())
 }
 
 #[test]
@@ -83,7 +82,7 @@ fn a_key_made_at_one_node_is_known_at_all_and_ends_at_all_wherever_it_is_revoked
     let mut nodes = cluster(3, |_| {});
     let made = create(&nodes[1], "web", vec![on_bank(Role::Caller)]).expect("made");
     for node in &nodes {
-        node.view("the key", |view| view.access.keys().count() == 1);
+        node.view("the key", |_| node.handle.access_rules().get().keys().count() == 1);
         assert_eq!(holder(node, &made.secret).as_deref(), Some("key:web"));
         assert!(may_call(node, "Bank", "7").allowed);
         let other = may_call(node, "Till", "7");
@@ -96,7 +95,7 @@ fn a_key_made_at_one_node_is_known_at_all_and_ends_at_all_wherever_it_is_revoked
     revoke(&nodes[2], "web").expect("revoked by two of three");
     nodes[0].restart();
     for node in &nodes {
-        node.view("no key", |view| view.access.keys().next().is_none());
+        node.view("no key", |_| node.handle.access_rules().get().keys().next().is_none());
         assert_eq!((holder(node, &made.secret), rules(node)), (None, vec![]));
     }
 }
@@ -191,7 +190,7 @@ fn the_only_actor_of_a_type_is_meant_by_its_type_alone() {
 fn callers_are_told_what_the_node_takes_them_for() {
     let node = Node::bootstrap(|_| {});
     let ask = |caller: &Caller| {
-        let request = by(caller, GetIdentityRequest {});
+        let request = by(&node, caller, GetIdentityRequest {});
         ended(node.run(service(&node).get_identity(request))).expect("answered").principal
     };
     assert_eq!(ask(&Caller::Trusted), "");
@@ -202,8 +201,7 @@ fn callers_are_told_what_the_node_takes_them_for() {
 fn an_admin_of_one_system_gives_nobody_anything() {
     let node = Node::bootstrap(|_| {});
     let made = create(&node, "web", vec![on_bank(Role::Admin)]).expect("made");
-    let view = node.handle.view().borrow().clone();
-    let holder = view.access.holder(&hash_of(&made.secret)).expect("it has the key");
+    let holder = node.handle.access_rules().get().holder(&hash_of(&made.secret)).expect("it has the key");
     let caller = Caller::Known(holder);
     let denied = |answer: Result<(), Status>| {
         let error = from_status(&answer.expect_err("refused"));
@@ -213,16 +211,16 @@ fn an_admin_of_one_system_gives_nobody_anything() {
     let (name, access) = ("job".to_owned(), service(&node));
     node.run(async {
         let key = CreateApiKeyRequest { name: name.clone(), ..CreateApiKeyRequest::default() };
-        denied(access.create_api_key(by(&caller, key)).await.map(drop));
+        denied(access.create_api_key(by(&node, &caller, key)).await.map(drop));
         let key = RevokeApiKeyRequest { name };
-        denied(access.revoke_api_key(by(&caller, key)).await.map(drop));
-        denied(access.list_api_keys(by(&caller, ListApiKeysRequest {})).await.map(drop));
-        denied(access.list_rules(by(&caller, ListRulesRequest {})).await.map(drop));
+        denied(access.revoke_api_key(by(&node, &caller, key)).await.map(drop));
+        denied(access.list_api_keys(by(&node, &caller, ListApiKeysRequest {})).await.map(drop));
+        denied(access.list_rules(by(&node, &caller, ListRulesRequest {})).await.map(drop));
         let added = AddRuleRequest { rule: rule.clone() };
-        denied(access.add_rule(by(&caller, added)).await.map(drop));
-        denied(access.remove_rule(by(&caller, RemoveRuleRequest { rule })).await.map(drop));
+        denied(access.add_rule(by(&node, &caller, added)).await.map(drop));
+        denied(access.remove_rule(by(&node, &caller, RemoveRuleRequest { rule })).await.map(drop));
         let question = ExplainAccessRequest::default();
-        denied(access.explain_access(by(&caller, question)).await.map(drop));
+        denied(access.explain_access(by(&node, &caller, question)).await.map(drop));
     });
     assert_eq!((names(&node), rules(&node).len()), (vec!["web".to_owned()], 1));
 }

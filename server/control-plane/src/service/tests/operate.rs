@@ -156,7 +156,8 @@ fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
     let view = recovered[0].handle.view().borrow().clone();
     assert_eq!(view.cluster_id, lost, "the state store records this cluster id");
     assert!(view.has_system("shop"));
-    assert!(view.access.rules().any(|known| **known == rule), "access rules are restored");
+    let access = recovered[0].handle.access_rules().get();
+    assert!(access.rules().any(|known| **known == rule), "access rules are restored");
     assert_eq!(view.nodes.len(), 1);
     let shards = &view.type_of("default", "Counter").expect("registered").shards;
     assert!(shards.iter().all(|owner| owner.node == recovered[0].id()));

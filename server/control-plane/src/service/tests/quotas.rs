@@ -16,9 +16,9 @@ use tonic::Request;
 use super::fixture::Node;
 use crate::{grpc::quotas::Quotas, machine::command::AccessChange};
 
-pub(super) fn by<T>(caller: &Caller, message: T) -> Request<T> {
+pub(super) fn by<T>(node: &Node, caller: &Caller, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs);
+    let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs, node.handle.access_rules().clone());
     request.extensions_mut().insert(visitor);
     request
 }
@@ -46,21 +46,21 @@ fn who_answers_for_one_system_sees_its_quota_and_cannot_change_it() {
     let (ops, shop) = (caller("key:ops"), caller("key:shop"));
     node.run(async {
         for system in ["shop", "bank"] {
-            let request = by(&ops, set(system));
+            let request = by(&node, &ops, set(system));
             let visitor = Visitor::of(&request);
             quotas.set_quota(request).await.expect("set");
             assert_eq!(visitor.audited(), format!("quota of {system}"), "the subject in the audit log");
         }
         let delete = DeleteQuotaRequest { system: "shop".into() };
         let refused = [
-            quotas.set_quota(by(&shop, set("shop"))).await.map(drop),
-            quotas.delete_quota(by(&shop, delete)).await.map(drop),
+            quotas.set_quota(by(&node, &shop, set("shop"))).await.map(drop),
+            quotas.delete_quota(by(&node, &shop, delete)).await.map(drop),
         ];
         for refused in refused {
             let error = from_status(&refused.expect_err("a quota protects other systems"));
             assert_eq!(error.kind, ErrorKind::PermissionDenied, "{error}");
         }
-        let listed = quotas.list_quotas(by(&shop, ListQuotasRequest {})).await.expect("listed");
+        let listed = quotas.list_quotas(by(&node, &shop, ListQuotasRequest {})).await.expect("listed");
         let systems: Vec<_> =
             listed.into_inner().quotas.into_iter().map(|one| one.system).collect();
         assert_eq!(systems, ["shop"]);

@@ -4,14 +4,13 @@
 use std::collections::HashSet;
 
 use callboard_transport::door::Visitor;
-use callboard_types::{Access, ActorId, CallError, Caller, Permission, Target};
+use callboard_types::{ActorId, CallError, Caller, Permission, Target};
 
 use crate::activation::workflow::Workflow;
 
 /// A host's principal and hosted types, which determine what its actors may call.
 pub(super) struct Reach<'a> {
     pub(super) visitor: &'a Visitor,
-    pub(super) access: &'a Access,
     /// The hosted types, as (system, type).
     pub(super) offered: &'a HashSet<(String, String)>,
 }
@@ -29,7 +28,7 @@ impl Reach<'_> {
             return Ok(());
         }
         let wanted = Target::actor(&target.system, &target.actor_type, &target.key);
-        self.visitor.check_for(Permission::Call, self.access, &wanted.action(action))
+        self.visitor.check_for(Permission::Call, &wanted.action(action))
     }
 
     /// Authorises all calls in a turn's workflow.

@@ -7,7 +7,7 @@ use callboard_proto::host::v1::{
     TurnCallResult, TurnResult, host_frame::Frame as FromHost, node_frame::Frame, turn_call_result,
 };
 use callboard_transport::door::Visitor;
-use callboard_types::{Access, CallError, limits};
+use callboard_types::{CallError, limits};
 use tokio::time::MissedTickBehavior;
 use tonic::Streaming;
 
@@ -186,12 +186,11 @@ impl Reader {
             return;
         }
         let (now, budget) = (self.hosts.router.clock().now(), self.hosts.router.budget());
-        let access = self.access();
         let results = results.into_iter().map(|result| {
             let turn_id = result.turn_id;
             let mut end = convert::turn_end(result, now);
             if let Some(Ok(flow)) = &end.workflow
-                && let Err(error) = self.reach(&access).check_all(flow)
+                && let Err(error) = self.reach().check_all(flow)
             {
                 end.workflow = Some(Err(error));
             }
@@ -208,12 +207,8 @@ impl Reader {
         self.hosts.router.workers().send(worker, Message::Results { session, results }).await;
     }
 
-    fn access(&self) -> Arc<Access> {
-        Arc::clone(&self.hosts.router.catalog().view.access)
-    }
-
-    fn reach<'a>(&'a self, access: &'a Access) -> Reach<'a> {
-        Reach { visitor: &self.visitor, access, offered: &self.offered }
+    fn reach(&self) -> Reach<'_> {
+        Reach { visitor: &self.visitor, offered: &self.offered }
     }
 
     async fn flush_calls(&self, worker: usize, sorted: &mut Sorted) {
@@ -235,7 +230,7 @@ impl Reader {
     fn session_call(&self, call: TurnCall) -> Option<SessionCall> {
         let (turn_id, call_index) = (call.turn_id, call.call_index);
         let made = convert::session_call(call).and_then(|call| {
-            self.reach(&self.access()).check(&call.target, &call.action)?;
+            self.reach().check(&call.target, &call.action)?;
             Ok(call)
         });
         match made {

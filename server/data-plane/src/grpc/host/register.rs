@@ -59,7 +59,7 @@ impl Hosts {
         let system = convert::system_or_default(&register.system).to_owned();
         check_name("system", &system)?;
         for definition in &register.types {
-            self.router.admit_for_good(visitor, &Target::of_type(&system, &definition.name))?;
+            visitor.hold(&Target::of_type(&system, &definition.name))?;
         }
         let view = self.view();
         let checked = Arc::new(self.off_thread(move || check(&view, system, register)).await?);

@@ -1,0 +1,55 @@
+//! The node's only copy of the API keys and access rules.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use callboard_types::Access;
+use tokio::sync::watch;
+
+/// The current API keys and access rules. The control plane replaces them, and every access check reads them without a
+/// lock. A committed change therefore applies to the whole node at once. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct AccessRules(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    current: ArcSwap<Versioned>,
+    changes: watch::Sender<()>,
+}
+
+#[derive(Debug, Default)]
+struct Versioned {
+    view_version: u64,
+    access: Arc<Access>,
+}
+
+impl AccessRules {
+    /// Installs the keys and rules of a cluster view. Call it before the view is published.
+    pub fn set(&self, view_version: u64, access: Arc<Access>) {
+        let next = Arc::new(Versioned { view_version, access: Arc::clone(&access) });
+        if !Arc::ptr_eq(&self.0.current.swap(next).access, &access) {
+            self.0.changes.send_replace(());
+        }
+    }
+
+    /// Returns the current keys and rules.
+    #[must_use]
+    pub fn get(&self) -> Arc<Access> {
+        self.with(Arc::clone)
+    }
+
+    /// Like [`get`](Self::get), but without touching the shared reference count, for use on the call path.
+    pub(super) fn with<T>(&self, read: impl FnOnce(&Arc<Access>) -> T) -> T {
+        read(&self.0.current.load().access)
+    }
+
+    /// Returns the version of the cluster view that the rules come from.
+    pub(super) fn view_version(&self) -> u64 {
+        self.0.current.load().view_version
+    }
+
+    /// Returns a receiver that is notified whenever the keys or rules change.
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.0.changes.subscribe()
+    }
+}
