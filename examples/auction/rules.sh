@@ -1,5 +1,5 @@
 #!/bin/sh
-# What signed-in users may do. Everything else is refused. Run it with an admin's key in CALLBOARD_TOKEN.
+# Grants the permissions of signed-in users. Everything else is denied. Run this with an admin key in CALLBOARD_TOKEN.
 set -eu
 
 callboard -q access allow 'jwt:*' caller Lot --action bid
@@ -9,5 +9,6 @@ callboard -q access allow 'jwt:*' subscriber '#lot-*'
 callboard -q access allow 'jwt:*' caller 'Wallet/{subject}' --action show
 callboard -q access allow 'jwt:*' subscriber '#wallet-{subject}'
 
-# The role caller includes schedules and delayed calls. Users need neither, and could fill the system's quota with them.
+# The caller role includes schedules and delayed calls. Users need neither, and could use them to exhaust the system's
+# quota.
 callboard -q access deny 'jwt:*' scheduler

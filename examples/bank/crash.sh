@@ -1,10 +1,9 @@
 #!/bin/sh
-# Plays the bank's customers against a node of its own while host and node are killed, and fails if a cent is missing.
+# Runs the bank demo against a temporary node while killing the host and the node. Fails if any money is lost.
 #
 #   examples/bank/crash.sh
 #
-# CALLBOARD names the callboard program; by default the one that cargo built last in target/debug. Build the bank first:
-# see README.md.
+# CALLBOARD is the path of the callboard binary (default: target/debug/callboard). Build the bank first: see README.md.
 set -eu
 cd "$(dirname "$0")/../.."
 callboard=${CALLBOARD:-${CARGO_TARGET_DIR:-target}/debug/callboard}
@@ -40,7 +39,7 @@ start_host() {
 start_node 0
 export CALLBOARD_SERVER
 start_host
-# Until the types are known for the first time, calls are refused for good.
+# Wait for the host, because calls to a type that was never registered are rejected and not retried.
 for _ in $(seq 300); do
   grep -q connected "$work/host.log" && break
   sleep 0.1
@@ -53,7 +52,7 @@ for round in 1 2 3; do
   start_host
   sleep 1
   kill -9 "$node"
-  # The data folder is free when the process is gone.
+  # The data directory stays locked until the process has exited.
   wait "$node" 2>/dev/null || :
   start_node "${CALLBOARD_SERVER##*:}"
   if ! wait "$demo"; then

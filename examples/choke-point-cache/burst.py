@@ -10,7 +10,7 @@ from callboard import Client, run
 
 
 async def main(key: str, count: int) -> None:
-    """Fetches `key` `count` times at the same time."""
+    """Fetches `key` with `count` concurrent requests."""
     async with Client() as client:
         cache = client.ref("ChokePointCache", key)
         start = time.perf_counter()

@@ -1,7 +1,7 @@
-"""A cache with one entry per id, kept by one actor per id: the choke point of all requests for it.
+"""A cache with one actor per id. The actor is the choke point for all requests for that id.
 
-Actors run one call at a time, so however many requests for an id come at once, the value is computed once; the others
-wait in the actor's mailbox and find it there.
+An actor runs one call at a time, so the value is computed only once however many requests arrive
+together. The other requests wait in the actor's mailbox and then get the cached value.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from datetime import datetime, timedelta
 
 from callboard import Context, Durability, JsonActor, Settings, action
 
-#: Computes the value for an id; expensive, which is why nobody should do it twice.
+#: Computes the value for an id. This is expensive, so it should run only once.
 Load = Callable[[str], Awaitable[str]]
 
-#: How long a value is good for.
+#: How long a cached value stays valid.
 LIFETIME = timedelta(seconds=30)
 
 
@@ -29,7 +29,7 @@ class Entry:
 
 @dataclass
 class Cached:
-    """What the actor of one id remembers."""
+    """The state of one cache actor."""
 
     entry: Entry | None = None
     loads: int = 0
@@ -37,21 +37,22 @@ class Cached:
 
 @dataclass
 class Answer:
-    """What a caller gets."""
+    """The reply to `fetch`."""
 
     value: str
     expires_at: datetime
-    #: True if this request computed the value, false if it found it.
+    #: True if this request computed the value, false if the value was cached.
     loaded: bool
-    #: How often the value of this id was computed so far.
+    #: The number of times that the value for this id has been computed.
     loads: int
 
 
 class ChokePointCache(JsonActor[Cached]):
-    """The entry of one id; the id is the actor's key."""
+    """The cache entry for one id. The id is the actor's key."""
 
     state_type = Cached
-    # A lost cache is only computed again, so nothing is written to disk. Idle entries leave memory.
+    # A lost value can be recomputed, so nothing is written to disk. Idle entries are evicted from
+    # memory.
     settings = Settings(durability=Durability.VOLATILE, idle_timeout=timedelta(minutes=5))
 
     def __init__(self, load: Load) -> None:
@@ -59,7 +60,7 @@ class ChokePointCache(JsonActor[Cached]):
 
     @action()
     async def fetch(self, ctx: Context[Cached]) -> Answer:
-        """The value of this id, computed if there is none or it expired."""
+        """Returns the value for this id, computing it if it is missing or expired."""
         state = ctx.state
         loaded = state.entry is None or state.entry.expires_at <= ctx.now()
         if state.entry is None or loaded:
@@ -70,5 +71,5 @@ class ChokePointCache(JsonActor[Cached]):
 
     @action()
     async def evict(self, ctx: Context[Cached]) -> None:
-        """Forgets the value; the next request computes it."""
+        """Discards the value, so that the next request recomputes it."""
         ctx.state.entry = None

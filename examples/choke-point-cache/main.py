@@ -1,4 +1,7 @@
-"""Runs the cache's host until SIGTERM or Ctrl-C. The node is CALLBOARD_SERVER, else 127.0.0.1:7070."""
+"""Runs the cache's host until SIGTERM or Ctrl-C.
+
+Connects to CALLBOARD_SERVER (default: 127.0.0.1:7070).
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from cache import ChokePointCache
 
 
 async def slow_lookup(key: str) -> str:
-    """Stands for a query that takes a second and costs money."""
+    """Simulates an expensive query that takes one second."""
     logging.info("looking up %s", key)
     await asyncio.sleep(1)
     return f"value of {key}"

@@ -1,4 +1,4 @@
-"""Greetings: hosts say on a channel which nodes they greet, and one actor keeps who greeted whom."""
+"""Each host publishes a greeting for every node, and one actor records the greetings."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from callboard import CallError, Client, Context, JsonActor, Kind, ReadContext, 
 from nodes import joining
 
 LOG = logging.getLogger(__name__)
-#: Where hosts greet.
+#: The channel that greetings are published on.
 CHANNEL = "greetings"
-#: How long a host waits before it says a greeting again that was not taken, in seconds.
+#: The delay in seconds before a host retries an undelivered greeting.
 AGAIN = 0.5
 
 
 @dataclass
 class Greeting:
-    """What a host says when it sees a node for the first time."""
+    """The message that a host publishes when it first sees a node."""
 
     node: int
     address: str
@@ -31,32 +31,32 @@ class Greeted:
     """A node that was greeted."""
 
     address: str
-    #: The hosts that greeted it, the first one first.
+    #: The hosts that greeted the node, earliest first.
     hosts: list[str] = field(default_factory=list)
 
 
 @dataclass
 class Book:
-    """Who was greeted, by the node's number."""
+    """The greeted nodes, keyed by node number."""
 
     open: bool = False
     nodes: dict[str, Greeted] = field(default_factory=dict)
 
 
 class Greetings(JsonActor[Book], channels=[CHANNEL]):
-    """Hears every greeting exactly once. There is one in the cluster: its type is NAMED."""
+    """Receives every greeting exactly once. Its kind is NAMED, so there is only one instance."""
 
     state_type = Book
     settings = Settings(kind=Kind.NAMED)
 
     @action()
     async def open(self, ctx: Context[Book]) -> None:
-        """Begins the book. An actor hears what is said once it has a stored state."""
+        """Opens the book. An actor receives channel messages only after it has stored state."""
         ctx.state.open = True
 
     @action()
     async def receive(self, ctx: Context[Book], greeting: Greeting) -> None:
-        """A host greets a node. A host that was started anew greets them all again, which changes nothing."""
+        """Records a greeting. A restarted host greets every node again, which changes nothing."""
         greeted = ctx.state.nodes.setdefault(str(greeting.node), Greeted(greeting.address))
         greeted.address = greeting.address
         if greeting.host not in greeted.hosts:
@@ -65,25 +65,25 @@ class Greetings(JsonActor[Book], channels=[CHANNEL]):
 
     @action(read_only=True)
     async def show(self, ctx: ReadContext[Book]) -> dict[str, Greeted]:
-        """The nodes that were greeted, and by whom."""
+        """Returns the greeted nodes and the hosts that greeted them."""
         return ctx.state.nodes
 
 
 async def greet(host: str) -> None:
-    """Greets every node of the cluster, and each that joins later, until it is cancelled."""
+    """Greets every node in the cluster, including nodes that join later, until cancelled."""
     async with Client() as client:
         async for node in joining():
             await _say(client, Greeting(node.number, node.address, host))
 
 
 async def _say(client: Client, greeting: Greeting) -> None:
-    """Says a greeting until it is certain that the book gets it."""
+    """Publishes a greeting, retrying until the Greetings type is subscribed to receive it."""
     while True:
         try:
             await client.ref("Greetings").call("open")
             if (await client.publish(CHANNEL, greeting)).types:
                 return
         except CallError as error:
-            # No host has been taken yet, say.
-            LOG.info("node %s is greeted again in a moment: %s", greeting.node, error.reason)
+            # This happens, for example, when no host has registered yet.
+            LOG.info("failed to greet node %s; retrying: %s", greeting.node, error.reason)
         await asyncio.sleep(AGAIN)

@@ -1,4 +1,7 @@
-"""Runs a host that greets nodes, until SIGTERM or Ctrl-C: main.py NAME. The node is CALLBOARD_SERVER, else 127.0.0.1:7070."""
+"""Runs a host that greets nodes until SIGTERM or Ctrl-C. Usage: main.py NAME
+
+Connects to CALLBOARD_SERVER (default: 127.0.0.1:7070).
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from greetings import Greetings, greet
 
 
 async def main(name: str) -> None:
-    """Serves the book of greetings, and greets."""
+    """Hosts the Greetings actor and greets nodes in the background."""
     greeting = asyncio.create_task(greet(name))
     try:
         await serve(Greetings)

@@ -1,4 +1,4 @@
-"""The nodes of the cluster, as they come: the status that every node tells to whoever watches it."""
+"""Discovers the cluster's nodes by watching the cluster status, which any node can stream."""
 
 from __future__ import annotations
 
@@ -14,20 +14,23 @@ from callboard.protocol.callboard.control.v1.control_pb2 import NodeState, Watch
 from callboard.protocol.callboard.control.v1.control_rpc import ClusterService
 
 LOG = logging.getLogger(__name__)
-#: How long to wait before another node is asked when a watch has ended, in seconds.
+#: The delay in seconds before trying the next node after a watch ends.
 PAUSE = 0.5
 
 
 @dataclass(frozen=True)
 class Node:
-    """A node that serves."""
+    """A node that is up."""
 
     number: int
     address: str
 
 
 async def joining() -> AsyncIterator[Node]:
-    """Every node that serves, once, and then each that joins, for ever. Asks the nodes of CALLBOARD_SERVER in turn."""
+    """Yields each node once, first those that are up and then those that join later.
+
+    Never returns. Tries the addresses in CALLBOARD_SERVER in turn.
+    """
     seen: set[int] = set()
     servers = os.environ.get("CALLBOARD_SERVER", "127.0.0.1:7070").split(",")
     for server in itertools.cycle(servers):
@@ -40,5 +43,5 @@ async def joining() -> AsyncIterator[Node]:
                             seen.add(node.node_id)
                             yield Node(node.node_id, node.address)
         except grpc.aio.AioRpcError as error:
-            LOG.info("%s does not tell of its cluster: %s", server, error.code().name)
+            LOG.info("failed to watch the cluster status at %s: %s", server, error.code().name)
         await asyncio.sleep(PAUSE)

@@ -1,4 +1,4 @@
-"""Makes, lists, drops and hears reminders.
+"""Creates, lists, deletes and subscribes to reminders.
 
     remind.py add ada tea "0 16 * * *" Europe/Berlin "Drink tea"
     remind.py show ada
@@ -17,7 +17,7 @@ from reminders import Reminder, channel, forget, remind, schedule
 
 
 async def add(client: Client, user: str, name: str, cron: str, time_zone: str, text: str) -> None:
-    """Makes a reminder."""
+    """Creates a reminder."""
     comes = await remind(client, user, Reminder(name, text, cron, time_zone))
     print(f"{name} comes next at {comes:%Y-%m-%d %H:%M:%S %Z}" if comes else f"{name} never comes")
 
@@ -33,7 +33,7 @@ async def show(client: Client, user: str) -> None:
 
 
 async def listen(client: Client, user: str) -> None:
-    """Prints the reminders of a user as they come, until Ctrl-C."""
+    """Prints a user's reminders as they fire, until Ctrl-C."""
     async with client.subscribe(channel(user)) as reminders:
         async for item in reminders:
             print(f"missed {item.messages or 'some'}" if isinstance(item, Missed) else item.message["text"], flush=True)
@@ -48,7 +48,7 @@ COMMANDS: dict[str, Callable[..., Awaitable[None]]] = {
 
 
 async def main(command: str, *arguments: str) -> None:
-    """Does what the command line says."""
+    """Runs the command given on the command line."""
     async with Client() as client:
         await COMMANDS[command](client, *arguments)
 

@@ -1,6 +1,7 @@
-"""Reminders that come by the clock: one actor per user keeps them, a cron schedule per reminder fires them.
+"""Reminders, stored by one actor per user and fired by one cron schedule per reminder.
 
-The schedule is the platform's: it survives every restart, fires once per occurrence, and needs no process that waits.
+Callboard manages the schedules. They survive restarts, fire once per occurrence, and need no
+waiting process.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ from callboard import (
     action,
 )
 
-#: How many firings a user's actor remembers.
+#: The number of recent firings that a user's actor stores.
 FIRINGS_KEPT = 50
 
 
 @dataclass
 class Reminder:
-    """What to remind a user of, and when."""
+    """A reminder's text and schedule."""
 
     name: str
     text: str
@@ -39,7 +40,7 @@ class Reminder:
 
 @dataclass
 class Fired:
-    """A reminder that came."""
+    """One firing of a reminder."""
 
     name: str
     text: str
@@ -48,10 +49,10 @@ class Fired:
 
 @dataclass
 class Book:
-    """What the actor of one user remembers."""
+    """The state of one user's actor."""
 
     reminders: dict[str, Reminder] = field(default_factory=dict)
-    #: The newest last.
+    #: The recent firings, oldest first.
     fired: list[Fired] = field(default_factory=list)
 
 
@@ -62,52 +63,52 @@ class Reminders(JsonActor[Book]):
 
     @action()
     async def add(self, ctx: Context[Book], reminder: Reminder) -> None:
-        """Writes a reminder down; one of the same name is replaced."""
+        """Stores a reminder, replacing any reminder with the same name."""
         if not reminder.text:
-            raise ActorError(Code.INVALID_ARGUMENT, "NO_TEXT", f"reminder {reminder.name} says nothing")
+            raise ActorError(Code.INVALID_ARGUMENT, "NO_TEXT", f"reminder {reminder.name} has no text")
         ctx.state.reminders[reminder.name] = reminder
 
     @action()
     async def drop(self, ctx: Context[Book], name: str) -> None:
-        """Forgets a reminder."""
+        """Removes a reminder."""
         ctx.state.reminders.pop(name, None)
 
     @action()
     async def fire(self, ctx: Context[Book], name: str) -> None:
-        """The time of a reminder has come: records it, and tells whoever listens to the user's channel."""
+        """Records a due reminder and publishes it on the user's channel."""
         reminder = ctx.state.reminders.get(name)
         if reminder is None:
-            return  # dropped while this firing was on its way
+            return  # the reminder was dropped while this call was in flight
         ctx.state.fired.append(Fired(name, reminder.text, ctx.now()))
         del ctx.state.fired[:-FIRINGS_KEPT]
         ctx.broadcast(channel(ctx.self.key), {"name": name, "text": reminder.text})
 
     @action(read_only=True)
     async def show(self, ctx: ReadContext[Book]) -> Book:
-        """The user's reminders, and those that came."""
+        """Returns the user's reminders and recent firings."""
         return ctx.state
 
 
 def channel(user: str) -> str:
-    """Where the user's reminders are said."""
+    """Returns the channel on which a user's reminders are published."""
     return f"reminders-{user}"
 
 
 def schedule(user: str, name: str) -> str:
-    """The name of a reminder's schedule."""
+    """Returns the name of a reminder's schedule."""
     return f"reminder/{user}/{name}"
 
 
 def firing(caller: Caller, user: str, name: str) -> Call[None]:
-    """What a reminder's schedule calls."""
+    """Returns the call that a reminder's schedule makes."""
     return JsonRef(caller, "Reminders", user).call("fire", name)
 
 
 async def remind(client: Client, user: str, reminder: Reminder) -> datetime | None:
-    """Makes a reminder, or changes one, and answers when it comes next. Raises `CallError`."""
+    """Creates or updates a reminder and returns its next firing time. Raises `CallError`."""
     name, call = schedule(user, reminder.name), firing(client, user, reminder.name)
     when = When(cron=reminder.cron, time_zone=reminder.time_zone)
-    await client.schedules.preview(when)  # a cron line that makes no sense is refused before anything is kept
+    await client.schedules.preview(when)  # reject an invalid cron expression before storing anything
     await client.ref("Reminders", user).call("add", reminder)
     try:
         made = await client.schedules.create(call, when, name=name)
@@ -119,7 +120,7 @@ async def remind(client: Client, user: str, reminder: Reminder) -> datetime | No
 
 
 async def forget(client: Client, user: str, name: str) -> None:
-    """Takes a reminder away. Raises `CallError`."""
+    """Deletes a reminder and its schedule. Raises `CallError`."""
     try:
         await client.schedules.delete(schedule(user, name))
     except CallError as error:

@@ -4,7 +4,7 @@ import { exportJWK, generateKeyPair, SignJWT } from "jose";
 export const AUDIENCE = "auction";
 
 export interface Issuer {
-  /** The JSON documents by which the node finds the public key, by path. */
+  /** The JSON documents that the node fetches to find the public key, keyed by URL path. */
   documents: Record<string, unknown>;
   tokenFor(subject: string): Promise<string>;
 }

@@ -1,4 +1,4 @@
-/** One item for sale. It takes bids, publishes them on the channel `lot-KEY`, and closes by a named timer. */
+/** One item for sale. It accepts bids, publishes them on the channel `lot-KEY`, and is closed by a named timer. */
 import { ActorError, Code, type Ctx, defineActor, to } from "@callboard/sdk";
 import { z } from "zod";
 
@@ -10,15 +10,17 @@ export interface LotState {
   closesAtMs: number;
   /** After a bid, the lot stays open for at least this long. */
   extensionMs: number;
-  /** The highest first. */
+  /** The bids, highest first. */
   bids: { bidder: string; amount: number }[];
-  /** Rises with each change, so that a page can ignore an older copy that arrives late. */
+  /** Increases with each change, so that a page can ignore an older copy that arrives late. */
   version: number;
 }
 
 const BIDS_KEPT = 20;
 
-/** The node sets the principal from the verified token. Nothing in the request can change it. */
+/**
+ * Returns the caller's user name. The node sets the principal from the verified token, so the request cannot forge it.
+ */
 function bidderOf({ principal }: Ctx<LotState>): string {
   if (!principal?.startsWith("jwt:")) {
     throw new ActorError(Code.PERMISSION_DENIED, "NOT_A_USER", "Only signed-in users can bid.");

@@ -14,7 +14,7 @@ const NAME_LENGTH_MAX = 40;
 
 export interface Site {
   url: string;
-  /** Tells the page where the node is. The node starts later, because it needs the site's address. */
+  /** Sets the node URL that the page uses. The node starts after the site, because it needs the site's address. */
   useNode(url: string): void;
   close(): void;
 }
@@ -30,7 +30,7 @@ export async function startSite(port: number): Promise<Site> {
     const send = (status: number, body: unknown): void => {
       response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
     };
-    // The node accepts calls only from this origin, and `localhost` would be another one.
+    // The node accepts calls only from this origin, so redirect other host names such as `localhost`.
     if (request.headers.host !== new URL(url).host) {
       return void response.writeHead(302, { location: url }).end();
     }

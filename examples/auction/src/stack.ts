@@ -27,7 +27,7 @@ export interface Stack {
 
 type OnStop = (cleanup: () => unknown) => void;
 
-/** Returns the node's URL once it listens. */
+/** Starts a node and returns its URL once it is listening. */
 async function startNode(site: string, adminKey: string, onStop: OnStop): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), "callboard-auction-"));
   onStop(() => rm(folder, { recursive: true, force: true }));
@@ -68,7 +68,7 @@ export async function startStack(sitePort: number): Promise<Stack> {
     const node = await startNode(site.url, adminKey, onStop);
     site.useNode(node);
 
-    // Without CALLBOARD_CONTEXT, so that a context of the developer cannot send these commands to another node.
+    // Unset CALLBOARD_CONTEXT, so that the developer's connection profile cannot send these commands to another node.
     const env = { ...process.env, CALLBOARD_CONTEXT: undefined, CALLBOARD_SERVER: node, CALLBOARD_TOKEN: adminKey };
     const asAdmin = async (program: string, ...args: string[]): Promise<string> =>
       (await promisify(execFile)(program, args, { env })).stdout.trim();

@@ -8,7 +8,7 @@ interface State {
   balance: number | null;
   /** The user's highest bid on each lot, reserved until the user is outbid or wins. */
   holds: Bid[];
-  /** Rises with each change, so that a page can ignore an older copy that arrives late. */
+  /** Increases with each change, so that a page can ignore an older copy that arrives late. */
   version: number;
 }
 
@@ -38,12 +38,12 @@ async function announce(ctx: Ctx<State>): Promise<void> {
 export const Wallet = defineActor({
   type: "Wallet",
   initial: (): State => ({ balance: null, holds: [], version: 0 }),
-  // Only lots move money, whatever the access rules allow.
+  // These actions are internal, so only other actors can move money, regardless of the access rules.
   perAction: { hold: { internal: true }, release: { internal: true }, charge: { internal: true } },
   actions: {
     show: (ctx) => view(ctx),
 
-    /** Reserves a bid, in place of the user's earlier bid on that lot. */
+    /** Reserves the amount of a bid, replacing the user's earlier bid on that lot. */
     async hold(ctx, bid: Bid) {
       const others = ctx.state.holds.filter(({ lot }) => lot !== bid.lot);
       const available = (await view(ctx)).balance - sum(others);

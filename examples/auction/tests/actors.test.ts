@@ -1,4 +1,4 @@
-/** The actors in the test kit, with virtual time and without a node. */
+/** Tests the actors with the test kit, using virtual time and no node. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 

@@ -1,4 +1,7 @@
-/** The auction in Chromium, against a node that requires tokens. Users' requests are sent from the page with their own token. */
+/**
+ * Tests the auction in Chromium against a node that requires tokens. Each user's requests are sent from the page with
+ * that user's token.
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, test, type TestContext } from "node:test";
@@ -25,7 +28,7 @@ after(async () => {
 const lot = (key: string) => stack.seller.ref(Lot, key);
 const openLot = (key: string, durationMs = HOUR_MS, extensionMs = 0) => lot(key).open({ title: key, durationMs, extensionMs });
 
-/** A user in a browser context of their own. */
+/** A user with a separate browser context. */
 class User {
   private constructor(
     readonly page: Page,
@@ -58,7 +61,10 @@ class User {
     await this.page.getByRole("button", { name: "Bid" }).click();
   }
 
-  /** A request to the node from the page, as the user could make it in the developer tools. The text includes the headers. */
+  /**
+   * Sends a request to the node from the page, as the user could from the developer tools. The returned text includes
+   * the headers.
+   */
   fetch(path: string, body?: unknown, headers: Record<string, string> = {}): Promise<{ status: number; text: string }> {
     const init = {
       headers: { authorization: `Bearer ${this.token}`, ...headers },
@@ -69,7 +75,7 @@ class User {
         const response = await fetch(url, init);
         const lines: string[] = [];
         response.headers.forEach((value, name) => lines.push(`${name}: ${value}`));
-        // An accepted subscription would never end.
+        // Do not read the body of an accepted subscription, because it never ends.
         const body = lines.join().includes("event-stream") ? "" : await response.text();
         return { status: response.status, text: [...lines, body].join("\n") };
       },
@@ -96,7 +102,7 @@ class User {
   }
 }
 
-/** A protobuf field of less than 128 bytes: a number, a string or a message. */
+/** Encodes a protobuf field of less than 128 bytes: a number, a string or a message. */
 function field(number: number, value: number | string | number[]): number[] {
   if (typeof value === "number") {
     return [number << 3, value];
@@ -175,7 +181,7 @@ test("the seller's rule allows every action of a lot, and still cannot close it"
 test("a bidder cannot read or watch another user's wallet", async (context) => {
   await openLot("bowl");
   await (await User.signIn(context, "gus", "bowl")).sees("balance 1000");
-  // A name is never read as a pattern.
+  // A user name must not be treated as a prefix or a wildcard pattern.
   for (const name of ["gu", "g*"]) {
     const other = await User.signIn(context, name, "bowl");
     await other.sees("balance 1000");

@@ -13,14 +13,14 @@ from cache import LIFETIME, Cached, ChokePointCache
 
 
 class Source:
-    """Counts how often a value is computed, and can fail."""
+    """A data source that counts its loads and can be set to fail."""
 
     def __init__(self) -> None:
         self.loads = 0
         self.fails = False
 
     async def load(self, key: str) -> str:
-        """Takes a while, so that requests overlap."""
+        """Returns a value after a short delay, so that requests overlap."""
         await asyncio.sleep(0.01)
         if self.fails:
             raise ConnectionError("the source is down")
@@ -28,7 +28,7 @@ class Source:
         return f"{key} #{self.loads}"
 
     def provided(self) -> type[Actor[Cached, JsonRef]]:
-        """The cache on top of this source."""
+        """Returns the cache actor, backed by this source."""
         return provide(ChokePointCache, lambda: ChokePointCache(self.load))
 
 

@@ -1,4 +1,7 @@
-"""Hosts that greet, at a real cluster to which nodes come. Needs `callboard` on the PATH; starts a PostgreSQL of its own."""
+"""Tests the greeting hosts against a real cluster as nodes join.
+
+Needs `callboard` on the PATH. Starts its own PostgreSQL.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +22,14 @@ from callboard import CallError, Client
 
 HERE = Path(__file__).resolve().parent.parent
 POSTGRES = HERE.parents[1] / "tests" / "scripts" / "postgres.sh"
-#: Many times what anything here takes on a busy machine, in seconds.
+#: The timeout in seconds, far longer than any step takes on a busy machine.
 PATIENCE = 120
 POLL = 0.05
 
 
 @contextmanager
 def database() -> Iterator[str]:
-    """A database that is gone in the end."""
+    """Starts a temporary database and yields its URL."""
     server = subprocess.Popen([POSTGRES, "run"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     assert server.stdin and server.stdout
     try:
@@ -38,7 +41,7 @@ def database() -> Iterator[str]:
 
 @contextmanager
 def process(*command: str | Path, **environment: str) -> Iterator[subprocess.Popen[str]]:
-    """A process that is killed in the end."""
+    """Starts a process and kills it when the context exits."""
     running = subprocess.Popen(
         command, cwd=HERE, stdout=subprocess.PIPE, text=True, env={**os.environ, **environment}
     )
@@ -51,7 +54,7 @@ def process(*command: str | Path, **environment: str) -> Iterator[subprocess.Pop
 
 @contextmanager
 def node(folder: Path, store: str, *join: str) -> Iterator[dict[str, Any]]:
-    """A node that serves: what it says of itself."""
+    """Starts a node and yields the startup information that it prints."""
     free = "127.0.0.1:0"
     settings = [f"store.url={store}", "cluster.secret=what the nodes of a test know each other by"]
     listens = ["--listen", free, "--admin", free, "--peer-listen", free, "--data", str(folder)]
@@ -62,12 +65,12 @@ def node(folder: Path, store: str, *join: str) -> Iterator[dict[str, Any]]:
 
 
 def host(name: str, server: str) -> Any:
-    """A host that greets."""
+    """Starts a greeting host."""
     return process(sys.executable, "main.py", name, CALLBOARD_SERVER=server)
 
 
 def book(server: str) -> dict[str, list[str]]:
-    """Who greeted each node, in the order of names; empty while there is no answer."""
+    """Returns the sorted host names that greeted each node, or an empty dict if the call fails."""
 
     async def ask() -> Any:
         async with Client(server) as client:
@@ -80,7 +83,7 @@ def book(server: str) -> dict[str, list[str]]:
 
 
 def until(happened: Callable[[], bool], what: Callable[[], object]) -> None:
-    """Waits for something that comes about by itself."""
+    """Polls until `happened` returns true, or fails after the timeout."""
     end = time.monotonic() + PATIENCE
     while not happened():
         assert time.monotonic() < end, what()
@@ -99,7 +102,7 @@ def every_node_that_joins_is_greeted_by_every_host(tmp_path: Path) -> None:
         second = stack.enter_context(node(tmp_path / "2", store, "--join", first["peerAddress"]))
         greeted[str(second["nodeId"])] = ["h1", "h2"]
         until(lambda: book(server) == greeted, lambda: book(server))
-        # One that comes later greets those that are there, over the other node.
+        # A host that connects later, through the second node, greets the existing nodes.
         stack.enter_context(host("h3", second["address"]))
         for hosts in greeted.values():
             hosts.append("h3")
@@ -118,7 +121,7 @@ def the_commands_of_the_readme_print_what_it_says() -> None:
             environment = {**os.environ, "CALLBOARD_SERVER": server}
             done = subprocess.run(["sh", "-c", command], check=False, stdout=subprocess.PIPE, env=environment)
             shown: dict[str, dict[str, object]] = json.loads(done.stdout or "{}")
-            # Its port is another one than the README's.
+            # The test's node uses a different port from the README.
             return {number: {**greeted, "address": "127.0.0.1:7070"} for number, greeted in shown.items()}
 
         with host("h1", server):

@@ -20,31 +20,32 @@ from gen.incrementor_pb2 import (
 
 
 class Incrementor(IncrementorActor):
-    """One counter. What it changes in `ctx.state` is committed when the action returns, and dropped
-    if it raises.
+    """One counter.
+
+    Changes to `ctx.state` are committed when the action returns, and discarded if it raises.
     """
 
     async def init(self, ctx: IncrementorCtx, request: InitRequest) -> InitResponse:
-        """Counts the lives: runs before anything else whenever the actor is activated."""
+        """Counts activations. Runs first whenever the actor is activated."""
         ctx.state.lives += 1
         return InitResponse()
 
     async def add(self, ctx: IncrementorCtx, request: AddRequest) -> AddResponse:
-        """Adds, and answers the new total."""
+        """Adds the amount and returns the new total."""
         _add(ctx, request.amount)
         return AddResponse(total=ctx.state.total, language="python")
 
     async def cast(self, ctx: IncrementorCtx, request: CastRequest) -> CastResponse:
-        """Adds for callers that do not wait."""
+        """Adds the amount. Intended for callers that do not wait for the reply."""
         _add(ctx, request.amount)
         return CastResponse()
 
     async def total(self, ctx: IncrementorReadCtx, request: TotalRequest) -> TotalResponse:
-        """Answers the total without changing anything."""
+        """Returns the total without changing state."""
         return TotalResponse(total=ctx.state.total, additions=ctx.state.additions)
 
     async def stop(self, ctx: IncrementorCtx, request: StopRequest) -> StopResponse:
-        """Closes the counter for good."""
+        """Stops the counter permanently."""
         ctx.state.stopped = True
         return StopResponse(total=ctx.state.total)
 

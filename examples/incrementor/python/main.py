@@ -1,5 +1,6 @@
-"""Runs the counter's host until SIGTERM or Ctrl-C. The node is CALLBOARD_SERVER, else
-127.0.0.1:7070.
+"""Runs the counter's host until SIGTERM or Ctrl-C.
+
+Connects to CALLBOARD_SERVER (default: 127.0.0.1:7070).
 """
 
 from __future__ import annotations

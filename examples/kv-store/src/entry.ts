@@ -1,18 +1,20 @@
 /**
- * One key of the store: an actor for each, so that keys never wait for each other and writers of one key never race. No
- * proto is needed; arguments, replies and state are JSON.
+ * One key of the store. Each key is an actor, so different keys never block each other and writes to one key never
+ * race. Arguments, replies and state are JSON, so no proto file is needed.
  */
 import { ActorError, Code, defineActor } from "@callboard/sdk";
 
-/** What a key holds. */
+/** The state of one key. */
 interface EntryState {
-  /** Counts the changes; never goes down, not even by a deletion. 0 means that the key was never written. */
+  /**
+   * The number of changes. It never decreases, even when the key is deleted. 0 means that the key was never written.
+   */
   version: number;
   /** The value, unless the key is deleted or was never written. */
   value?: unknown;
 }
 
-/** A condition on a write: it is refused unless the key is at this version. 0 means "only if never written". */
+/** A write condition: the write is rejected unless the key has this version. 0 means "only if never written". */
 interface Condition {
   ifVersion?: number;
 }
@@ -21,7 +23,7 @@ export const entry = defineActor({
   type: "Entry",
   initial: (): EntryState => ({ version: 0 }),
   actions: {
-    /** Sets the value, and answers the version that it has from now on. */
+    /** Sets the value and returns the new version. */
     put(ctx, { value, ifVersion }: { value: unknown } & Condition) {
       if (value === undefined) {
         throw new ActorError(Code.INVALID_ARGUMENT, "VALUE_MISSING", "Give a value to put, or call delete.");
@@ -31,7 +33,7 @@ export const entry = defineActor({
       return { version: ctx.state.version };
     },
 
-    /** Removes the value, and answers whether there was one. */
+    /** Deletes the value and returns whether it existed. */
     delete(ctx, { ifVersion }: Condition = {}) {
       expectVersion(ctx.state, ifVersion);
       const existed = ctx.state.value !== undefined;
@@ -42,7 +44,7 @@ export const entry = defineActor({
     },
   },
   reads: {
-    /** Answers the value and its version. */
+    /** Returns the value and its version. */
     get(ctx) {
       const { value, version } = ctx.state;
       return value === undefined ? { found: false, version } : { found: true, value, version };
@@ -55,7 +57,7 @@ function expectVersion(state: EntryState, ifVersion: number | undefined): void {
     throw new ActorError(
       Code.ABORTED,
       "VERSION_MISMATCH",
-      `The key is at version ${state.version}, not ${ifVersion}: someone wrote in between. Read it again and decide.`,
+      `The key is at version ${state.version}, not ${ifVersion}: another write came first. Read it again and retry.`,
       { metadata: { version: String(state.version) } },
     );
   }

@@ -1,6 +1,4 @@
-/**
- * The store from the command line: put KEY JSON [IF_VERSION], get KEY, delete KEY [IF_VERSION].
- */
+/** The store's command line: put KEY JSON [IF_VERSION], get KEY, delete KEY [IF_VERSION]. */
 import { connect, isCallboardError } from "@callboard/sdk";
 
 import { entry } from "./entry.js";

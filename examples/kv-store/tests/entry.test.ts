@@ -5,7 +5,7 @@ import { TestKit } from "@callboard/sdk/testing";
 
 import { entry } from "../src/entry.js";
 
-test("a value comes back with its version, whatever JSON it is", async () => {
+test("any JSON value is returned with its version", async () => {
   const key = TestKit.of(entry, "colour");
   assert.deepEqual(await key.get(), { found: false, version: 0 });
   assert.deepEqual(await key.put({ value: { red: 255 } }), { version: 1 });
@@ -13,7 +13,7 @@ test("a value comes back with its version, whatever JSON it is", async () => {
   assert.deepEqual(await key.get(), { found: true, value: null, version: 2 });
 });
 
-test("a write on an old version is refused and says which one is current", async () => {
+test("a write with a stale version is rejected and reports the current version", async () => {
   const key = TestKit.of(entry, "colour");
   await key.put({ value: "red" });
   await key.put({ value: "blue", ifVersion: 1 });
@@ -25,13 +25,13 @@ test("a write on an old version is refused and says which one is current", async
   assert.deepEqual(await key.get(), { found: true, value: "blue", version: 2 });
 });
 
-test("a key can be claimed by whoever writes it first", async () => {
+test("the first writer can claim a key", async () => {
   const key = TestKit.of(entry, "lock");
   await key.put({ value: "mine", ifVersion: 0 });
   await assert.rejects(key.put({ value: "yours", ifVersion: 0 }), { reason: "VERSION_MISMATCH" });
 });
 
-test("a deleted key is gone, and its versions go on", async () => {
+test("deleting a key removes its value but keeps counting versions", async () => {
   const key = TestKit.of(entry, "colour");
   await key.put({ value: "red" });
   assert.deepEqual(await key.delete(), { existed: true, version: 2 });

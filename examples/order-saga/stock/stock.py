@@ -1,6 +1,7 @@
-"""The stock of an item: an actor per item, which keeps goods for orders and sends them.
+"""The stock of an item: one actor per item that reserves goods for orders and sends them.
 
-It is called by sagas, so what it does for an order it does once, and taking back what never was is no error.
+Sagas call it, so its actions are idempotent. Each runs once per order, and releasing an unknown
+order is not an error.
 """
 
 from __future__ import annotations
@@ -12,18 +13,18 @@ from callboard import ActorError, Code, Context, JsonActor, ReadContext, action
 
 @dataclass
 class Shelf:
-    """What there is of one item."""
+    """The inventory of one item."""
 
     available: int = 0
-    #: How many are kept for each order.
+    #: The quantity reserved for each order.
     reserved: dict[str, int] = field(default_factory=dict)
-    #: How many went out for each order.
+    #: The quantity sent for each order.
     sent: dict[str, int] = field(default_factory=dict)
 
 
 @dataclass
 class Reserve:
-    """Goods to keep for an order."""
+    """A request to reserve goods for an order."""
 
     order: str
     count: int
@@ -31,14 +32,14 @@ class Reserve:
 
 @dataclass
 class Release:
-    """An order whose goods are free again."""
+    """A request to release an order's reservation."""
 
     order: str
 
 
 @dataclass
 class Send:
-    """Where to send the goods of an order."""
+    """A request to send an order's goods to an address."""
 
     order: str
     address: str
@@ -51,40 +52,40 @@ class Stock(JsonActor[Shelf]):
 
     @action()
     async def add(self, ctx: Context[Shelf], count: int) -> int:
-        """Puts goods on the shelf, and answers how many are there."""
+        """Adds goods and returns the available quantity."""
         ctx.state.available += count
         return ctx.state.available
 
     @action()
     async def reserve(self, ctx: Context[Shelf], wanted: Reserve) -> None:
-        """Keeps goods for an order."""
+        """Reserves goods for an order."""
         shelf = ctx.state
         if wanted.order in shelf.reserved or wanted.order in shelf.sent:
             return
         if wanted.count > shelf.available:
-            message = f"{wanted.count} of {ctx.self.key} are wanted, {shelf.available} are there"
+            message = f"cannot reserve {wanted.count} of {ctx.self.key}: only {shelf.available} available"
             raise ActorError(Code.FAILED_PRECONDITION, "OUT_OF_STOCK", message)
         shelf.available -= wanted.count
         shelf.reserved[wanted.order] = wanted.count
 
     @action()
     async def release(self, ctx: Context[Shelf], given: Release) -> None:
-        """Keeps nothing for an order any longer."""
+        """Releases an order's reservation, if it has one."""
         ctx.state.available += ctx.state.reserved.pop(given.order, 0)
 
     @action()
     async def send(self, ctx: Context[Shelf], parcel: Send) -> None:
-        """Sends the goods that are kept for an order."""
+        """Sends the goods that are reserved for an order."""
         shelf = ctx.state
         if parcel.order in shelf.sent:
             return
         if not parcel.address:
-            raise ActorError(Code.INVALID_ARGUMENT, "NO_ADDRESS", f"where is order {parcel.order} to be sent?")
+            raise ActorError(Code.INVALID_ARGUMENT, "NO_ADDRESS", f"order {parcel.order} has no address")
         if parcel.order not in shelf.reserved:
-            raise ActorError(Code.FAILED_PRECONDITION, "NOT_RESERVED", f"nothing is kept for order {parcel.order}")
+            raise ActorError(Code.FAILED_PRECONDITION, "NOT_RESERVED", f"order {parcel.order} has no reservation")
         shelf.sent[parcel.order] = shelf.reserved.pop(parcel.order)
 
     @action(read_only=True)
     async def show(self, ctx: ReadContext[Shelf]) -> Shelf:
-        """What there is, what is kept and what went out."""
+        """Returns the available, reserved and sent quantities."""
         return ctx.state

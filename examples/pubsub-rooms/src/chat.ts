@@ -1,6 +1,4 @@
-/**
- * The rooms from the command line: join WHO ROOM, say WHO ROOM TEXT, heard WHO, listen ROOM.
- */
+/** The chat command line: join WHO ROOM, say WHO ROOM TEXT, heard WHO, listen ROOM. */
 import { type Client, connect, isCallboardError } from "@callboard/sdk";
 
 import { member, room, type Said, said } from "./rooms.js";
@@ -9,7 +7,10 @@ const USAGE = `usage: npm run --silent chat -- join WHO ROOM | leave WHO ROOM | 
 
 const line = ({ room, number, from, text }: Said) => `${room} #${number} ${from}: ${text}`;
 
-/** Prints what is said in a room, for ever. A lost connection is made again, and what was said meanwhile comes after it. */
+/**
+ * Prints a room's messages until the process is stopped. After a lost connection, the client reconnects and receives
+ * the messages published in the meantime.
+ */
 async function listen(client: Client, name: string): Promise<void> {
   const onSubscribed = () => console.error(`listening to ${name}`);
   for await (const item of client.subscribe(said, { onSubscribed })) {

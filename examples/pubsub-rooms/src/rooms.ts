@@ -1,29 +1,29 @@
 /**
- * Chat rooms: an actor per room gives what is said a number and says it on a channel, an actor per member hears the channel
- * and keeps what is said in the rooms that it joined.
+ * Chat rooms. One actor per room numbers each message and publishes it on a channel. One actor per member subscribes to
+ * the channel and stores the messages of the rooms that it has joined.
  */
 import { ActorError, Code, defineActor, defineChannel } from "@callboard/sdk";
 
-/** How much of what it heard a member keeps. */
+/** The maximum number of messages that a member stores. */
 export const HEARD_MAX = 100;
 
-/** What somebody said in a room. */
+/** A message in a room. */
 export interface Said {
   room: string;
-  /** Counts what was said in the room, from 1. */
+  /** The message's sequence number in its room, starting at 1. */
   number: number;
   from: string;
   text: string;
 }
 
-/** Where all rooms say what is said in them. */
+/** The channel on which all rooms publish their messages. */
 export const said = defineChannel<Said>("rooms");
 
 export const room = defineActor({
   type: "Room",
   initial: () => ({ said: 0 }),
   actions: {
-    /** Says something in the room, and answers its number there. It is heard if, and only if, this is committed. */
+    /** Posts a message and returns its number. The message is published if and only if this turn commits. */
     say(ctx, { from, text }: { from: string; text: string }) {
       if (text.trim() === "") {
         throw new ActorError(Code.INVALID_ARGUMENT, "NOTHING_SAID", "Say something: the text is empty.");
@@ -35,32 +35,32 @@ export const room = defineActor({
   },
 });
 
-/** What one member knows. */
+/** The state of one member. */
 interface MemberState {
   rooms: string[];
-  /** The newest last. */
+  /** The received messages, oldest first. */
   heard: Said[];
 }
 
 export const member = defineActor({
   type: "Member",
-  // Every member that there is gets every message exactly once, whether it is in memory or not.
+  // Every existing member receives every message exactly once, even if it is not in memory.
   channels: { rooms: { action: "hear", deliver: "every" } },
   initial: (): MemberState => ({ rooms: [], heard: [] }),
   actions: {
-    /** Keeps what is said in a room from now on. */
+    /** Starts storing a room's messages. */
     join(ctx, name: string) {
       if (!ctx.state.rooms.includes(name)) {
         ctx.state.rooms.push(name);
       }
     },
 
-    /** Keeps no more of what is said in a room. */
+    /** Stops storing a room's messages. */
     leave(ctx, name: string) {
       ctx.state.rooms = ctx.state.rooms.filter((joined) => joined !== name);
     },
 
-    /** Something was said somewhere. */
+    /** Receives a message from any room, and stores it if the member has joined that room. */
     hear(ctx, message: Said) {
       if (ctx.state.rooms.includes(message.room)) {
         ctx.state.heard = [...ctx.state.heard, message].slice(-HEARD_MAX);
@@ -68,7 +68,7 @@ export const member = defineActor({
     },
   },
   reads: {
-    /** What was heard, the newest last. */
+    /** Returns the stored messages, oldest first. */
     heard: (ctx) => ctx.state.heard,
   },
 });

@@ -1,4 +1,4 @@
-/** Rooms, members and listeners at a real node, which `npm test` starts. */
+/** Tests rooms, members and subscribers on a real node, which `npm test` starts. */
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -32,7 +32,7 @@ after(async () => {
   await host.stop({ permanent: true });
 });
 
-test("members hear all that is said in their rooms, in order and once, and nothing else", async () => {
+test("members receive only their rooms' messages, in order and exactly once", async () => {
   for (const who of ["ann", "ben"]) {
     await client.ref(member, who).join("hall");
   }
@@ -52,7 +52,7 @@ test("members hear all that is said in their rooms, in order and once, and nothi
   assert.deepEqual(await heard("ben", "attic"), []);
 });
 
-test("a listener that loses its connection prints what was said meanwhile", { timeout: 3 * DEADLINE_MS }, async () => {
+test("a subscriber that reconnects prints the messages it missed", { timeout: 3 * DEADLINE_MS }, async () => {
   const line = await cable();
   const listener = spawn(process.execPath, [CHAT, "listen", "cellar"], {
     env: { ...process.env, CALLBOARD_SERVER: line.address },
@@ -89,7 +89,7 @@ test("the commands of the README print what it says", { timeout: 3 * DEADLINE_MS
   for (const [, command = "", expected = ""] of commands) {
     const print = async () => (await promisify(execFile)("sh", ["-c", `node ${CHAT} ${command}`])).stdout.trim();
     if (command.startsWith("heard")) {
-      // What is said is on its way to the members when `say` has answered.
+      // The message may not have reached the members when `say` returns, so poll.
       await until(async () => (await print()) === expected);
     } else {
       assert.equal(await print(), expected, command);
@@ -97,16 +97,19 @@ test("the commands of the README print what it says", { timeout: 3 * DEADLINE_MS
   }
 });
 
-/** Waits for something that comes about by itself. */
+/** Polls until `happened` returns true, or fails after the deadline. */
 async function until(happened: () => Promise<boolean>): Promise<void> {
   const end = Date.now() + DEADLINE_MS;
   while (!(await happened())) {
-    assert.ok(Date.now() < end, "it does not come about");
+    assert.ok(Date.now() < end, "timed out waiting for the condition");
     await pause(POLL_MS);
   }
 }
 
-/** A way to the node that can be cut, and mended. It keeps its port meanwhile, which another program could take. */
+/**
+ * Starts a proxy to the node that can be disconnected and restored. It keeps listening while disconnected, so that no
+ * other program can take its port.
+ */
 async function cable() {
   const [, host = "", port = ""] = /^(.*):(\d+)$/.exec(server) ?? [];
   const ends = new Set<Socket>();

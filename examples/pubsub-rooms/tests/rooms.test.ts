@@ -1,4 +1,4 @@
-/** Rooms and members alone, in this process. */
+/** Tests rooms and members in this process, without a node. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -6,7 +6,7 @@ import { TestKit } from "@callboard/sdk/testing";
 
 import { HEARD_MAX, member, room, said } from "../src/rooms.js";
 
-test("what is said is counted by its room and broadcast once, even if the reply is lost", async () => {
+test("a message is numbered by its room and broadcast once, even if the reply is lost", async () => {
   const lobby = TestKit.of(room, "lobby");
   await lobby.say({ from: "ada", text: "hello" });
   const twice = { from: "ada", text: "anybody?" };
@@ -21,13 +21,13 @@ test("what is said is counted by its room and broadcast once, even if the reply 
   );
 });
 
-test("nothing is broadcast when nothing is said", async () => {
+test("an empty message is not broadcast", async () => {
   const lobby = TestKit.of(room, "lobby");
   await assert.rejects(lobby.say({ from: "ada", text: " " }), { reason: "NOTHING_SAID" });
   assert.deepEqual(lobby.broadcasts, []);
 });
 
-test("a member keeps the newest of what is said where it is", async () => {
+test("a member stores the newest messages of the rooms that it has joined", async () => {
   const bob = TestKit.of(member, "bob");
   await bob.join("lobby");
   await bob.hear({ room: "garden", number: 1, from: "ada", text: "not here" });

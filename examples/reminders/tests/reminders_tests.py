@@ -20,7 +20,7 @@ def a_firing_is_recorded_with_its_time_and_said_on_the_channel_of_the_user() -> 
         kit = TestKit(Reminders, "ada")
         await kit.call("add", TEA)
         await kit.clock.advance(timedelta(hours=3))
-        # What the schedule does at its time.
+        # Make the call that the schedule would make.
         await firing(kit, "ada", "tea")
         (fired,) = kit.state.fired
         assert (fired.name, fired.text, fired.at) == ("tea", "Drink tea", START + timedelta(hours=3))

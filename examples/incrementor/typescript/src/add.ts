@@ -1,6 +1,4 @@
-/**
- * Adds to a counter from the command line: add KEY AMOUNT. Whichever language's host runs the turn answers.
- */
+/** Adds to a counter from the command line: add KEY AMOUNT. A host in any language may run the call. */
 import { connect } from "@callboard/sdk";
 
 import { IncrementorClient } from "../gen/incrementor_actor.js";

@@ -1,6 +1,4 @@
-/**
- * A counter that survives: its state is a protobuf message that the server keeps and hands to each turn.
- */
+/** A durable counter. Its state is a protobuf message that the server stores and passes to each turn. */
 import { ActorError, Code } from "@callboard/sdk";
 
 import type { IncrementorCtx, IncrementorReadCtx } from "../gen/incrementor_actor.js";

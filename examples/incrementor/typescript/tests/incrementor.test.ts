@@ -5,7 +5,7 @@ import { TestKit } from "@callboard/sdk/testing";
 
 import { Incrementor } from "../src/incrementor.js";
 
-test("adding answers the running total and the language", async () => {
+test("adding returns the running total and the language", async () => {
   const counter = TestKit.of(Incrementor, "u1");
   await counter.add({ amount: 40n });
   const reply = await counter.add({ amount: 2n });
@@ -22,7 +22,7 @@ test("a repeated call with the same key is applied once", async () => {
   assert.equal(counter.state.total, 5n);
 });
 
-test("the total survives a restart, which begins another life", async () => {
+test("the total survives a restart, which starts a new activation", async () => {
   const counter = TestKit.of(Incrementor, "u1");
   await counter.cast({ amount: 7n });
   await counter.restart();
@@ -30,7 +30,7 @@ test("the total survives a restart, which begins another life", async () => {
   assert.equal(counter.state.lives, 2n);
 });
 
-test("an idle counter is put away and comes back", async () => {
+test("an idle counter is deactivated, and reactivated by the next call", async () => {
   const counter = TestKit.of(Incrementor, "u1");
   await counter.add({ amount: 1n });
   await counter.clock.advance("1h");

@@ -1,6 +1,6 @@
 /**
- * An order: a saga over the stock of an item, which a Python host runs, and the purse of a customer, which a Java host runs.
- * Either the goods are reserved, paid and sent, or nothing of it remains.
+ * An order, implemented as a saga over an item's stock (a Python actor) and a customer's purse (a Java actor). Either
+ * the goods are reserved, paid for and sent, or every completed step is compensated.
  */
 import { ActorError, Code, defineActor, defineSaga, jsonAction, type SagaProgress, type SagaTurn } from "@callboard/sdk";
 
@@ -23,7 +23,7 @@ export const payment = {
   },
 };
 
-/** What a customer wants. */
+/** A customer's order request. */
 export interface Wish {
   customer: string;
   item: string;
@@ -32,9 +32,9 @@ export interface Wish {
   address: string;
 }
 
-/** What the steps work on. */
+/** The data that the saga's steps share. */
 interface OrderData extends Wish {
-  /** What was done, the newest last: the names of steps, with "undo" for those that were taken back. */
+  /** The names of the completed steps, oldest first. Compensations have the prefix "undo". */
   did: string[];
 }
 
@@ -71,7 +71,7 @@ const saga = defineSaga<OrderState, OrderData>({
       },
     },
     {
-      // Goods that are on their way cannot be called back, so this step is the last one.
+      // Sending cannot be compensated, so it is the last step.
       name: "send",
       async action(ctx, data) {
         await ctx.ref(stock, data.item).send({ order: ctx.self.key, address: data.address });
@@ -85,13 +85,13 @@ export const order = defineActor({
   type: "Order",
   initial: (): OrderState => ({}),
   actions: {
-    /** Takes the order. Returns when it is certain that it will be carried out, or taken back. */
+    /** Places the order. Returns once the saga is stored, after which it is certain to complete or be compensated. */
     place(ctx, wish: Wish) {
       if (!(Number.isInteger(wish.count) && wish.count > 0 && wish.price >= 0)) {
-        throw new ActorError(Code.INVALID_ARGUMENT, "NO_ORDER", "Order one or more of an item, at a price.");
+        throw new ActorError(Code.INVALID_ARGUMENT, "NO_ORDER", "Order needs a count >= 1 and a price >= 0.");
       }
       if (ctx.state.saga !== undefined) {
-        throw new ActorError(Code.ALREADY_EXISTS, "ORDER_PLACED", "This order is placed. Use another key for another one.");
+        throw new ActorError(Code.ALREADY_EXISTS, "ORDER_PLACED", "This order is already placed. Use a new key.");
       }
       saga.start(ctx, { ...wish, did: [] });
     },
@@ -100,7 +100,7 @@ export const order = defineActor({
     saga: (ctx, turn: SagaTurn) => saga.turn(ctx, turn),
   },
   reads: {
-    /** How the order stands, what was done for it, and why it was taken back if it was. */
+    /** Returns the order's status, its completed steps, and the reason if it was compensated. */
     status(ctx) {
       const progress = ctx.state.saga;
       return { status: progress?.status ?? "new", did: progress?.data.did ?? [], why: progress?.error?.reason ?? null };

@@ -1,4 +1,7 @@
-/** Orders, stock and purses together: their hosts in three languages, killed in the middle of orders, at a real node. */
+/**
+ * Tests orders, stock and payments together on a real node, killing their hosts in three languages while orders are in
+ * progress.
+ */
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,7 +14,7 @@ import { type Client, connect, jsonAction } from "@callboard/sdk";
 
 import * as sold from "../src/order.js";
 
-/** Many times what a host takes to start on a busy machine. */
+/** Far longer than a host takes to start on a busy machine. */
 const DEADLINE_MS = 120_000;
 const POLL_MS = 50;
 const ORDERS = 30;
@@ -42,7 +45,7 @@ before(async () => {
   assert.ok(process.env.CALLBOARD_SERVER, "run this by `npm run test:hosts`, which starts a node for it");
   client = connect();
   NAMES.forEach(start);
-  // Calls to a type that no host ever registered are refused at once; later ones wait for a host.
+  // Wait for the first registration: calls to an unknown type are rejected, but later calls wait for a host.
   for (const reading of [
     () => client.ref(sold.order, "none").status(),
     () => client.ref(shelf, "none").show(),
@@ -82,11 +85,11 @@ test("an order that is refused at a step leaves nothing behind", { timeout: DEAD
   }
 });
 
-test("an order whose host is killed within a step goes on", { timeout: 3 * DEADLINE_MS }, async () => {
+test("an order continues after its host is killed during a step", { timeout: 3 * DEADLINE_MS }, async () => {
   const shop = await aShop("mate");
   await kill("payment");
   await shop.order("o1", {});
-  // The order now waits for the purse, in a turn of the host that is killed.
+  // The order's turn now waits for the payment host. Kill the order's host during that turn.
   await until(async () => (await shop.books({ purse: false })).shelf.reserved["mate-o1"] === 2);
   await kill("order");
   NAMES.filter((name) => !hosts.has(name)).forEach(start);
@@ -94,11 +97,11 @@ test("an order whose host is killed within a step goes on", { timeout: 3 * DEADL
   assert.deepEqual((await shop.books()).purse, { balance: 94, paid: { "mate-o1": 6 } });
 });
 
-test("all orders come to their ends while every host is killed once", { timeout: 3 * DEADLINE_MS }, async () => {
+test("all orders complete while every host is killed once", { timeout: 3 * DEADLINE_MS }, async () => {
   const shop = await aShop("soup");
   const placed: string[] = [];
   for (let number = 0; number < ORDERS; number += 1) {
-    // Every third one has no address, and is taken back from its last step.
+    // Every third order has no address, so it fails at the last step and is compensated.
     const address = number % 3 === 0 ? "" : "Main St 1";
     await shop.order(`o${number}`, { count: 1, price: 1, address });
     placed.push(`o${number}`);
@@ -125,11 +128,11 @@ test("the commands of the README print what it says", { timeout: 3 * DEADLINE_MS
   const commands = [...readme.matchAll(/^(callboard invoke .*?)(?: +# (.*))?$/gm)];
   assert.ok(commands.length >= 5);
   for (const [, command = "", expected = ""] of commands) {
-    // The README has documents on one line.
+    // Ignore white space, because the README shows JSON on one line.
     const print = async () => (await promisify(execFile)("sh", ["-c", command])).stdout.replace(/\s+/g, "");
     const says = expected.replace(/\s+/g, "");
     if (/ (status|show)$/.test(command)) {
-      // An order is under way when `place` has answered.
+      // The order is still in progress when `place` returns, so poll.
       await until(async () => (await print()) === says, command);
     } else {
       assert.equal(await print(), says, command);
@@ -137,7 +140,7 @@ test("the commands of the README print what it says", { timeout: 3 * DEADLINE_MS
   }
 });
 
-/** A shop with a hundred of one item, and a customer with a hundred to spend, of that name too. */
+/** Creates a shop with 100 units of an item, and a customer of the same name with a balance of 100. */
 async function aShop(item: string) {
   const options = { timeout: DEADLINE_MS };
   await client.ref(shelf, item).add(100, options);
@@ -159,16 +162,16 @@ async function aShop(item: string) {
   };
 }
 
-/** Waits for something that comes about by itself. */
+/** Polls until `happened` returns true, or fails after the deadline. */
 async function until(happened: () => Promise<boolean>, what = "it"): Promise<void> {
   const end = Date.now() + DEADLINE_MS;
   while (!(await happened())) {
-    assert.ok(Date.now() < end, `${what} does not come about`);
+    assert.ok(Date.now() < end, `timed out waiting for ${what}`);
     await pause(POLL_MS);
   }
 }
 
-/** Starts a host, in a process group of its own. */
+/** Starts a host in its own process group. */
 function start(name: HostName): void {
   const script = `${ROOT}tests/scripts/order-saga.sh`;
   hosts.set(name, spawn(script, ["run", name], { detached: true, stdio: ["ignore", "ignore", "inherit"] }));

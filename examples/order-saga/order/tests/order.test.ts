@@ -1,4 +1,4 @@
-/** The order alone, in this process; stock and payment are stubs. */
+/** Tests the order actor in this process, with stubs for stock and payment. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -10,7 +10,7 @@ import { order, payment, stock } from "../src/order.js";
 const WISH = { customer: "ada", item: "tea", count: 2, price: 3, address: "Main St 1" };
 const STEPS = ["reserve", "charge", "send"];
 
-/** An order whose calls are noted by their ids, and refused if their action is named. */
+/** Creates an order whose stubs record calls by request id, and reject the action named by `refuses`. */
 function ordered({ refuses, fault }: { refuses?: string; fault?: "before-commit" | "after-commit" } = {}) {
   const kit = TestKit.of(order, "o1");
   const applied = new Map<string, string>();
@@ -25,7 +25,7 @@ function ordered({ refuses, fault }: { refuses?: string; fault?: "before-commit"
   const run = async () => {
     await kit.place(WISH);
     for (let turn = 0; turn < 20; turn += 1) {
-      // Every turn is lost once, before or after its commit, if the test asks for it.
+      // If the test sets `fault`, every turn fails once, before or after its commit.
       await kit.deliver(fault ? { fault } : {});
       await kit.clock.advance("100ms");
     }
@@ -43,7 +43,7 @@ for (const [step, did, applied] of [
   ["charge", ["reserve", "undo reserve"], ["reserve", "release"]],
   ["send", ["reserve", "charge", "undo charge", "undo reserve"], ["reserve", "charge", "refund", "release"]],
 ] as const) {
-  test(`an order is taken back, the last step first, if ${step} is refused`, async () => {
+  test(`an order is compensated in reverse order if ${step} is rejected`, async () => {
     assert.deepEqual(await ordered({ refuses: step }).run(), { status: "compensated", did, why: "REFUSED", applied });
   });
 }

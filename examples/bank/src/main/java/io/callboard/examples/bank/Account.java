@@ -20,11 +20,11 @@ import io.callboard.sdk.ReadContext;
 import io.callboard.sdk.Reply;
 
 /**
- * An account. Callboard applies a call once per request id; the account itself does an operation once per operation id,
- * which also covers callers that come back long after, with a new request id.
+ * A bank account. Callboard applies a call once per request id. The account also applies each operation once per
+ * operation id, which covers callers that retry much later with a new request id.
  */
 public final class Account extends AccountActor {
-  /** How many operations an account remembers. */
+  /** The number of recent operations that an account keeps for deduplication. */
   static final int OPERATIONS_REMEMBERED = 1_000;
 
   @Override
@@ -97,7 +97,7 @@ public final class Account extends AccountActor {
         .orElse(null);
   }
 
-  /** Changes the balance, unless the operation was done already. */
+  /** Changes the balance, unless the operation has already been applied. */
   private static void change(Context<AccountState> context, String operationId, long changeCents) {
     AccountState state = context.state();
     Operation done = done(state, operationId);
@@ -106,7 +106,7 @@ public final class Account extends AccountActor {
         throw new ActorError(
             ErrorCode.FAILED_PRECONDITION,
             "OPERATION_ID_REUSED",
-            "operation " + operationId + " was done with another amount");
+            "operation " + operationId + " was already applied with a different amount");
       }
       return;
     }

@@ -14,7 +14,7 @@ import io.callboard.sdk.Caller;
 import io.callboard.sdk.ErrorCode;
 import java.time.Duration;
 
-/** The bank as its customers' programs see it. */
+/** The client API of the bank. */
 public final class Bank {
   private static final int ROUNDS_MAX = 100;
 
@@ -22,10 +22,10 @@ public final class Bank {
   private final Duration pause;
 
   /**
-   * A bank.
+   * Creates a bank client.
    *
-   * @param caller calls the actors
-   * @param pause how long to wait before a transfer that failed is executed again
+   * @param caller the caller used to reach the actors
+   * @param pause the delay before a failed transfer is retried
    */
   public Bank(Caller caller, Duration pause) {
     this.caller = caller;
@@ -33,10 +33,10 @@ public final class Bank {
   }
 
   /**
-   * Opens an account with money in it. May be repeated: the deposit is one operation.
+   * Opens an account with an initial balance. Safe to retry, because the deposit has a fixed operation id.
    *
    * @param key the account
-   * @param cents what to put in
+   * @param cents the initial balance
    */
   public void open(String key, long cents) {
     AccountRef account = AccountClient.of(caller).ref(key);
@@ -46,28 +46,28 @@ public final class Bank {
   }
 
   /**
-   * What is in an account.
+   * Returns an account's balance.
    *
    * @param key the account
-   * @return cents
+   * @return the balance in cents
    */
   public long balance(String key) {
     return AccountClient.of(caller).ref(key).balance(BalanceRequest.getDefaultInstance()).getBalanceCents();
   }
 
   /**
-   * Moves money, and does not rest until it is known whether it was moved. May be repeated with the same id, by this
-   * program or by another one after a crash: the transfer happens once.
+   * Transfers money, retrying until the result is known. Calling this again with the same id, even from another process
+   * after a crash, does not repeat the transfer.
    *
-   * <p>Lost replies and lost nodes are covered by the client, which sends a call again under its request id. What is left
-   * are executions that ended in an error half way, and those are executed again.
+   * <p>The SDK client handles lost replies and failed nodes by resending the call with the same request id. This method
+   * also retries executions that failed partway with an error.
    *
-   * @param id names the transfer
+   * @param id the unique id of the transfer
    * @param from the account that pays
    * @param to the account that gets the money
-   * @param cents how much
-   * @return how it ended
-   * @throws InterruptedException if the thread is interrupted; the transfer may then be half way, and can be resumed
+   * @param cents the amount
+   * @return the result of the transfer
+   * @throws InterruptedException if the thread is interrupted; the transfer may then be incomplete, and can be resumed
    */
   public ExecuteResponse transfer(String id, String from, String to, long cents)
       throws InterruptedException {
@@ -75,7 +75,7 @@ public final class Bank {
         ExecuteRequest.newBuilder().setFrom(from).setTo(to).setAmountCents(cents).build();
     for (int round = 1; ; round++) {
       try {
-        // A round that failed is a stored outcome of its request id, so each round needs its own.
+        // A failure is stored as the outcome of its request id, so each round needs a new id.
         CallOptions options = CallOptions.DEFAULT.withIdempotencyKey(id + "/" + round);
         return TransferClient.of(caller).ref(id).execute(order, options);
       } catch (CallException e) {

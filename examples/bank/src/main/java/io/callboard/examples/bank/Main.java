@@ -12,7 +12,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 
-/** Serves the bank's actors, or plays customers: {@code serve} (the default) or {@code demo [NAME]}. */
+/** Hosts the bank's actors or simulates customers: {@code serve} (the default) or {@code demo [NAME]}. */
 public final class Main {
   private static final int ACCOUNTS = 10;
   private static final int TRANSFERS = 200;
@@ -22,10 +22,10 @@ public final class Main {
   private Main() {}
 
   /**
-   * Runs the bank or its customers.
+   * Runs the host or the demo.
    *
-   * @param arguments {@code serve}, or {@code demo} with a name for its accounts
-   * @throws Exception if a transfer cannot be decided
+   * @param arguments {@code serve}, or {@code demo} with a prefix for its account names
+   * @throws Exception if the result of a transfer cannot be determined
    */
   public static void main(String[] arguments) throws Exception {
     String command = arguments.length == 0 ? "serve" : arguments[0];
@@ -67,7 +67,7 @@ public final class Main {
       }
       System.out.println(done + " of " + TRANSFERS + " transfers done, " + total + " cents in the bank");
       if (total != ACCOUNTS * FIRST_CENTS) {
-        throw new IllegalStateException("money was lost or made: expected " + ACCOUNTS * FIRST_CENTS);
+        throw new IllegalStateException("the total balance changed: expected " + ACCOUNTS * FIRST_CENTS);
       }
     } finally {
       customers.shutdownNow();

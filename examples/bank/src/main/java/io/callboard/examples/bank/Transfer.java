@@ -14,11 +14,11 @@ import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.Reply;
 
 /**
- * A transfer: withdraw, deposit, and if the deposit is refused, give the money back.
+ * A transfer between accounts. It withdraws, deposits, and refunds the withdrawal if the deposit is rejected.
  *
- * <p>The calls inside the turn get their request ids from the turn, so a turn that is run again after a crash makes none
- * of them twice. If an account cannot be reached, the turn fails and remembers nothing; the operation ids, which come
- * from the transfer's key, then keep the next execution from moving money that was moved already.
+ * <p>Calls inside the turn derive their request ids from the turn, so retrying the turn after a crash does not apply
+ * them twice. If an account is unreachable, the turn fails and saves no state. The operation ids, which are derived
+ * from the transfer's key, then prevent the next execution from moving the same money again.
  */
 public final class Transfer extends TransferActor {
   @Override
@@ -29,7 +29,7 @@ public final class Transfer extends TransferActor {
         throw new ActorError(
             ErrorCode.FAILED_PRECONDITION,
             "TRANSFER_REUSED",
-            "transfer " + context.self().key() + " was executed with another order");
+            "transfer " + context.self().key() + " was already executed with a different order");
       }
       return context.reply(state.getOutcome());
     }

@@ -22,7 +22,7 @@ import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
 
-/** Transfers over real accounts, each in a kit of its own. */
+/** Tests transfers against real account actors, each in its own test kit. */
 class TransferTest {
   private static final ExecuteRequest ORDER =
       ExecuteRequest.newBuilder().setFrom("ann").setTo("bob").setAmountCents(30).build();
@@ -30,7 +30,7 @@ class TransferTest {
   private final Map<String, TestKit<AccountState>> accounts =
       Map.of("ann", account("ann", 100, true), "bob", account("bob", 50, true));
   private final TestKit<TransferState> transfer = TestKit.of(Transfer::new, "t1");
-  /** How many more deposits are lost on their way. */
+  /** The number of upcoming deposits that will fail with NO_HOST. */
   private int depositsLost;
 
   TransferTest() {

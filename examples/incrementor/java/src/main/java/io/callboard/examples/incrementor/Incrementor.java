@@ -18,7 +18,7 @@ import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.ReadContext;
 import io.callboard.sdk.Reply;
 
-/** The counter. Its state is whatever the last turn that returned normally left. */
+/** The counter. A state change is committed only if the action returns normally. */
 public final class Incrementor extends IncrementorActor {
   @Override
   protected Reply<InitResponse> init(Context<IncrementorState> context, InitRequest request) {

@@ -2,7 +2,7 @@ package io.callboard.examples.incrementor;
 
 import io.callboard.sdk.Host;
 
-/** Serves the counter to the node at CALLBOARD_SERVER, until a signal ends it. */
+/** Hosts the counter on the node at CALLBOARD_SERVER until the process is stopped. */
 public final class Main {
   private Main() {}
 

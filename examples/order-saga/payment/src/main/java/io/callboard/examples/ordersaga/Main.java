@@ -2,7 +2,7 @@ package io.callboard.examples.ordersaga;
 
 import io.callboard.sdk.Host;
 
-/** Serves payments to the node at CALLBOARD_SERVER, until a signal ends it. */
+/** Hosts the payment actor on the node at CALLBOARD_SERVER until the process is stopped. */
 public final class Main {
   private Main() {}
 

@@ -10,17 +10,17 @@ import java.util.Map;
 import java.util.TreeMap;
 
 /**
- * The purse of a customer: an actor per customer, which pays orders and takes payments back. It is called by sagas, so an
- * order is paid once, and taking back what was never paid is no error.
+ * A customer's purse: one actor per customer that charges and refunds orders. Sagas call it, so its actions are
+ * idempotent. An order is charged only once, and refunding an unpaid order is not an error.
  */
 public final class Payment {
-  /** What a customer has, and what was paid for which order. */
+  /** A customer's balance and the amount paid for each order. */
   record Purse(long balance, Map<String, Long> paid) {}
 
-  /** An order to pay. */
+  /** A request to charge an order. */
   record Charge(String order, long amount) {}
 
-  /** An order whose payment is to be taken back. */
+  /** A request to refund an order. */
   record Refund(String order) {}
 
   static final Action<Long, Long> DEPOSIT = Action.json("deposit", Long.class, Long.class);
